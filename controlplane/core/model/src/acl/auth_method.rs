@@ -96,28 +96,30 @@ impl AuthMethod {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn validate(&self, level: u32) -> Result<(), String> {
-        const TTL: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 3600));
+    pub fn validate(&self, level: u32) -> Result<(), AuthMethodError> {
+        const TTL_MIN: GoDuration = GoDuration(Duration::from_secs(60));
+        const TTL_MAX: GoDuration = GoDuration(Duration::from_secs(24 * 3600));
+
         if self.name.is_empty() {
-            return Err("Invalid Auth Method: no Name is set".to_owned());
+            return Err(AuthMethodError::MissingName);
         }
         if !is_name(&self.name, 128) {
-            return Err(
-                "Invalid Auth Method: invalid Name. Only alphanumeric characters, '-' and '_' are allowed".to_owned()
-            );
+            return Err(AuthMethodError::InvalidName);
         }
         if !Self::KINDS.contains(&self.kind.as_str()) {
-            return Err("Invalid Auth Method: Type should be one of: [jwt kubernetes]".to_owned());
+            return Err(AuthMethodError::UnknownKind);
         }
-        let ttl = &self.max_token_ttl;
-        if !ttl.is_zero() && ttl.0 < TTL.0 {
-            return Err(format!("MaxTokenTTL {ttl} cannot be less than {}", GoDuration(TTL.0)));
+
+        let ttl = self.max_token_ttl;
+        if !ttl.is_zero() && ttl < TTL_MIN {
+            return Err(AuthMethodError::TtlTooShort { ttl, min: TTL_MIN });
         }
-        if ttl.0 > TTL.1 && level < crate::feature::LONG_TOKENS {
-            return Err(format!("MaxTokenTTL {ttl} cannot be more than {}", GoDuration(TTL.1)));
+        if ttl > TTL_MAX && level < crate::feature::LONG_TOKENS {
+            return Err(AuthMethodError::TtlTooLong { ttl, max: TTL_MAX });
         }
+
         if self.token_locality.is_unknown() {
-            return Err("Invalid Auth Method: TokenLocality should be one of 'local' or 'global'".to_owned());
+            return Err(AuthMethodError::UnknownLocality);
         }
         Ok(())
     }
@@ -135,22 +137,54 @@ impl BindingRule {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), BindingRuleError> {
         if self.auth_method.is_empty() {
-            return Err("Invalid Binding Rule: no AuthMethod is set".to_owned());
+            return Err(BindingRuleError::MissingField("AuthMethod"));
         }
         if self.bind_type.is_empty() {
-            return Err("Invalid Binding Rule: no BindType is set".to_owned());
+            return Err(BindingRuleError::MissingField("BindType"));
         }
         if self.bind_type.is_unknown() {
-            return Err(format!("Invalid Binding Rule: unknown BindType {:?}", self.bind_type));
+            return Err(BindingRuleError::UnknownBindType(self.bind_type.clone()));
         }
         if self.bind_name.is_empty() {
-            return Err("Invalid Binding Rule: no BindName is set".to_owned());
+            return Err(BindingRuleError::MissingField("BindName"));
         }
         if self.bind_vars.is_some() && self.bind_type != BindType::TemplatedPolicy {
-            return Err("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.".into());
+            return Err(BindingRuleError::UnusedBindVars);
         }
         Ok(())
     }
 }
+
+/// Why an auth method is invalid. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AuthMethodError {
+    #[error("Invalid Auth Method: no Name is set")]
+    MissingName,
+    #[error("Invalid Auth Method: invalid Name. Only alphanumeric characters, '-' and '_' are allowed")]
+    InvalidName,
+    #[error("Invalid Auth Method: Type should be one of: [jwt kubernetes]")]
+    UnknownKind,
+    #[error("MaxTokenTTL {ttl} cannot be less than {min}")]
+    TtlTooShort { ttl: GoDuration, min: GoDuration },
+    #[error("MaxTokenTTL {ttl} cannot be more than {max}")]
+    TtlTooLong { ttl: GoDuration, max: GoDuration },
+    #[error("Invalid Auth Method: TokenLocality should be one of 'local' or 'global'")]
+    UnknownLocality,
+}
+
+crate::into_message!(AuthMethodError);
+
+/// Why a binding rule is invalid. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BindingRuleError {
+    #[error("Invalid Binding Rule: no {0} is set")]
+    MissingField(&'static str),
+    #[error("Invalid Binding Rule: unknown BindType {0:?}")]
+    UnknownBindType(BindType),
+    #[error("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.")]
+    UnusedBindVars,
+}
+
+crate::into_message!(BindingRuleError);

@@ -27,9 +27,9 @@ impl EnterpriseRules {
     ///
     /// # Errors
     /// The text is invalid, or has rules whose meaning weft cannot keep.
-    pub fn parse(text: &str, namespace: &str) -> Result<Self, String> {
-        let document = hcl::parse(text).map_err(|error| error.to_string())?.value;
-        let document = document.as_object().ok_or("expected an object with ACL rules")?;
+    pub fn parse(text: &str, namespace: &str) -> Result<Self, EnterpriseRulesError> {
+        let document = hcl::parse(text).map_err(EnterpriseRulesError::Syntax)?.value;
+        let document = document.as_object().ok_or(EnterpriseRulesError::NotAnObject)?;
         let mut converted = Self::default();
         match namespace {
             DEFAULT => converted.add_partition(document)?,
@@ -53,7 +53,7 @@ impl EnterpriseRules {
         }
     }
 
-    fn add_partition(&mut self, document: &Block) -> Result<(), String> {
+    fn add_partition(&mut self, document: &Block) -> Result<(), EnterpriseRulesError> {
         for (keyword, value) in document {
             let key = keyword.to_ascii_lowercase();
             let mut blocks = Vec::new();
@@ -61,9 +61,12 @@ impl EnterpriseRules {
                 self.rules.merge(&read(&Block::from_iter([(keyword.clone(), value.clone())]))?);
                 continue;
             }
-            labels(keyword, value, &mut blocks).map_err(|fault| format!("{key}: {fault}"))?;
+            labels(keyword, value, &mut blocks)
+                .map_err(|reason| EnterpriseRulesError::InvalidLabel { key: key.clone(), reason })?;
             for (_, label, block) in blocks {
-                let block = block.as_object().ok_or_else(|| format!("{key}: {label:?}: must be a block"))?;
+                let block = block
+                    .as_object()
+                    .ok_or_else(|| EnterpriseRulesError::NotABlock { key: key.clone(), label: label.to_owned() })?;
                 let added = match key.as_str() {
                     "partition" if label == DEFAULT => self.add_partition(block),
                     "partition" => {
@@ -72,20 +75,24 @@ impl EnterpriseRules {
                     }
                     _ => self.add_namespace(label, key == "namespace_prefix", block),
                 };
-                added.map_err(|fault| format!("{key}: {label:?}: {fault}"))?;
+                added.map_err(|error| EnterpriseRulesError::InBlock {
+                    key: key.clone(),
+                    label: label.to_owned(),
+                    error: Box::new(error),
+                })?;
             }
         }
         Ok(())
     }
 
-    fn add_namespace(&mut self, label: &str, is_prefix: bool, block: &Block) -> Result<(), String> {
+    fn add_namespace(&mut self, label: &str, is_prefix: bool, block: &Block) -> Result<(), EnterpriseRulesError> {
         let mut block = block.clone();
         block.retain(|key, policy| !key.eq_ignore_ascii_case("policy") || *policy == "deny");
         // These rules are about the resources of Consul's v2 API, which weft does not have.
         block.retain(|key, _| !matches!(key.as_str(), "identity" | "identity_prefix"));
         let inner = read(&block)?;
         if inner.has_namespaces() {
-            return Err("a namespace cannot have rules for other namespaces".to_owned());
+            return Err(EnterpriseRulesError::NestedNamespace);
         }
         let has_default = if is_prefix { DEFAULT.starts_with(label) } else { label == DEFAULT };
         let mut services = Rules::default();
@@ -121,12 +128,33 @@ impl EnterpriseRules {
     }
 }
 
-fn read(block: &Block) -> Result<Rules, String> {
+fn read(block: &Block) -> Result<Rules, EnterpriseRulesError> {
     let mut rules = Rules::default();
     let mut faults = Faults::default();
     rules.read(block, &mut faults);
-    faults.into_result().map(|()| rules).map_err(|faults| faults.to_string())
+    faults.into_result().map(|()| rules).map_err(EnterpriseRulesError::InvalidRules)
 }
+
+/// Why the rules of a Consul Enterprise policy cannot be converted.
+#[derive(Debug, thiserror::Error)]
+pub enum EnterpriseRulesError {
+    #[error("{0}")]
+    Syntax(hcl::HclError),
+    #[error("expected an object with ACL rules")]
+    NotAnObject,
+    #[error("{key}: {reason}")]
+    InvalidLabel { key: String, reason: String },
+    #[error("{key}: {label:?}: must be a block")]
+    NotABlock { key: String, label: String },
+    #[error("{key}: {label:?}: {error}")]
+    InBlock { key: String, label: String, error: Box<Self> },
+    #[error("a namespace cannot have rules for other namespaces")]
+    NestedNamespace,
+    #[error("{0}")]
+    InvalidRules(Faults),
+}
+
+crate::into_message!(EnterpriseRulesError);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

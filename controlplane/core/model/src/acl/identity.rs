@@ -61,7 +61,7 @@ impl Identities {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn validate(&self, owner: &str, local: bool) -> Result<(), String> {
+    pub fn validate(&self, owner: &'static str, local: bool) -> Result<(), IdentityError> {
         self.services.iter().try_for_each(|identity| identity.validate(owner, local))?;
         self.nodes.iter().try_for_each(|identity| identity.validate(owner))?;
         self.templates.iter().try_for_each(TemplatedPolicy::validate)
@@ -116,55 +116,51 @@ impl Identities {
 }
 
 impl ServiceIdentity {
-    fn validate(&self, owner: &str, local: bool) -> Result<(), String> {
+    fn validate(&self, owner: &'static str, local: bool) -> Result<(), IdentityError> {
         if self.service.is_empty() {
-            return Err(format!("Service identity is missing the service name field on this {owner}"));
+            return Err(IdentityError::MissingService { owner });
         }
         if !self.datacenters.is_empty() && local {
-            let name = &self.service;
-            return Err(format!("Service identity {name:?} cannot specify a list of datacenters on a local {owner}"));
+            let name = self.service.clone();
+            return Err(IdentityError::LocalWithDatacenters { name, owner });
         }
         if is_service_identity(&self.service) {
             return Ok(());
         }
-        let name = &self.service;
-        Err(format!(
-            "Service identity {name:?} has an invalid name. Only alphanumeric characters, '-' and '_' are allowed"
-        ))
+        let name = self.service.clone();
+        Err(IdentityError::InvalidService { name })
     }
 }
 
 impl NodeIdentity {
-    fn validate(&self, owner: &str) -> Result<(), String> {
+    fn validate(&self, owner: &'static str) -> Result<(), IdentityError> {
         if self.node.is_empty() {
-            return Err(format!("Node identity is missing the node name field on this {owner}"));
+            return Err(IdentityError::MissingNode { owner });
         }
         if self.datacenter.is_empty() {
-            return Err(format!("Node identity is missing the datacenter field on this {owner}"));
+            return Err(IdentityError::MissingDatacenter { owner });
         }
         if is_identity_name(&self.node) {
             return Ok(());
         }
-        Err("Node identity has an invalid name. Only alphanumeric characters, '-' and '_' are allowed".to_owned())
+        Err(IdentityError::InvalidNode)
     }
 }
 
 impl TemplatedPolicy {
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), IdentityError> {
         if self.template.is_empty() {
-            return Err("templated policy is missing the template name field on this token".to_owned());
+            return Err(IdentityError::MissingTemplate);
         }
         let Some(template) = Template::parse(&self.template) else {
-            return Err(format!("{} with Name {:?}", crate::ErrorCode::UnknownTemplate, self.template));
+            return Err(IdentityError::UnknownTemplate { template: self.template.clone() });
         };
         let is_valid = if template == Template::Node { is_identity_name } else { is_service_identity };
         match (template.needs_name(), self.name.is_empty()) {
-            (true, true) => Err(format!("validation error for templated policy {:?}: name is required", self.template)),
-            (true, false) if !is_valid(&self.name) => Err(format!(
-                "validation error for templated policy {:?}: the name {:?} is invalid: only lowercase alphanumeric \
-                 characters, '-' and '_' are allowed",
-                self.template, self.name
-            )),
+            (true, true) => Err(IdentityError::MissingVariable { template: self.template.clone() }),
+            (true, false) if !is_valid(&self.name) => {
+                Err(IdentityError::InvalidVariable { template: self.template.clone(), name: self.name.clone() })
+            }
             (true | false, _) => Ok(()),
         }
     }
@@ -199,3 +195,33 @@ pub fn is_identity_name(name: &str) -> bool {
         && ends(bytes.last())
         && bytes.iter().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(byte))
 }
+
+/// Why an identity or a templated policy is invalid. `owner` is "token" or "role". The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IdentityError {
+    #[error("Service identity is missing the service name field on this {owner}")]
+    MissingService { owner: &'static str },
+    #[error("Service identity {name:?} cannot specify a list of datacenters on a local {owner}")]
+    LocalWithDatacenters { name: String, owner: &'static str },
+    #[error("Service identity {name:?} has an invalid name. Only alphanumeric characters, '-' and '_' are allowed")]
+    InvalidService { name: String },
+    #[error("Node identity is missing the node name field on this {owner}")]
+    MissingNode { owner: &'static str },
+    #[error("Node identity is missing the datacenter field on this {owner}")]
+    MissingDatacenter { owner: &'static str },
+    #[error("Node identity has an invalid name. Only alphanumeric characters, '-' and '_' are allowed")]
+    InvalidNode,
+    #[error("templated policy is missing the template name field on this token")]
+    MissingTemplate,
+    #[error("{} with Name {template:?}", crate::ErrorCode::UnknownTemplate)]
+    UnknownTemplate { template: String },
+    #[error("validation error for templated policy {template:?}: name is required")]
+    MissingVariable { template: String },
+    #[error(
+        "validation error for templated policy {template:?}: the name {name:?} is invalid: only lowercase \
+         alphanumeric characters, '-' and '_' are allowed"
+    )]
+    InvalidVariable { template: String, name: String },
+}
+
+crate::into_message!(IdentityError);

@@ -33,18 +33,20 @@ mod text;
 mod token;
 
 pub use access_level::{AccessLevel, RulePolicy};
-pub use auth_method::{AuthMethod, BindType, BindingRule, TokenLocality};
+pub use auth_method::{AuthMethod, AuthMethodError, BindType, BindingRule, BindingRuleError, TokenLocality};
 pub use authorizer::{Authorizer, Fallback};
 pub use builtin::{Template, management, node_identity, read_only, service_identity};
-pub use enterprise::EnterpriseRules;
-pub use identity::{Identities, NodeIdentity, ServiceIdentity, TemplatedPolicy, is_identity_name, is_service_identity};
+pub use enterprise::{EnterpriseRules, EnterpriseRulesError};
+pub use identity::{
+    Identities, IdentityError, NodeIdentity, ServiceIdentity, TemplatedPolicy, is_identity_name, is_service_identity,
+};
 pub use link::Link;
 pub use machine::{Machine, MachineGrant, MachineOp, MachineRequest, MachineServices};
 pub use op::{AclOp, AclTable};
 pub use permission::Permission;
-pub use policy::{Policy, is_name};
+pub use policy::{Policy, PolicyError, is_name};
 pub use resource::{GlobalResource, NamedResource};
-pub use role::Role;
+pub use role::{Role, RoleError};
 pub use rules::{Rule, Rules};
 pub use secret_hash::SecretHash;
-pub use token::{Token, TokenForm, is_reserved};
+pub use token::{ExpiryError, Token, TokenForm, is_reserved};

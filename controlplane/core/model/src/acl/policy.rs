@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::builtin::{management, read_only};
 use super::rules::Rules;
+use crate::Faults;
 
 /// A named set of ACL rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,23 +69,21 @@ impl Policy {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), PolicyError> {
         self.validate_name()?;
-        Rules::parse(&self.rules).map(drop).map_err(|faults| format!("Failed to parse ACL rules: {faults}"))
+        Rules::parse(&self.rules).map(drop).map_err(PolicyError::InvalidRules)
     }
 
     /// Checks only the name of the ACL policy.
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn validate_name(&self) -> Result<(), String> {
+    pub fn validate_name(&self) -> Result<(), PolicyError> {
         if self.name.is_empty() {
-            return Err("Invalid Policy: no Name is set".to_owned());
+            return Err(PolicyError::MissingName);
         }
         if !is_name(&self.name, 128) {
-            return Err(
-                "Invalid Policy: invalid Name. Only alphanumeric characters, '-' and '_' are allowed".to_owned()
-            );
+            return Err(PolicyError::InvalidName);
         }
         Ok(())
     }
@@ -96,3 +95,16 @@ pub fn is_name(name: &str, length_max: usize) -> bool {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     !name.is_empty() && name.len() <= length_max && name.bytes().all(fits)
 }
+
+/// Why an ACL policy is invalid. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PolicyError {
+    #[error("Invalid Policy: no Name is set")]
+    MissingName,
+    #[error("Invalid Policy: invalid Name. Only alphanumeric characters, '-' and '_' are allowed")]
+    InvalidName,
+    #[error("Failed to parse ACL rules: {0}")]
+    InvalidRules(Faults),
+}
+
+crate::into_message!(PolicyError);

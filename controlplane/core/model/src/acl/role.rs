@@ -23,13 +23,24 @@ impl Role {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn validate_name(&self) -> Result<(), String> {
+    pub fn validate_name(&self) -> Result<(), RoleError> {
         if self.name.is_empty() {
-            return Err("Invalid Role: no Name is set".to_owned());
+            return Err(RoleError::MissingName);
         }
         if !is_name(&self.name, 256) {
-            return Err("Invalid Role: invalid Name. Only alphanumeric characters, '-' and '_' are allowed".to_owned());
+            return Err(RoleError::InvalidName);
         }
         Ok(())
     }
 }
+
+/// Why an ACL role is invalid. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RoleError {
+    #[error("Invalid Role: no Name is set")]
+    MissingName,
+    #[error("Invalid Role: invalid Name. Only alphanumeric characters, '-' and '_' are allowed")]
+    InvalidName,
+}
+
+crate::into_message!(RoleError);

@@ -54,19 +54,19 @@ impl Token {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn check_expiry(&self, level: u32) -> Result<(), String> {
+    pub fn check_expiry(&self, level: u32) -> Result<(), ExpiryError> {
         const LEAST: GoDuration = GoDuration(Duration::from_secs(60));
         const MOST: GoDuration = GoDuration(Duration::from_secs(24 * 3600));
         let Some(expires) = self.expires else { return Ok(()) };
         if expires <= self.created {
-            return Err("ExpirationTime cannot be before CreateTime".to_owned());
+            return Err(ExpiryError::BeforeCreation);
         }
         let left = GoDuration(expires.since(self.created));
         if left.0 < LEAST.0 {
-            return Err(format!("ExpirationTime cannot be less than {LEAST} in the future (was {left})"));
+            return Err(ExpiryError::TooSoon { ttl: left, min: LEAST });
         }
         if left.0 > MOST.0 && level < crate::feature::LONG_TOKENS {
-            return Err(format!("ExpirationTime cannot be more than {MOST} in the future (was {left})"));
+            return Err(ExpiryError::TooLate { ttl: left, max: MOST });
         }
         Ok(())
     }
@@ -83,3 +83,16 @@ impl Token {
 pub fn is_reserved(id: Uuid) -> bool {
     id.as_u128() <= 0xff
 }
+
+/// Why the expiration time of a new token is refused. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExpiryError {
+    #[error("ExpirationTime cannot be before CreateTime")]
+    BeforeCreation,
+    #[error("ExpirationTime cannot be less than {min} in the future (was {ttl})")]
+    TooSoon { ttl: GoDuration, min: GoDuration },
+    #[error("ExpirationTime cannot be more than {max} in the future (was {ttl})")]
+    TooLate { ttl: GoDuration, max: GoDuration },
+}
+
+crate::into_message!(ExpiryError);

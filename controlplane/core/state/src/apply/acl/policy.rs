@@ -19,7 +19,7 @@ impl Txn {
         // Validate the rules of an ACL policy here at feature level 0 only. From level 1 on, the server does this
         // before it proposes the policy.
         if self.state.level() == 0 && !Rules::fit_level_0(&policy.rules) {
-            let why = policy.validate().err();
+            let why = policy.validate().err().map(String::from);
             return Err(why.unwrap_or_else(|| {
                 "Failed to parse ACL rules: the cluster has servers of an older version that cannot parse them; \
                  upgrade all servers, or write keys in lower case and JSON without comments"
