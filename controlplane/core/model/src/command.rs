@@ -328,3 +328,10 @@ impl Command {
         Self::Register(Box::new(Registration { node, ..Registration::default() }))
     }
 }
+
+impl ApplyError {
+    /// Refuses a command with the message of an error. Replies are stored and sent, so they keep only the text.
+    pub fn refused(reason: impl Into<String>) -> Self {
+        Self::Refused(reason.into())
+    }
+}

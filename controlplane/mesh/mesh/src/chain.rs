@@ -47,7 +47,7 @@ pub fn compiled(
 ) -> Result<CompiledChain, String> {
     let trust_domain = view.trust_domain().unwrap_or_default().to_owned();
     let request = Request { service: service.to_string(), datacenter: datacenter.clone(), trust_domain, overrides };
-    compile(view, &request)
+    compile(view, &request).map_err(String::from)
 }
 
 pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacenter) -> Chain {

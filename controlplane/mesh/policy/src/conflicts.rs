@@ -100,7 +100,7 @@ impl<'a> Refused<'a> {
             trust_domain: String::new(),
             overrides: Overrides::default(),
         };
-        compile(self, &request).err()
+        compile(self, &request).err().map(String::from)
     }
 
     /// The entries of a service without which its chain compiles, or all its entries if no single one is to blame.

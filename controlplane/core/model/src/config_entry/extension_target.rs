@@ -96,12 +96,12 @@ impl ExtensionTarget {
 }
 
 impl FromStr for CollectorAddress {
-    type Err = String;
+    type Err = CollectorAddressError;
 
     /// Parses `HOST:PORT`, which may follow `http://` or `grpc://`.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text.starts_with("https://") {
-            return Err(format!("expected HOST:PORT of a collector without TLS, found {text:?}"));
+            return Err(CollectorAddressError::UsesTls(text.to_owned()));
         }
         let address = ["http://", "grpc://"].iter().find_map(|scheme| text.strip_prefix(scheme)).unwrap_or(text);
         let address = address.strip_suffix('/').unwrap_or(address);
@@ -111,7 +111,7 @@ impl FromStr for CollectorAddress {
         };
         let ip = address.parse::<SocketAddr>().ok().map(|ip| Self { host: ip.ip().to_string(), port: ip.port() });
         let found = ip.or_else(named).filter(|address| address.port > 0);
-        found.ok_or_else(|| format!("expected HOST:PORT, found {text:?}"))
+        found.ok_or_else(|| CollectorAddressError::Malformed(text.to_owned()))
     }
 }
 
@@ -128,3 +128,14 @@ impl fmt::Display for CollectorAddress {
 fn is_name(text: &str) -> bool {
     (1..=253).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
+
+/// Why a text is not the address of a collector.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CollectorAddressError {
+    #[error("expected HOST:PORT of a collector without TLS, found {0:?}")]
+    UsesTls(String),
+    #[error("expected HOST:PORT, found {0:?}")]
+    Malformed(String),
+}
+
+crate::into_message!(CollectorAddressError);

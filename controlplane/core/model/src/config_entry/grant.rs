@@ -74,15 +74,13 @@ impl Grant {
     ///
     /// # Errors
     /// The end has passed, or is too far away.
-    pub fn check_end(&self, now: Timestamp) -> Result<(), String> {
+    pub fn check_end(&self, now: Timestamp) -> Result<(), GrantEndError> {
         let Self { name, until, .. } = self;
         if self.end() <= now {
-            return Err(format!(
-                "Until: the grant {name:?} has ended at {until}: leave it out, or give it a later end"
-            ));
+            return Err(GrantEndError::Passed { name: name.clone(), until: until.clone() });
         }
         if self.remaining(now).as_secs() > DAYS_MAX * 24 * 3600 {
-            return Err(format!("Until: the grant {name:?} must end within {DAYS_MAX} days, not at {until}"));
+            return Err(GrantEndError::TooLate { name: name.clone(), until: until.clone() });
         }
         Ok(())
     }
@@ -186,3 +184,14 @@ fn validate_permission(permission: &Permission, place: &str, faults: &mut Faults
         faults.add(place, format!("has the regular expression {pattern:?}, which proxies do not support"));
     }
 }
+
+/// Why the end of a grant is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GrantEndError {
+    #[error("Until: the grant {name:?} has ended at {until}: leave it out, or give it a later end")]
+    Passed { name: String, until: String },
+    #[error("Until: the grant {name:?} must end within {DAYS_MAX} days, not at {until}")]
+    TooLate { name: String, until: String },
+}
+
+crate::into_message!(GrantEndError);

@@ -54,10 +54,12 @@ pub use cluster_defaults::{CLUSTER_DEFAULTS_NAME, ClusterDefaults};
 pub use envoy_extension::{EnvoyExtension, ExtensionSettings, ExternalProcessor, WasmPlugin};
 pub use exported_services::{Consumer, ExportedService, ExportedServices};
 pub use ext_authz::{ExtAuthzArguments, ExtAuthzConfig, NameMatch, RequestBody};
-pub use extension_target::{CollectorAddress, ExtensionGrpcService, ExtensionHeader, ExtensionTarget};
+pub use extension_target::{
+    CollectorAddress, CollectorAddressError, ExtensionGrpcService, ExtensionHeader, ExtensionTarget,
+};
 pub use external_authorization::ExternalAuthorization;
 pub use file_system_certificate::FileSystemCertificate;
-pub use grant::Grant;
+pub use grant::{Grant, GrantEndError};
 pub use header_edits::{HeaderModifiers, header_fault};
 pub use http_route::{
     HttpRoute, HttpRouteFilters, HttpRouteMatch, HttpRouteResponseFilters, HttpRouteRule, HttpRouteService, NamedMatch,

@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn the_address_of_a_collector_has_a_host_and_a_port() {
-        let read = |text: &str| text.parse::<CollectorAddress>().map(|address| address.to_string());
+        let read =
+            |text: &str| text.parse::<CollectorAddress>().map(|address| address.to_string()).map_err(String::from);
         assert_eq!(read("http://otel.example:4317/").as_deref(), Ok("otel.example:4317"));
         assert_eq!(read("[::1]:4317").as_deref(), Ok("[::1]:4317"));
         for wrong in ["otel", ":4317", "otel:0", "otel:70000", "::1:4317", "a b:1", "otel:4318/v1/traces"] {

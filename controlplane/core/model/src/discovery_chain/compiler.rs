@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use weft_names::{PARTITION, namespace, qualified};
 
 use super::{
-    CompiledChain, CompiledRoute, CompiledSplit, CompiledTarget, Entries, Node, NodeKind, Request, STEPS_MAX, Target,
-    graph, protocol,
+    ChainError, CompiledChain, CompiledRoute, CompiledSplit, CompiledTarget, Entries, Node, NodeKind, Request,
+    STEPS_MAX, Target, graph, protocol,
 };
 use crate::config_entry::{
     Document, Protocol, Route, RouteDestination, RouteHttpMatch, RouteMatch, ServiceRouter, ServiceSplitter,
@@ -42,7 +42,7 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    pub(super) fn compile(mut self) -> Result<CompiledChain, String> {
+    pub(super) fn compile(mut self) -> Result<CompiledChain, ChainError> {
         let service = self.request.service.clone();
         self.meet(&service)?;
         let start = match self.router(&service)? {
@@ -51,9 +51,7 @@ impl<'a> Compiler<'a> {
         };
         let mut protocol = self.protocol.clone().unwrap_or_default();
         if self.is_advanced && !Protocol::parse(&protocol).is_http() {
-            return Err(format!(
-                "discovery chain {service:?} uses a protocol {protocol:?} that does not permit advanced routing or splitting behavior"
-            ));
+            return Err(ChainError::NotHttp { chain: service, protocol });
         }
         let wanted = &self.request.overrides.protocol;
         if !wanted.is_empty() && *wanted != protocol {
@@ -61,7 +59,7 @@ impl<'a> Compiler<'a> {
             protocol.clone_from(wanted);
         }
         graph::refuse_circles(&self.nodes, &start)?;
-        graph::flatten(&mut self.nodes).map_err(|why| format!("discovery chain {service:?} {why}"))?;
+        graph::flatten(&mut self.nodes, &service)?;
         graph::drop_unused(&mut self.nodes, &mut self.targets, &start);
         let resolver = self.nodes.get(&start).and_then(|node| node.resolver.as_ref());
         let target =
@@ -95,13 +93,15 @@ impl<'a> Compiler<'a> {
     }
 
     /// Checks that the service has the protocol of the discovery chain.
-    pub(super) fn meet(&mut self, service: &str) -> Result<(), String> {
+    pub(super) fn meet(&mut self, service: &str) -> Result<(), ChainError> {
         let protocol = protocol(self.entries, service);
         match &self.protocol {
-            Some(known) if *known != protocol => Err(format!(
-                "discovery chain {:?} uses inconsistent protocols; service {service:?} has {protocol:?} which is not {known:?}",
-                self.request.service
-            )),
+            Some(known) if *known != protocol => Err(ChainError::MixedProtocols {
+                chain: self.request.service.clone(),
+                service: service.to_owned(),
+                found: protocol,
+                expected: known.clone(),
+            }),
             Some(_) => Ok(()),
             None => {
                 self.protocol = Some(protocol);
@@ -119,7 +119,7 @@ impl<'a> Compiler<'a> {
 
     /// Compiles the router of the service, and returns the key of the router's node in the discovery chain. `None` if
     /// the service has no router.
-    fn router(&mut self, service: &str) -> Result<Option<String>, String> {
+    fn router(&mut self, service: &str) -> Result<Option<String>, ChainError> {
         let router = self.read(service, ServiceRouter::clone).filter(|_| self.routes_requests());
         let Some(router) = router else { return Ok(None) };
         self.is_advanced = true;
@@ -141,7 +141,7 @@ impl<'a> Compiler<'a> {
         Ok(Some(self.keep(node)))
     }
 
-    fn splitter_or_resolver(&mut self, target: &Target) -> Result<String, String> {
+    fn splitter_or_resolver(&mut self, target: &Target) -> Result<String, ChainError> {
         match self.splitter(target.service.as_str())? {
             Some(key) => Ok(key),
             None => self.resolver(target.clone()),
@@ -150,7 +150,7 @@ impl<'a> Compiler<'a> {
 
     /// Compiles the splitter of the service, and returns the key of the splitter's node in the discovery chain. `None`
     /// if the service has no splitter.
-    fn splitter(&mut self, service: &str) -> Result<Option<String>, String> {
+    fn splitter(&mut self, service: &str) -> Result<Option<String>, ChainError> {
         let mut node = Node::new(NodeKind::Splitter, qualified(service));
         let key = node.key();
         if self.nodes.contains_key(&key) {
@@ -178,12 +178,12 @@ impl<'a> Compiler<'a> {
         Ok(Some(self.keep(node)))
     }
 
-    fn enter_splitter(&mut self) -> Result<(), String> {
+    fn enter_splitter(&mut self) -> Result<(), ChainError> {
         self.depth += 1;
         if self.depth <= STEPS_MAX {
             return Ok(());
         }
-        Err(format!("discovery chain {:?} has more than {STEPS_MAX} splitters in a row", self.request.service))
+        Err(ChainError::TooManySplitters { chain: self.request.service.clone() })
     }
 
     pub(super) fn customize(&mut self, how: String) {

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CompiledSplit, CompiledTarget, Node, NodeKind, SHARES_MAX};
+use super::{ChainError, CompiledSplit, CompiledTarget, Node, NodeKind, SHARES_MAX};
 use crate::config_entry::HeaderModifiers;
 
 /// Checks that the nodes of a discovery chain form no cycle.
-pub(super) fn refuse_circles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), String> {
+pub(super) fn refuse_circles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), ChainError> {
     let mut done = BTreeSet::new();
     walk(nodes, start, &mut Vec::new(), &mut done)
 }
@@ -16,9 +16,10 @@ fn walk<'a>(
     key: &'a str,
     way: &mut Vec<&'a str>,
     done: &mut BTreeSet<&'a str>,
-) -> Result<(), String> {
+) -> Result<(), ChainError> {
     if let Some(first) = way.iter().position(|earlier| *earlier == key) {
-        return Err(format!("detected circular reference: [{} -> {key}]", way[first..].join(" -> ")));
+        let cycle = way[first..].iter().copied().chain([key]);
+        return Err(ChainError::CircularReference { nodes: cycle.map(str::to_owned).collect() });
     }
     if !done.insert(key) {
         return Ok(());
@@ -39,11 +40,11 @@ fn walk<'a>(
 ///
 /// # Errors
 /// A splitter has more than [`SHARES_MAX`] splits.
-pub(super) fn flatten(nodes: &mut BTreeMap<String, Node>) -> Result<(), String> {
+pub(super) fn flatten(nodes: &mut BTreeMap<String, Node>, chain: &str) -> Result<(), ChainError> {
     let splitters: Vec<String> =
         nodes.iter().filter(|(_, node)| node.kind == NodeKind::Splitter).map(|(key, _)| key.clone()).collect();
     for key in splitters {
-        let splits = nodes.get(&key).map(|node| shares(nodes, &node.splits)).transpose()?;
+        let splits = nodes.get(&key).map(|node| shares(nodes, &node.splits, chain)).transpose()?;
         if let Some(node) = nodes.get_mut(&key) {
             node.splits = splits.unwrap_or_default();
         }
@@ -51,7 +52,11 @@ pub(super) fn flatten(nodes: &mut BTreeMap<String, Node>) -> Result<(), String> 
     Ok(())
 }
 
-fn shares(nodes: &BTreeMap<String, Node>, splits: &[CompiledSplit]) -> Result<Vec<CompiledSplit>, String> {
+fn shares(
+    nodes: &BTreeMap<String, Node>,
+    splits: &[CompiledSplit],
+    chain: &str,
+) -> Result<Vec<CompiledSplit>, ChainError> {
     let mut all = Vec::new();
     for split in splits {
         match nodes.get(&split.next_node).filter(|node| node.kind == NodeKind::Splitter) {
@@ -59,7 +64,7 @@ fn shares(nodes: &BTreeMap<String, Node>, splits: &[CompiledSplit]) -> Result<Ve
             Some(next) => {
                 let outer = &split.definition;
                 let weight = split.weight;
-                all.extend(shares(nodes, &next.splits)?.into_iter().map(|mut inner| {
+                all.extend(shares(nodes, &next.splits, chain)?.into_iter().map(|mut inner| {
                     inner.weight = scale(weight, inner.weight);
                     let own = &mut inner.definition;
                     let merged = HeaderModifiers::merged;
@@ -70,7 +75,7 @@ fn shares(nodes: &BTreeMap<String, Node>, splits: &[CompiledSplit]) -> Result<Ve
             }
         }
         if all.len() > SHARES_MAX {
-            return Err(format!("expands to more than {SHARES_MAX} splits"));
+            return Err(ChainError::TooManySplits { chain: chain.to_owned() });
         }
     }
     Ok(all)

@@ -9,6 +9,7 @@
 //! releases with partitions: `<subset>.<service>.<namespace>.<partition>.<datacenter>`.
 
 mod compiler;
+mod error;
 mod graph;
 mod protocol;
 mod resolver;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 pub use compiler::digest;
+pub use error::ChainError;
 pub use protocol::{protocol, set_protocol};
 pub use target::{Client, CompiledTarget, Selection, Target, is_ambiguous};
 
@@ -211,6 +213,6 @@ impl Node {
 ///
 /// # Errors
 /// Consul's error text if the entries contradict one another.
-pub fn compile(entries: &dyn Entries, request: &Request) -> Result<CompiledChain, String> {
+pub fn compile(entries: &dyn Entries, request: &Request) -> Result<CompiledChain, ChainError> {
     compiler::Compiler::new(entries, request).compile()
 }

@@ -6,7 +6,9 @@ use weft_names::PARTITION;
 
 use super::compiler::Compiler;
 use super::target::Change;
-use super::{CONNECT_TIMEOUT, CompiledResolver, CompiledTarget, Failover, Node, NodeKind, STEPS_MAX, Target};
+use super::{
+    CONNECT_TIMEOUT, ChainError, CompiledResolver, CompiledTarget, Failover, Node, NodeKind, STEPS_MAX, Target,
+};
 use crate::catalog::MeshGateway;
 use crate::config_entry::{
     ConfigEntry, Kind, LocalityMode, PROXY_DEFAULTS_NAME, ProxyDefaults, ResolverFailover, ResolverTarget,
@@ -16,7 +18,7 @@ use crate::time::{GoDuration, Timeout};
 
 impl Compiler<'_> {
     /// Compiles the resolver node of a target, after following redirects. Returns the node's key.
-    pub(super) fn resolver(&mut self, target: Target) -> Result<String, String> {
+    pub(super) fn resolver(&mut self, target: Target) -> Result<String, ChainError> {
         let (target, entry) = self.resolve(target)?;
         let resolver: Option<&ServiceResolver> = entry.as_ref().and_then(|entry| entry.document());
         let key = format!("resolver:{}", target.id());
@@ -57,13 +59,13 @@ impl Compiler<'_> {
     }
 
     /// Follows redirects and default subsets. Returns the final target with its `service-resolver`.
-    fn resolve(&mut self, from: Target) -> Result<(Target, Option<Arc<ConfigEntry>>), String> {
+    fn resolve(&mut self, from: Target) -> Result<(Target, Option<Arc<ConfigEntry>>), ChainError> {
         let (target, resolver) = self.follow_redirects(Target { is_escaped: false, ..from })?;
         Ok((target.named_in(self.entries), resolver))
     }
 
     /// Apply refuses entries with these errors, so all versions of weft must find the same ones.
-    fn follow_redirects(&mut self, from: Target) -> Result<(Target, Option<Arc<ConfigEntry>>), String> {
+    fn follow_redirects(&mut self, from: Target) -> Result<(Target, Option<Arc<ConfigEntry>>), ChainError> {
         let mut target = from;
         let mut history: Vec<String> = Vec::new();
         loop {
@@ -75,13 +77,10 @@ impl Compiler<'_> {
             let is_circle = history.contains(&id);
             history.push(id);
             if is_circle {
-                return Err(format!("detected circular resolver redirect: [{}]", history.join(" -> ")));
+                return Err(ChainError::CircularRedirect { targets: history });
             }
             if history.len() > STEPS_MAX {
-                return Err(format!(
-                    "discovery chain {:?} has more than {STEPS_MAX} redirects in a row",
-                    self.request.service
-                ));
+                return Err(ChainError::TooManyRedirects { chain: self.request.service.clone() });
             }
             let entry = self.entries.entry(Kind::ServiceResolver, target.service.as_str());
             let Some(resolver) = entry.as_ref().and_then(|entry| entry.document::<ServiceResolver>()) else {
@@ -111,7 +110,7 @@ impl Compiler<'_> {
         &mut self,
         target: &Target,
         resolver: Option<&ServiceResolver>,
-    ) -> Result<CompiledTarget, String> {
+    ) -> Result<CompiledTarget, ChainError> {
         let written = resolver.map(|resolver| resolver.connect_timeout).filter(|timeout| !timeout.is_zero());
         let mut connect_timeout = written.unwrap_or(CONNECT_TIMEOUT);
         let wanted = self.request.overrides.connect_timeout.map(GoDuration);
@@ -165,8 +164,8 @@ impl Compiler<'_> {
     }
 
     /// Refuses redirects, subsets and failover for services with `ExternalSNI`, as Consul does.
-    fn refuse_external(&self, target: &Target, resolver: &ServiceResolver) -> Result<(), String> {
-        let what = match resolver {
+    fn refuse_external(&self, target: &Target, resolver: &ServiceResolver) -> Result<(), ChainError> {
+        let feature = match resolver {
             ServiceResolver { redirect: Some(_), .. } => "redirects",
             ServiceResolver { subsets, .. } if !subsets.is_empty() => "subsets",
             ServiceResolver { failover, .. } if !failover.is_empty() => "failover",
@@ -174,16 +173,13 @@ impl Compiler<'_> {
         };
         match self.external_sni(target.service.as_str()) {
             None => Ok(()),
-            Some(_) => Err(format!(
-                "service {:?} has an external SNI set; cannot define {what} for external services",
-                target.service.as_str()
-            )),
+            Some(_) => Err(ChainError::ExternalService { service: target.service.as_str().to_owned(), feature }),
         }
     }
 
     /// Compiles the failover targets and returns their ids. The failover settings of these targets themselves do not
     /// apply.
-    fn failover(&mut self, target: &Target, policy: &ResolverFailover) -> Result<Vec<String>, String> {
+    fn failover(&mut self, target: &Target, policy: &ResolverFailover) -> Result<Vec<String>, ChainError> {
         let own = Change { service: &policy.service, subset: &policy.service_subset, ..Change::default() };
         let changes: Vec<Change<'_>> = if !policy.targets.is_empty() {
             policy.targets.iter().map(named).collect()
@@ -216,6 +212,6 @@ fn named(target: &ResolverTarget) -> Change<'_> {
     }
 }
 
-fn no_subset(target: &Target) -> String {
-    format!("service {:?} does not have a subset named {:?}", target.service.as_str(), target.subset)
+fn no_subset(target: &Target) -> ChainError {
+    ChainError::UnknownSubset { service: target.service.as_str().to_owned(), subset: target.subset.clone() }
 }

@@ -32,7 +32,7 @@ fn request(service: &str, overrides: Overrides) -> Request {
 }
 
 fn compiled(documents: &[Value], service: &str) -> Result<CompiledChain, String> {
-    compile(&written(documents), &request(service, Overrides::default()))
+    Ok(compile(&written(documents), &request(service, Overrides::default()))?)
 }
 
 fn http(names: &[&str]) -> Vec<Value> {

@@ -1,11 +1,14 @@
 //! Prepared queries: stored queries for the instances of a service. Clients run them by name, so that DNS clients can
 //! also use tags, metadata, round-trip times and failover.
 
+mod error;
 mod format;
 mod template;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+pub use error::{QueryError, TemplateError};
 
 use crate::Datacenter;
 use crate::catalog::Meta;
@@ -150,52 +153,47 @@ impl PreparedQuery {
     ///
     /// # Errors
     /// Consul's error text for the first fault.
-    pub fn validate(&self) -> Result<(), String> {
-        let invalid = |text: String| format!("Invalid prepared query: {text}");
+    pub fn validate(&self) -> Result<(), QueryError> {
         if self.name.is_empty() && !self.is_template() && self.session.is_none() {
-            return Err(invalid("Must be bound to a session".into()));
+            return Err(QueryError::MissingSession);
         }
         if self.token.reveal() == REDACTED_TOKEN {
-            return Err(invalid(format!(
-                "Bad Token '{REDACTED_TOKEN}', it looks like a query definition with a redacted token was submitted"
-            )));
+            return Err(QueryError::RedactedToken);
         }
-        self.service.validate().map_err(invalid)?;
-        self.dns.validate().map_err(invalid)?;
+        self.service.validate()?;
+        self.dns.validate()?;
         if self.is_template() {
-            self.compiled().map_err(|text| format!("failed compiling template: {text}"))?;
+            self.compiled().map_err(QueryError::Template)?;
         }
         Ok(())
     }
 }
 
 impl ServiceQuery {
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), QueryError> {
         if self.service.is_empty() {
-            return Err("Must provide a Service name to query".into());
+            return Err(QueryError::MissingService);
         }
         if self.failover.nearest_n < 0 {
-            return Err(format!("Bad NearestN '{}', must be >= 0", self.failover.nearest_n));
+            return Err(QueryError::NegativeNearestN(self.failover.nearest_n));
         }
         let elsewhere = self.failover.nearest_n > 0 || !self.failover.datacenters.is_empty();
         if elsewhere && !self.failover.targets.is_empty() {
-            return Err("Failover.Targets cannot be combined with Failover.NearestN or Failover.Datacenters".into());
+            return Err(QueryError::MixedFailover);
         }
         let is_odd = |key: &str| {
             key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
         };
         match self.node_meta.iter().find(|(key, _)| is_odd(key)) {
-            Some((key, _)) if key.is_empty() => Err("Couldn't load metadata pair ('', ''): Key cannot be blank".into()),
-            Some((key, value)) => {
-                Err(format!("Couldn't load metadata pair ('{key}', '{value}'): Key contains invalid characters"))
-            }
+            Some((key, _)) if key.is_empty() => Err(QueryError::BlankMetaKey),
+            Some((key, value)) => Err(QueryError::InvalidMetaKey { key: key.clone(), value: value.clone() }),
             None => Ok(()),
         }
     }
 }
 
 impl DnsOptions {
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), QueryError> {
         if self.ttl.is_empty() {
             return Ok(());
         }
@@ -203,9 +201,9 @@ impl DnsOptions {
             && let Ok(ttl) = GoDuration::parse(magnitude)
             && !ttl.is_zero()
         {
-            return Err(format!("DNS TTL '-{}', must be >=0", ttl.0.as_nanos()));
+            return Err(QueryError::NegativeTtl { nanos: ttl.0.as_nanos() });
         }
-        GoDuration::parse(&self.ttl).map(drop).map_err(|error| format!("Bad DNS TTL '{}': {error}", self.ttl))
+        GoDuration::parse(&self.ttl).map(drop).map_err(|error| QueryError::InvalidTtl { text: self.ttl.clone(), error })
     }
 }
 

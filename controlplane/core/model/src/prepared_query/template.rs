@@ -2,8 +2,8 @@
 
 use regex::Regex;
 
-use super::PreparedQuery;
 use super::format::{Format, FormatError, Scope};
+use super::{PreparedQuery, TemplateError};
 use crate::regexp;
 
 /// The only type of prepared query template.
@@ -17,13 +17,13 @@ pub(super) struct Compiled<'a> {
 
 impl PreparedQuery {
     /// Checks the type of a prepared query template, its regular expression and all strings with `${…}`.
-    pub(super) fn compiled(&self) -> Result<Compiled<'_>, String> {
+    pub(super) fn compiled(&self) -> Result<Compiled<'_>, TemplateError> {
         if self.template.kind != NAME_PREFIX_MATCH {
-            return Err(format!("Bad Template.Type '{}'", self.template.kind));
+            return Err(TemplateError::UnknownKind(self.template.kind.clone()));
         }
         let regexp = match self.template.regexp.as_str() {
             "" => None,
-            text => Some(regexp::compile(text).map_err(|error| format!("Bad Regexp: {error}"))?),
+            text => Some(regexp::compile(text).map_err(TemplateError::Regexp)?),
         };
         let compiled = Compiled { query: self, regexp };
         compiled.render(&self.name, "")?;
@@ -34,17 +34,18 @@ impl PreparedQuery {
     ///
     /// # Errors
     /// Consul's error text if the template is invalid.
-    pub fn render(&self, name: &str, segment: &str) -> Result<Self, String> {
+    pub fn render(&self, name: &str, segment: &str) -> Result<Self, TemplateError> {
         self.compiled()?.render(name, segment)
     }
 }
 
 impl Compiled<'_> {
-    fn render(&self, name: &str, segment: &str) -> Result<PreparedQuery, String> {
+    fn render(&self, name: &str, segment: &str) -> Result<PreparedQuery, TemplateError> {
         let found = self.regexp.as_ref().and_then(|regexp| regexp.captures(name));
         let groups = found.iter().flat_map(regex::Captures::iter);
         let matches = groups.map(|group| group.map_or("", |group| group.as_str())).collect();
         let scope = Scope { full: name, prefix: &self.query.name, segment, matches };
+
         let mut rendered = self.query.clone();
         let service = &mut rendered.service;
         service.service = filled("Service", service.service.as_str(), &scope)?.into();
@@ -64,6 +65,7 @@ impl Compiled<'_> {
                 *value = filled(&format!("{what}[{key}]"), value, &scope)?;
             }
         }
+
         if self.query.template.remove_empty_tags {
             service.tags.retain(|tag| !tag.is_empty());
         }
@@ -71,13 +73,15 @@ impl Compiled<'_> {
     }
 }
 
-fn filled(place: &str, text: &str, scope: &Scope<'_>) -> Result<String, String> {
+fn filled(place: &str, text: &str, scope: &Scope<'_>) -> Result<String, TemplateError> {
     if !text.contains("${") {
         return Ok(text.to_owned());
     }
     let format = Format::parse(text).map_err(|error| match error {
-        FormatError::Syntax => format!("Bad format '{text}' in Service.{place}: parse error: syntax error"),
-        FormatError::Meaning(what) => format!("Bad evaluation for '{text}' in Service.{place}: {what}"),
+        FormatError::Syntax => TemplateError::Syntax { text: text.to_owned(), field: place.to_owned() },
+        FormatError::Meaning(reason) => {
+            TemplateError::Evaluation { text: text.to_owned(), field: place.to_owned(), reason }
+        }
     })?;
     Ok(format.render(scope))
 }

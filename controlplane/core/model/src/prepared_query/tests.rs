@@ -33,7 +33,7 @@ fn template_expressions_are_replaced_by_parts_of_the_name() {
 
 #[test]
 fn invalid_templates_are_refused_with_consuls_texts() {
-    let refused = |service: &str| template(service).validate().unwrap_err();
+    let refused = |service: &str| template(service).validate().unwrap_err().to_string();
     let begin = "failed compiling template: Bad";
     assert_eq!(refused("${bad"), format!("{begin} format '${{bad' in Service.Service: parse error: syntax error"));
     assert_eq!(
@@ -47,10 +47,10 @@ fn invalid_templates_are_refused_with_consuls_texts() {
     assert!(refused("${match(\"a\")}").contains("number of a capture group"));
     let mut odd = template("web");
     odd.template.kind = "bogus".into();
-    assert_eq!(odd.validate().unwrap_err(), format!("{begin} Template.Type 'bogus'"));
+    assert_eq!(odd.validate().unwrap_err().to_string(), format!("{begin} Template.Type 'bogus'"));
     odd.template.kind = "name_prefix_match".into();
     odd.template.regexp = "((".into();
-    assert!(odd.validate().unwrap_err().starts_with(&format!("{begin} Regexp: ")));
+    assert!(odd.validate().unwrap_err().to_string().starts_with(&format!("{begin} Regexp: ")));
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_query_without_a_name_needs_a_session() {
         dns: DnsOptions { ttl: ttl.into() },
         ..PreparedQuery::default()
     };
-    let refused = |query: PreparedQuery| query.validate().unwrap_err();
+    let refused = |query: PreparedQuery| query.validate().unwrap_err().to_string();
     assert_eq!(refused(query("", "")), "Invalid prepared query: Must be bound to a session");
     assert_eq!(refused(query("q", "-1s")), "Invalid prepared query: DNS TTL '-1000000000', must be >=0");
     assert_eq!(refused(query("q", "abc")), "Invalid prepared query: Bad DNS TTL 'abc': time: invalid duration \"abc\"");

@@ -77,29 +77,29 @@ impl CheckBody {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), CheckError> {
         let polled = [&self.http, &self.tcp, &self.udp, &self.grpc, &self.h2ping, &self.os_service]
             .iter()
             .any(|target| !target.is_empty())
             || !self.command().is_empty();
         let alias = !self.alias_service.is_empty() || !self.alias_node.is_empty();
         if !self.status.is_empty() && CheckStatus::parse(&self.status.to_ascii_lowercase()).is_none() {
-            return Err("Bad check status".into());
+            return Err(CheckError::UnknownStatus);
         }
         if !self.interval.is_zero() && !self.ttl.is_zero() {
-            return Err("Invalid check: Interval and TTL cannot both be specified".into());
+            return Err(CheckError::IntervalWithTtl);
         }
         if polled && self.interval.is_zero() {
-            return Err("Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks".into());
+            return Err(CheckError::MissingInterval);
         }
         if !polled && !alias && self.ttl.is_zero() {
-            return Err("Invalid check: TTL must be > 0 for TTL checks".into());
+            return Err(CheckError::MissingTtl);
         }
         if self.output_max_size < 0 {
-            return Err("Invalid check: MaxOutputMaxSize must be positive".into());
+            return Err(CheckError::NegativeOutputSize);
         }
         if self.failures_before_warning > self.failures_before_critical {
-            return Err("Invalid check: FailuresBeforeWarning can't be higher than FailuresBeforeCritical".into());
+            return Err(CheckError::WarningAfterCritical);
         }
         Ok(())
     }
@@ -196,3 +196,22 @@ impl CheckBody {
 fn count(number: i64) -> u32 {
     u32::try_from(number.max(0)).unwrap_or(u32::MAX)
 }
+
+/// Why the definition of a health check is invalid. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CheckError {
+    #[error("Bad check status")]
+    UnknownStatus,
+    #[error("Invalid check: Interval and TTL cannot both be specified")]
+    IntervalWithTtl,
+    #[error("Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks")]
+    MissingInterval,
+    #[error("Invalid check: TTL must be > 0 for TTL checks")]
+    MissingTtl,
+    #[error("Invalid check: MaxOutputMaxSize must be positive")]
+    NegativeOutputSize,
+    #[error("Invalid check: FailuresBeforeWarning can't be higher than FailuresBeforeCritical")]
+    WarningAfterCritical,
+}
+
+crate::into_message!(CheckError);

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::{Node, Service};
 use crate::health::Check;
 
-pub use check::CheckBody;
+pub use check::{CheckBody, CheckError};
 pub use definition::{ConnectBody, ServiceDefinition};
 pub use sidecar::{SIDECAR_SUFFIX, sidecar_id};
 

@@ -63,7 +63,7 @@ impl<'a> Chains<'a> {
             if let Err(why) = compile(after, &request)
                 && compile(before, &request).is_ok()
             {
-                return Err(ApplyError::Refused(why));
+                return Err(ApplyError::refused(why));
             }
         }
         Ok(())

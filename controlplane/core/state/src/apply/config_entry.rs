@@ -116,7 +116,7 @@ impl Txn {
         if self.state.entries_of(Kind::Grant).nth(Grant::COUNT_MAX).is_some() {
             return Err(format!("a cluster can have at most {} grants", Grant::COUNT_MAX));
         }
-        grant.check_end(self.at)
+        Ok(grant.check_end(self.at)?)
     }
 
     /// Checks that the providers whose tokens an entry's intentions need exist.

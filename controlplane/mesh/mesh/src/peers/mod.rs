@@ -42,7 +42,8 @@ pub fn chain(view: &StateView<'_>, local: &Datacenter, upstream: &Upstream) -> C
     let compiled = compile(
         &entries,
         &Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() },
-    );
+    )
+    .map_err(String::from);
     let routing = compiled
         .as_ref()
         .map(|chain| Arc::new(routing::compile(chain, Defaults::of(view), &mut Vec::new())))

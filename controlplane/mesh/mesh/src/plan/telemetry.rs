@@ -123,7 +123,7 @@ fn settings<'a>(config: &Opaque<'a>, notices: &mut Vec<Notice>) -> (Option<&'a s
         "b3" => Ok(CollectorProtocol::Zipkin),
         _ => Err(format!("expected \"w3c\" or \"b3\", found {name:?}")),
     });
-    let address = block.parsed("endpoint", notices, str::parse::<CollectorAddress>);
+    let address = block.parsed("endpoint", notices, |text| Ok(text.parse::<CollectorAddress>()?));
     if config.find("tracing").is_some_and(|block| block.as_object().is_some_and(|block| !block.is_empty())) {
         if custom.is_some() {
             notices.push(config.notice("Config tracing has no effect: envoy_listener_tracing_json replaces it"));

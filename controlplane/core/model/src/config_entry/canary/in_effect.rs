@@ -130,7 +130,7 @@ impl Canary {
     ///
     /// # Errors
     /// The write would have no effect, because the canary is running.
-    pub fn after_write(&self, was: Written<'_>, is: Written<'_>) -> Result<Self, String> {
+    pub fn after_write(&self, was: Written<'_>, is: Written<'_>) -> Result<Self, CanaryRunning> {
         let mut next = self.clone();
         let [before, after] = [was, is].map(|written| written.splits());
         next.promotions.retain(|Promotion { from, to }| {
@@ -141,12 +141,8 @@ impl Canary {
             return Ok(next);
         }
         if self.phase().is_active() {
-            let name = &self.name;
             let Routing { old, new, .. } = routing;
-            return Err(format!(
-                "the canary of {name} divides the calls between {old} and {new}, so this change would have no effect: \
-                 first run \"weft canary promote {name}\" or \"weft canary abort {name}\""
-            ));
+            return Err(CanaryRunning { name: self.name.clone(), old: old.to_string(), new: new.to_string() });
         }
         next.progress.iter_mut().flat_map(|progress| &mut progress.routing).for_each(|it| it.is_superseded = true);
         Ok(next)
@@ -165,3 +161,17 @@ impl Canary {
         Some(format!("only the canary of {} sends the calls for {from} to {to}: {place}", self.name))
     }
 }
+
+/// A write would have no effect, because a running canary divides the calls between these versions.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the canary of {name} divides the calls between {old} and {new}, so this change would have no effect: \
+     first run \"weft canary promote {name}\" or \"weft canary abort {name}\""
+)]
+pub struct CanaryRunning {
+    pub name: String,
+    pub old: String,
+    pub new: String,
+}
+
+crate::into_message!(CanaryRunning);

@@ -17,7 +17,7 @@ use crate::faults::Faults;
 use crate::feature::{CANARIES, DERIVED_CANARIES};
 use crate::{GoDuration, ServiceName};
 
-pub use in_effect::{Promotion, Written};
+pub use in_effect::{CanaryRunning, Promotion, Written};
 pub use progress::{Event, Phase, Progress, Status, Step, Summary};
 pub use routing::{ROUTE, Routing, Version};
 pub use sample::{BOUNDS_MS, Sample};
