@@ -19,6 +19,7 @@ use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Change, Cursor, Feed, Listing, Origin, Row};
 use weft_model::{Command, Datacenter, Topic, TxnOp};
 
+use crate::PromotionError;
 use crate::diff::differences;
 use crate::state::State;
 
@@ -69,16 +70,12 @@ impl State {
     ///
     /// # Errors
     /// The datacenter is independent, or has not finished joining. The text says what to do.
-    pub fn check_promotion(&self) -> Result<&Federation, String> {
-        let independent = "this datacenter belongs to no federation: `weft datacenter token` lets another one join it";
-        let place = self.place().ok_or(independent)?;
+    pub fn check_promotion(&self) -> Result<&Federation, PromotionError> {
+        let place = self.place().ok_or(PromotionError::Independent)?;
         let domains = self.ca.as_ref().zip(self.federation.primary_roots.as_ref());
         let has_copy = domains.is_some_and(|(ca, roots)| ca.value.trust_domain == roots.trust_domain);
         if place.is_secondary() && !has_copy {
-            return Err(format!(
-                "this datacenter has no complete copy of {} yet: see `weft datacenter list`",
-                place.primary
-            ));
+            return Err(PromotionError::IncompleteCopy { primary: place.primary.clone() });
         }
         Ok(place)
     }

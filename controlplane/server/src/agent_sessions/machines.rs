@@ -30,7 +30,7 @@ impl AgentHandler {
         self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
         let secret = secret_hash(&secret);
         let grant = StateView::new(&self.store.current()).check_machine_join(&secret, &request, weft_host::now());
-        if grant.map_err(forbidden)?.is_some() {
+        if grant.map_err(|error| forbidden(error.to_string()))?.is_some() {
             let node = request.node.clone();
             let datacenter = self.datacenter.clone();
             self.propose(MachineOp::Join { secret, request, accessor: Uuid::new_v4(), datacenter }).await?;

@@ -32,7 +32,7 @@ impl Datacenters {
         let registry = self.registry();
         registry.raft.read_index().await.map_err(|error| ClusterError::Unavailable(error.to_string()))?;
         let state = registry.store.current();
-        let place = state.check_promotion().map_err(ClusterError::Refused)?;
+        let place = state.check_promotion().map_err(|error| ClusterError::Refused(error.to_string()))?;
         let store = async |next| registry.set_place(&state, next).await.map_err(ClusterError::Unavailable);
         let promoted =
             Federation { primary: place.own.clone(), epoch: place.epoch + 1, successor: None, ..place.clone() };

@@ -114,7 +114,7 @@ impl Peerings {
         let state = self.registry.store.current();
         match head.uri.path() {
             path if path == EXCHANGE.name => {
-                let peering = state.check_peering_token(id, &secret)?;
+                let peering = state.check_peering_token(id, &secret).map_err(String::from)?;
                 let body = Limited::new(body, EXCHANGE_MAX).collect().await.map_err(|error| error.to_string())?;
                 Ok(EXCHANGE.answer(&body.to_bytes(), |exchange| self.accept(peering, secret, exchange)).await?.into())
             }

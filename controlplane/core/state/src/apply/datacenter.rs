@@ -10,7 +10,7 @@ use weft_model::replication::{Feed, Origin};
 use weft_model::{ApplyError, Command, Datacenter, Reply, Topic};
 
 use super::Txn;
-use crate::StateView;
+use crate::{JoinTokenError, JoinTokenFault, StateView};
 
 impl Txn {
     pub(super) fn federation(&mut self, op: &FederationOp) -> Result<Reply, ApplyError> {
@@ -171,7 +171,7 @@ impl Txn {
     }
 
     fn redeem(&mut self, secret: &SecretHash, other: &OtherDatacenter) -> Result<(), ApplyError> {
-        self.state.check_join_token(secret, &other.name, self.at).map_err(ApplyError::Refused)?;
+        self.state.check_join_token(secret, &other.name, self.at).map_err(ApplyError::refused)?;
         if let Some(grant) = self.state.federation.join_tokens.get_mut(secret) {
             grant.used_by = Some(other.cluster.clone());
         }
@@ -198,14 +198,14 @@ impl crate::State {
         secret: &SecretHash,
         datacenter: &Datacenter,
         now: weft_model::Timestamp,
-    ) -> Result<(), String> {
+    ) -> Result<(), JoinTokenError> {
         let fault = match self.federation.join_tokens.get(secret) {
-            Some(grant) if grant.used_by.is_some() => "was used already".to_owned(),
-            Some(grant) if grant.expires <= now => "has expired".to_owned(),
-            Some(grant) if grant.datacenter != *datacenter => format!("is for datacenter {}", grant.datacenter),
+            Some(grant) if grant.used_by.is_some() => JoinTokenFault::Used,
+            Some(grant) if grant.expires <= now => JoinTokenFault::Expired,
+            Some(grant) if grant.datacenter != *datacenter => JoinTokenFault::OtherDatacenter(grant.datacenter.clone()),
             Some(_) => return Ok(()),
-            None => "is unknown, or has expired".to_owned(),
+            None => JoinTokenFault::Unknown,
         };
-        Err(format!("the join token {fault}: create a new one with `weft datacenter token --for {datacenter}`"))
+        Err(JoinTokenError { datacenter: datacenter.clone(), fault })
     }
 }

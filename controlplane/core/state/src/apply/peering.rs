@@ -12,19 +12,19 @@ use weft_model::replication::{Cursor, Feed, Origin};
 use weft_model::{ApplyError, Topic};
 
 use super::Txn;
-use crate::State;
+use crate::{PeeringError, State};
 
 impl Txn {
     pub(super) fn peering(&mut self, op: &PeeringOp) -> Result<(), ApplyError> {
         match op {
             PeeringOp::Invite { id, name, meta, secret } => self.invite_peer(*id, name, meta, *secret)?,
             PeeringOp::Accept { id, secret, stream, cluster } => {
-                let peering = self.state.check_peering_token(*id, secret).map_err(ApplyError::Refused)?.clone();
+                let peering = self.state.check_peering_token(*id, secret).map_err(ApplyError::refused)?.clone();
                 let side = Side::Acceptor { establishment: None, stream: Some(*stream) };
                 self.establish_peering(Peering { side, ..peering }, cluster)?;
             }
             PeeringOp::Dial { id, name, meta, dialer, cluster } => {
-                self.state.check_dialer(name).map_err(ApplyError::Refused)?;
+                self.state.check_dialer(name).map_err(ApplyError::refused)?;
                 let peering = self.kept_or_new(*id, name, meta, Side::Dialer(dialer.clone()));
                 self.establish_peering(peering, cluster)?;
             }
@@ -52,7 +52,7 @@ impl Txn {
     }
 
     fn invite_peer(&mut self, id: Uuid, name: &str, meta: &Meta, secret: SecretHash) -> Result<(), ApplyError> {
-        self.state.check_room(name).map_err(ApplyError::Refused)?;
+        self.state.check_room(name).map_err(ApplyError::refused)?;
         let stream = match self.state.kept_peering(name).map(|former| &former.side) {
             Some(Side::Dialer(_)) => {
                 return Err(ApplyError::Refused(format!(
@@ -86,7 +86,7 @@ impl Txn {
     }
 
     fn establish_peering(&mut self, peering: Peering, cluster: &Arc<PeerCluster>) -> Result<(), ApplyError> {
-        self.state.check_trust_domain_of(&peering.name, &cluster.trust_domain).map_err(ApplyError::Refused)?;
+        self.state.check_trust_domain_of(&peering.name, &cluster.trust_domain).map_err(ApplyError::refused)?;
         let is_same = |former: &Arc<PeerCluster>| {
             former.trust_domain == cluster.trust_domain && former.datacenter == cluster.datacenter
         };
@@ -188,34 +188,28 @@ impl State {
     ///
     /// # Errors
     /// The token was used or replaced, or its peering was deleted.
-    pub fn check_peering_token(&self, id: Uuid, secret: &SecretHash) -> Result<&Peering, String> {
-        let is_it =
-            |found: &&Peering| matches!(found.side, Side::Acceptor { establishment: Some(own), .. } if own == *secret);
-        let why = "a new peering token must be generated: invalid peering establishment secret";
-        self.peering_by_id(id).filter(is_it).ok_or_else(|| why.to_owned())
+    pub fn check_peering_token(&self, id: Uuid, secret: &SecretHash) -> Result<&Peering, PeeringError> {
+        let peering = self.peering_by_id(id).ok_or(PeeringError::InvalidSecret)?;
+        match peering.side {
+            Side::Acceptor { establishment: Some(expected), .. } if expected == *secret => Ok(peering),
+            Side::Acceptor { .. } | Side::Dialer(_) => Err(PeeringError::InvalidSecret),
+        }
     }
 
     /// Checks that this cluster can dial a peer under this name.
     ///
     /// # Errors
     /// This cluster has generated a token for the name, or has too many peerings.
-    pub fn check_dialer(&self, name: &str) -> Result<(), String> {
+    pub fn check_dialer(&self, name: &str) -> Result<(), PeeringError> {
         if self.kept_peering(name).is_some_and(|former| former.dialer().is_none()) {
-            return Err(format!(
-                "cannot establish a peering with {name:?}: this cluster has generated a token for that name; choose \
-                 another name, or delete the peering first"
-            ));
+            return Err(PeeringError::AlreadyAccepting { name: name.to_owned() });
         }
         self.check_room(name)
     }
 
-    fn check_room(&self, name: &str) -> Result<(), String> {
+    fn check_room(&self, name: &str) -> Result<(), PeeringError> {
         let peerings = &self.federation.peerings;
-        if peerings.len() < PEERINGS_MAX || peerings.contains_key(name) {
-            Ok(())
-        } else {
-            Err(format!("there are {PEERINGS_MAX} peerings already: delete one"))
-        }
+        if peerings.len() < PEERINGS_MAX || peerings.contains_key(name) { Ok(()) } else { Err(PeeringError::TooMany) }
     }
 
     /// Checks that the peer `name` may have a trust domain. A peer's roots vouch for all identities of its trust domain, so
@@ -223,21 +217,20 @@ impl State {
     ///
     /// # Errors
     /// The trust domain is taken.
-    pub fn check_trust_domain_of(&self, name: &str, trust_domain: &str) -> Result<(), String> {
+    pub fn check_trust_domain_of(&self, name: &str, trust_domain: &str) -> Result<(), PeeringError> {
         if self.ca.as_ref().is_some_and(|ca| ca.value.trust_domain == trust_domain) {
-            return Err(format!(
-                "cannot create a peering within the same cluster or federation: both sides have the trust domain \
-                 {trust_domain}"
-            ));
+            return Err(PeeringError::OwnTrustDomain(trust_domain.to_owned()));
         }
-        let has_it = |other: &&Peering| other.peer().is_some_and(|peer| peer.trust_domain == trust_domain);
-        let mut others = self.federation.peerings.values().map(|row| &*row.value).filter(|other| other.name != name);
-        others.find(has_it).map_or(Ok(()), |other| {
-            Err(format!(
-                "the peer {:?} has the trust domain {trust_domain} already, and each trust domain can have one peering: \
-                 delete the other one first",
-                other.name
-            ))
-        })
+
+        for row in self.federation.peerings.values() {
+            let other = &row.value;
+            if other.name != name && other.peer().is_some_and(|peer| peer.trust_domain == trust_domain) {
+                return Err(PeeringError::TrustDomainTaken {
+                    peer: other.name.clone(),
+                    trust_domain: trust_domain.to_owned(),
+                });
+            }
+        }
+        Ok(())
     }
 }

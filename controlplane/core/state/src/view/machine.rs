@@ -6,6 +6,7 @@ use weft_model::acl::{AclTable, Machine, MachineGrant, MachineRequest, SecretHas
 use weft_model::{NodeName, Timestamp, Topic};
 
 use super::StateView;
+use crate::MachineJoinError;
 
 impl<'a> StateView<'a> {
     /// The machines that have joined.
@@ -38,22 +39,27 @@ impl<'a> StateView<'a> {
         secret: &SecretHash,
         request: &MachineRequest,
         now: Timestamp,
-    ) -> Result<Option<MachineGrant>, String> {
+    ) -> Result<Option<MachineGrant>, MachineJoinError> {
         let node = &request.node;
-        let user = self.machines().get(node).filter(|machine| machine.join_token == *secret);
-        // ACL rules heed the case of a node's name, and the table does not.
-        let grant = self.machine_grants().get_key_value(node);
-        let grant = grant.filter(|(name, grant)| name.as_str() == node.as_str() && grant.secret == *secret);
-        let fault = match (user, grant) {
-            (Some(user), _) if user.root == request.root => return Ok(None),
-            (Some(_), _) => "was used already".to_owned(),
-            (None, None) => "is unknown, was replaced or has expired".to_owned(),
-            (None, Some((_, grant))) if grant.expires <= now => "has expired".to_owned(),
-            (None, Some((_, grant))) => match request.services.iter().find(|service| !grant.allows(service)) {
-                Some(other) => format!("does not name the service {other:?}, which this agent's files define"),
-                None => return Ok(Some(grant.clone())),
-            },
-        };
-        Err(format!("the join token {fault}: create a new one with `weft machine token`"))
+        if let Some(machine) = self.machines().get(node)
+            && machine.join_token == *secret
+        {
+            let is_retry = machine.root == request.root;
+            return if is_retry { Ok(None) } else { Err(MachineJoinError::Used) };
+        }
+
+        // The table ignores the case of node names, but ACL rules do not, so compare the exact spelling.
+        let (granted_node, grant) = self.machine_grants().get_key_value(node).ok_or(MachineJoinError::Unknown)?;
+        if granted_node.as_str() != node.as_str() || grant.secret != *secret {
+            return Err(MachineJoinError::Unknown);
+        }
+
+        if grant.expires <= now {
+            return Err(MachineJoinError::Expired);
+        }
+        if let Some(service) = request.services.iter().find(|service| !grant.allows(service)) {
+            return Err(MachineJoinError::ServiceNotGranted(service.clone()));
+        }
+        Ok(Some(grant.clone()))
     }
 }

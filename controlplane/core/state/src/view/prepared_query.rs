@@ -12,6 +12,7 @@ use weft_model::prepared_query::{PreparedQuery, ServiceQuery};
 use weft_model::{Datacenter, NodeName, Topic};
 
 use super::{Instance, StateView};
+use crate::ResolveQueryError;
 use crate::derived::folded;
 
 /// The value of `Near` that sorts by distance from the node with the client's IP address.
@@ -49,7 +50,11 @@ impl StateView<'_> {
     ///
     /// # Errors
     /// The ID is that of a template, or the template cannot be rendered.
-    pub fn resolve_query(&self, id_or_name: &str, segment: &str) -> Result<Option<Indexed<PreparedQuery>>, String> {
+    pub fn resolve_query(
+        &self,
+        id_or_name: &str,
+        segment: &str,
+    ) -> Result<Option<Indexed<PreparedQuery>>, ResolveQueryError> {
         self.note(Topic::Queries);
         if id_or_name.is_empty() {
             return Ok(None);
@@ -57,7 +62,7 @@ impl StateView<'_> {
         let by_id = parse_uuid(id_or_name).ok();
         if let Some(query) = by_id.and_then(|id| self.state.queries.get(&id)) {
             if query.value.is_template() {
-                return Err("prepared query templates can only be resolved up by name, not by ID".into());
+                return Err(ResolveQueryError::TemplateById);
             }
             return Ok(Some(query.clone()));
         }

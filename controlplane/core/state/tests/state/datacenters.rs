@@ -101,7 +101,14 @@ fn a_join_token_works_once_and_for_one_datacenter() {
     world.run(FederationOp::Invite { secret, grant }.into()).unwrap();
     let redeem =
         |name| Command::from(FederationOp::Redeem { secret, datacenter: described(1, name, "a", "10.0.0.1:8300") });
-    assert!(world.state.check_join_token(&secret, &"dc2".into(), Timestamp(100)).unwrap_err().contains("has expired"));
+    assert!(
+        world
+            .state
+            .check_join_token(&secret, &"dc2".into(), Timestamp(100))
+            .unwrap_err()
+            .to_string()
+            .contains("has expired")
+    );
     assert!(world.run(redeem("dc3")).unwrap_err().to_string().contains("is for datacenter dc2"));
     world.run(redeem("dc2")).unwrap();
     assert!(world.run(redeem("dc2")).unwrap_err().to_string().contains("was used already"));

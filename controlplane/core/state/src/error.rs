@@ -1,0 +1,90 @@
+//! The errors of the checks and queries that other crates run against the state.
+
+use weft_model::Datacenter;
+use weft_model::peering::PEERINGS_MAX;
+use weft_model::prepared_query::TemplateError;
+
+/// A join token does not let this datacenter join.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the join token {fault}: create a new one with `weft datacenter token --for {datacenter}`")]
+pub struct JoinTokenError {
+    pub datacenter: Datacenter,
+    pub fault: JoinTokenFault,
+}
+
+weft_model::into_message!(JoinTokenError);
+
+/// What is wrong with the join token of a datacenter.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinTokenFault {
+    #[error("was used already")]
+    Used,
+    #[error("has expired")]
+    Expired,
+    #[error("is for datacenter {0}")]
+    OtherDatacenter(Datacenter),
+    #[error("is unknown, or has expired")]
+    Unknown,
+}
+
+const NEW_MACHINE_TOKEN: &str = "create a new one with `weft machine token`";
+
+/// Why a join token does not let a machine join.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MachineJoinError {
+    #[error("the join token was used already: {NEW_MACHINE_TOKEN}")]
+    Used,
+    #[error("the join token is unknown, was replaced or has expired: {NEW_MACHINE_TOKEN}")]
+    Unknown,
+    #[error("the join token has expired: {NEW_MACHINE_TOKEN}")]
+    Expired,
+    #[error("the join token does not name the service {0:?}, which this agent's files define: {NEW_MACHINE_TOKEN}")]
+    ServiceNotGranted(String),
+}
+
+weft_model::into_message!(MachineJoinError);
+
+/// Why a peering cannot be established.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeeringError {
+    #[error("a new peering token must be generated: invalid peering establishment secret")]
+    InvalidSecret,
+    #[error(
+        "cannot establish a peering with {name:?}: this cluster has generated a token for that name; choose \
+         another name, or delete the peering first"
+    )]
+    AlreadyAccepting { name: String },
+    #[error("there are {PEERINGS_MAX} peerings already: delete one")]
+    TooMany,
+    #[error("cannot create a peering within the same cluster or federation: both sides have the trust domain {0}")]
+    OwnTrustDomain(String),
+    #[error(
+        "the peer {peer:?} has the trust domain {trust_domain} already, and each trust domain can have one \
+         peering: delete the other one first"
+    )]
+    TrustDomainTaken { peer: String, trust_domain: String },
+}
+
+weft_model::into_message!(PeeringError);
+
+/// Why this datacenter cannot become the primary.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PromotionError {
+    #[error("this datacenter belongs to no federation: `weft datacenter token` lets another one join it")]
+    Independent,
+    #[error("this datacenter has no complete copy of {primary} yet: see `weft datacenter list`")]
+    IncompleteCopy { primary: Datacenter },
+}
+
+weft_model::into_message!(PromotionError);
+
+/// Why a name or an ID does not resolve to a prepared query that can run.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ResolveQueryError {
+    #[error("prepared query templates can only be resolved up by name, not by ID")]
+    TemplateById,
+    #[error(transparent)]
+    Template(#[from] TemplateError),
+}
+
+weft_model::into_message!(ResolveQueryError);
