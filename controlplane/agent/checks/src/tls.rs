@@ -42,7 +42,7 @@ impl Tls {
     ) -> Result<TlsStream<TcpStream>, String> {
         let host = dial::split(address).map_or(address, |(host, _)| host);
         let name = if tls_options.server_name.is_empty() { host } else { &tls_options.server_name };
-        tls::connect(stream, self.config(tls_options.skip_verify)?, name, protocol).await
+        Ok(tls::connect(stream, self.config(tls_options.skip_verify)?, name, protocol).await?)
     }
 
     pub(super) fn config(&self, skip_verify: bool) -> Result<ClientConfig, String> {

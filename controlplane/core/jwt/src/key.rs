@@ -95,7 +95,7 @@ impl Key {
     ///
     /// # Errors
     /// The text is not a key set.
-    pub fn read_set(text: &[u8]) -> Result<Vec<Self>, String> {
+    pub fn read_set(text: &[u8]) -> Result<Vec<Self>, KeySetError> {
         let set = json(text)?;
         let keys = jwks(&set)?.iter().filter(|jwk| is_for_signatures(jwk)).filter_map(Self::from_jwk);
         Ok(keys.filter(|key| !matches!(key.material, Material::Symmetric(_))).collect())
@@ -106,7 +106,7 @@ impl Key {
     ///
     /// # Errors
     /// The text is not a key set.
-    pub fn read_set_as_envoy(text: &[u8]) -> Result<Vec<Self>, String> {
+    pub fn read_set_as_envoy(text: &[u8]) -> Result<Vec<Self>, KeySetError> {
         let set = json(text)?;
         let certified =
             |(id, pem): (&String, &Value)| Some(Self { id: Some(id.clone()), ..Self::from_pem(pem.as_str()?)? });
@@ -177,12 +177,12 @@ fn stripped(number: &[u8]) -> Vec<u8> {
     number.iter().copied().skip_while(|byte| *byte == 0).collect()
 }
 
-fn json(text: &[u8]) -> Result<Value, String> {
-    serde_json::from_slice(text).map_err(|error| format!("error reading keys: {error}"))
+fn json(text: &[u8]) -> Result<Value, KeySetError> {
+    serde_json::from_slice(text).map_err(KeySetError::InvalidJson)
 }
 
-fn jwks(set: &Value) -> Result<&Vec<Value>, String> {
-    set["keys"].as_array().ok_or_else(|| "error reading keys: expected an object with the list \"keys\"".to_owned())
+fn jwks(set: &Value) -> Result<&Vec<Value>, KeySetError> {
+    set["keys"].as_array().ok_or(KeySetError::MissingKeys)
 }
 
 /// Whether `use` and `key_ops` of a JWK allow it to verify signatures.
@@ -192,4 +192,19 @@ fn is_for_signatures(jwk: &Value) -> bool {
         && jwk["key_ops"]
             .as_array()
             .is_none_or(|operations| operations.is_empty() || operations.iter().any(is_for_them))
+}
+
+/// Why a text is not a JSON Web Key Set.
+#[derive(Debug, thiserror::Error)]
+pub enum KeySetError {
+    #[error("error reading keys: {0}")]
+    InvalidJson(serde_json::Error),
+    #[error("error reading keys: expected an object with the list \"keys\"")]
+    MissingKeys,
+}
+
+impl From<KeySetError> for String {
+    fn from(error: KeySetError) -> Self {
+        error.to_string()
+    }
 }

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::alphabet::URL_SAFE;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
-pub use key::Key;
+pub use key::{Key, KeySetError};
 #[cfg(feature = "signer")]
 pub use signer::Signer;
 pub use token::Token;

@@ -14,32 +14,32 @@ const CLOUD_METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x2
 ///
 /// # Errors
 /// The address cannot be resolved or connected to, or is link-local.
-pub async fn tcp(address: &str) -> Result<TcpStream, String> {
-    let mut why = String::new();
+pub async fn tcp(address: &str) -> Result<TcpStream, DialError> {
+    let mut last_error = DialError::NoAddress;
     for candidate in resolve("tcp", address).await? {
         match TcpStream::connect(candidate).await {
             Ok(stream) => {
                 // Probes send little data: do not delay it for batching.
-                stream.set_nodelay(true).map_err(|error| error.to_string())?;
+                stream.set_nodelay(true).map_err(DialError::SocketOption)?;
                 return Ok(stream);
             }
-            Err(error) => why = format!("dial tcp {candidate}: connect: {}", reason(&error)),
+            Err(error) => last_error = DialError::Connect { address: candidate, error },
         }
     }
-    Err(why)
+    Err(last_error)
 }
 
 /// Resolves `HOST:PORT`. Link-local addresses are refused: a check must not give its author access to services that
 /// only this machine may reach, such as cloud metadata.
-pub async fn resolve(network: &str, address: &str) -> Result<Vec<SocketAddr>, String> {
+pub async fn resolve(network: &'static str, address: &str) -> Result<Vec<SocketAddr>, DialError> {
     let Some((host, port)) = split(address) else {
-        return Err(format!("dial {network}: address {address}: missing port in address"));
+        return Err(DialError::MissingPort { network, address: address.to_owned() });
     };
-    let port: u16 = port.parse().map_err(|_| format!("dial {network}: lookup {port}: unknown port"))?;
+    let port: u16 = port.parse().map_err(|_| DialError::UnknownPort { network, port: port.to_owned() })?;
     let found = lookup_host((host, port)).await;
-    let found: Vec<_> = found.map_err(|_| format!("dial {network}: lookup {host}: no such host"))?.collect();
+    let found: Vec<_> = found.map_err(|_| DialError::UnknownHost { network, host: host.to_owned() })?.collect();
     match found.iter().find(|found| is_reserved(found.ip())) {
-        Some(reserved) => Err(format!("dial {network} {reserved}: link-local addresses are not probed")),
+        Some(reserved) => Err(DialError::LinkLocal { network, address: *reserved }),
         None => Ok(found),
     }
 }
@@ -72,6 +72,28 @@ pub fn reason(error: &Error) -> String {
     known.map_or_else(|| error.to_string(), |(_, name)| (*name).to_owned())
 }
 
+/// Why a connection could not be opened. `network` is "tcp" or "udp".
+#[derive(Debug, thiserror::Error)]
+pub enum DialError {
+    #[error("dial {network}: address {address}: missing port in address")]
+    MissingPort { network: &'static str, address: String },
+    #[error("dial {network}: lookup {port}: unknown port")]
+    UnknownPort { network: &'static str, port: String },
+    #[error("dial {network}: lookup {host}: no such host")]
+    UnknownHost { network: &'static str, host: String },
+    #[error("dial {network} {address}: link-local addresses are not probed")]
+    LinkLocal { network: &'static str, address: SocketAddr },
+    /// The lookup succeeded, but returned no address.
+    #[error("")]
+    NoAddress,
+    #[error("dial tcp {address}: connect: {}", reason(.error))]
+    Connect { address: SocketAddr, error: Error },
+    #[error("{0}")]
+    SocketOption(Error),
+}
+
+weft_model::into_message!(DialError);
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -79,11 +101,14 @@ mod tests {
 
     #[tokio::test]
     async fn dial_errors_have_the_format_of_go() {
-        assert_eq!(tcp("nohost").await.unwrap_err(), "dial tcp: address nohost: missing port in address");
-        assert_eq!(tcp("127.0.0.1:x").await.unwrap_err(), "dial tcp: lookup x: unknown port");
-        assert_eq!(tcp("127.0.0.1:1").await.unwrap_err(), "dial tcp 127.0.0.1:1: connect: connection refused");
+        assert_eq!(tcp("nohost").await.unwrap_err().to_string(), "dial tcp: address nohost: missing port in address");
+        assert_eq!(tcp("127.0.0.1:x").await.unwrap_err().to_string(), "dial tcp: lookup x: unknown port");
+        assert_eq!(
+            tcp("127.0.0.1:1").await.unwrap_err().to_string(),
+            "dial tcp 127.0.0.1:1: connect: connection refused"
+        );
         for secret in ["169.254.169.254:80", "[fd00:ec2::254]:80", "[::ffff:169.254.169.254]:80"] {
-            let refused = tcp(secret).await.unwrap_err();
+            let refused = tcp(secret).await.unwrap_err().to_string();
             assert!(refused.ends_with("link-local addresses are not probed"), "{refused}");
         }
     }

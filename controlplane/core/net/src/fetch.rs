@@ -20,10 +20,10 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_MAX_BYTES: usize = 1 << 20;
 
 /// Validates a URL and the CA certificates for it, without sending a request.
-pub fn check(url: &str, ca: &str) -> Result<(), String> {
+pub fn check(url: &str, ca: &str) -> Result<(), FetchError> {
     parse(url)?;
     if !ca.is_empty() && !is_valid_ca(ca) {
-        return Err("error parsing CA certificate: no PEM certificate found".to_owned());
+        return Err(FetchError::InvalidCa);
     }
     Ok(())
 }
@@ -35,35 +35,35 @@ pub fn is_valid_ca(ca: &str) -> bool {
     found.peek().is_some() && found.all(|certificate| certificate.is_ok())
 }
 
-fn parse(url: &str) -> Result<Uri, String> {
-    let uri: Uri = url.parse().map_err(|_| format!("{url:?} is not a URL"))?;
+fn parse(url: &str) -> Result<Uri, FetchError> {
+    let uri: Uri = url.parse().map_err(|_| FetchError::InvalidUrl { url: url.to_owned() })?;
     if !matches!(uri.scheme_str(), Some("http" | "https")) {
-        return Err(format!("{url:?} is not an http or https URL"));
+        return Err(FetchError::UnsupportedScheme { url: url.to_owned() });
     }
-    uri.host().ok_or_else(|| format!("{url:?} has no host"))?;
+    uri.host().ok_or_else(|| FetchError::MissingHost { url: url.to_owned() })?;
     Ok(uri)
 }
 
 /// Sends a GET request and returns the body of the response, whose status must be 2xx.
-pub async fn get(url: &str, ca: &str) -> Result<Bytes, String> {
+pub async fn get(url: &str, ca: &str) -> Result<Bytes, FetchError> {
     with_timeout(url, exchange(Method::GET, url, ca, None, Bytes::new())).await
 }
 
 /// Sends a GET request with a bearer token, and returns the body of the 2xx response.
-pub async fn get_as(url: &str, ca: &str, token: &Secret) -> Result<Bytes, String> {
+pub async fn get_as(url: &str, ca: &str, token: &Secret) -> Result<Bytes, FetchError> {
     with_timeout(url, exchange(Method::GET, url, ca, Some(token), Bytes::new())).await
 }
 
 /// Sends a JSON document with a bearer token, and returns the body of the 2xx response.
-pub async fn post(url: &str, ca: &str, token: &Secret, body: &Value) -> Result<Bytes, String> {
+pub async fn post(url: &str, ca: &str, token: &Secret, body: &Value) -> Result<Bytes, FetchError> {
     with_timeout(url, exchange(Method::POST, url, ca, Some(token), body.to_string().into())).await
 }
 
-async fn with_timeout(url: &str, exchange: impl Future<Output = Result<Bytes, Failure>>) -> Result<Bytes, String> {
+async fn with_timeout(url: &str, exchange: impl Future<Output = Result<Bytes, Failure>>) -> Result<Bytes, FetchError> {
     match timeout(TIMEOUT, exchange).await {
         Ok(Ok(body)) => Ok(body),
-        Ok(Err(error)) => Err(format!("error requesting {url}: {error}")),
-        Err(_) => Err(format!("error requesting {url}: no response within {} seconds", TIMEOUT.as_secs())),
+        Ok(Err(error)) => Err(FetchError::Request { url: url.to_owned(), error }),
+        Err(_) => Err(FetchError::TimedOut { url: url.to_owned() }),
     }
 }
 
@@ -87,3 +87,22 @@ async fn exchange(method: Method, url: &str, ca: &str, token: Option<&Secret>, b
     }
     Ok(Limited::new(response.into_body(), ANSWER_MAX_BYTES).collect().await?.to_bytes())
 }
+
+/// Why a document could not be fetched.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    #[error("error parsing CA certificate: no PEM certificate found")]
+    InvalidCa,
+    #[error("{url:?} is not a URL")]
+    InvalidUrl { url: String },
+    #[error("{url:?} is not an http or https URL")]
+    UnsupportedScheme { url: String },
+    #[error("{url:?} has no host")]
+    MissingHost { url: String },
+    #[error("error requesting {url}: {error}")]
+    Request { url: String, error: Failure },
+    #[error("error requesting {url}: no response within {} seconds", TIMEOUT.as_secs())]
+    TimedOut { url: String },
+}
+
+weft_model::into_message!(FetchError);

@@ -82,12 +82,13 @@ pub async fn connect(
     mut config: ClientConfig,
     name: &str,
     protocol: &str,
-) -> Result<TlsStream<TcpStream>, String> {
+) -> Result<TlsStream<TcpStream>, HandshakeError> {
     if !protocol.is_empty() {
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
     }
-    let name = ServerName::try_from(name.to_owned()).map_err(|error| format!("{name:?}: {error}"))?;
-    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| format!("tls: {error}"))
+    let name = ServerName::try_from(name.to_owned())
+        .map_err(|error| HandshakeError::InvalidName { name: name.to_owned(), error })?;
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(HandshakeError::Failed)
 }
 
 /// Skips the CA certificates that rustls does not support: bundles may contain some.
@@ -116,3 +117,14 @@ impl ServerCertVerifier for SkipVerification {
 
     signature_methods!(tls12: true);
 }
+
+/// Why a TLS connection could not be established.
+#[derive(Debug, thiserror::Error)]
+pub enum HandshakeError {
+    #[error("{name:?}: {error}")]
+    InvalidName { name: String, error: rustls::pki_types::InvalidDnsNameError },
+    #[error("tls: {0}")]
+    Failed(std::io::Error),
+}
+
+weft_model::into_message!(HandshakeError);

@@ -36,7 +36,6 @@ pub(super) fn is_same_issuer(one: &str, other: &str) -> bool {
 /// Returns the current public keys that verify JWTs. They are fetched at each login, so that a revoked key is refused
 /// at once.
 pub(super) async fn of(source: &KeySource) -> Result<Signers, LoginError> {
-    let failed = |text: String| LoginError::Failed(text);
     match source {
         KeySource::Given(pems) => {
             Ok(Signers { keys: pems.iter().filter_map(|pem| Key::from_pem(pem)).collect(), issuer: None })
@@ -72,4 +71,8 @@ pub(super) async fn of(source: &KeySource) -> Result<Signers, LoginError> {
 struct Discovery {
     issuer: String,
     jwks_uri: String,
+}
+
+fn failed(reason: impl Into<String>) -> LoginError {
+    LoginError::Failed(reason.into())
 }

@@ -75,7 +75,9 @@ pub(super) async fn verify(settings: &KubernetesConfig, bearer: &Secret) -> Resu
         "spec": {"token": bearer.reveal()},
     });
     let url = format!("{}/apis/authentication.k8s.io/v1/tokenreviews", settings.host);
-    let answer = fetch::post(&url, &settings.ca, &settings.own, &review).await.map_err(LoginError::Failed)?;
+    let answer = fetch::post(&url, &settings.ca, &settings.own, &review)
+        .await
+        .map_err(|error| LoginError::Failed(error.to_string()))?;
     let answer: Value = serde_json::from_slice(&answer)
         .map_err(|error| LoginError::Failed(format!("error reading the token review: {error}")))?;
     let mut verified = read(&answer["status"])?;
@@ -96,7 +98,7 @@ async fn annotated(settings: &KubernetesConfig, account: &Verified) -> Result<Op
         return Err(failed(format!("{namespace}:{name} is not a valid service account name")));
     }
     let url = format!("{}/api/v1/namespaces/{namespace}/serviceaccounts/{name}", settings.host);
-    let answer = fetch::get_as(&url, &settings.ca, &settings.own).await.map_err(failed)?;
+    let answer = fetch::get_as(&url, &settings.ca, &settings.own).await.map_err(|error| failed(error.to_string()))?;
     let found: Value = serde_json::from_slice(&answer).map_err(|error| failed(error.to_string()))?;
     let given = found["metadata"]["annotations"][NAME].as_str().filter(|name| !name.is_empty());
     Ok(given.map(str::to_owned))
