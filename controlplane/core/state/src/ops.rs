@@ -52,9 +52,12 @@ impl State {
         }
     }
 
+    /// Runs a KV operation that reads keys or checks a condition. A successful check returns its entry without the
+    /// value. Write operations do nothing here.
     pub(crate) fn read_kv(&self, op: &KvOp) -> OpOutcome {
         let key = &op.key;
         let found = self.kv.entries.get(key);
+
         match op.verb {
             KvVerb::Get => {
                 let entry = found.ok_or_else(|| format!("key {key:?} doesn't exist"))?;
@@ -69,6 +72,7 @@ impl State {
                 let entries = self.kv.under(key);
                 Ok(entries.map(|(key, entry)| TxnResult::Kv { key: Arc::clone(key), entry: entry.clone() }).collect())
             }
+
             KvVerb::CheckIndex { index } => {
                 let entry = found.ok_or_else(|| format!("failed to check index, key {key:?} doesn't exist"))?;
                 let current = entry.modify_index;
@@ -93,6 +97,7 @@ impl State {
                 Ok(vec![without_value(key, entry)])
             }
             KvVerb::CheckNotExists if found.is_some() => Err(format!("key {key:?} exists")),
+
             KvVerb::CheckNotExists
             | KvVerb::Set
             | KvVerb::Cas { .. }

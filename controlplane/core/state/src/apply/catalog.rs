@@ -11,8 +11,10 @@ use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{ApplyError, CheckId, NodeName, Reply, ServiceId, ServiceName, Topic};
 
 use super::Txn;
+use crate::State;
 
 impl Txn {
+    /// Registers a node with its service instances and health checks, in that order.
     pub(super) fn register(&mut self, registration: &Registration) -> Result<Reply, ApplyError> {
         let node = &registration.node;
         if !registration.skip_node_update || !self.state.nodes.contains_key(&node.name) {
@@ -23,6 +25,7 @@ impl Txn {
             }
             self.put_node(node)?;
         }
+
         let name = &self.stored_node_name(&node.name);
         let mut ports = Vec::new();
         for instance in &registration.services {
@@ -34,9 +37,12 @@ impl Txn {
             }
             self.put_service(name, service);
         }
+
         for check in &registration.checks {
             let mut check = check.clone();
             check.node = name.clone();
+
+            // A TCP check of port 0 stands for the port that its instance has just been assigned.
             if let Some((_, port)) = ports.iter().find(|(id, _)| *id == check.service_id)
                 && let Some(host) = check.definition.tcp.strip_suffix(":0")
             {
@@ -61,26 +67,31 @@ impl Txn {
         Reply::Done
     }
 
+    /// Creates or updates a node. An unchanged node keeps its modify index and wakes no reader.
     pub(super) fn put_node(&mut self, node: &Node) -> Result<(), ApplyError> {
         if node.name.is_empty() {
             return Err(ApplyError::Refused("Must provide node".into()));
         }
+
         let former = self.state.nodes.get(&node.name);
         let has_same_case = |former: &Node| former.name.as_str() == node.name.as_str();
         if former.is_some_and(|former| *former.value == *node && has_same_case(&former.value)) {
             return Ok(());
         }
+
         if let Some(former) = former {
             self.state.derived.remove_node(&node.name, &former.value);
         }
         let create_index = former.map_or(self.index, |former| former.create_index);
         self.release_node_id(node)?;
+
         let stored = Indexed { value: Arc::new(node.clone()), create_index, modify_index: self.index };
         // Node names that differ only in case are equal. Replace the key of the table too, so that it has the same case
         // as on a restarted server.
         self.state.nodes.remove(&node.name);
         self.state.nodes.insert(node.name.clone(), stored);
         self.state.derived.add_node(&node.name, node);
+
         self.touch(Topic::Nodes);
         self.touch_node_and_instances(&node.name);
         Ok(())
@@ -109,90 +120,88 @@ impl Txn {
         Ok(())
     }
 
-    /// The service instance to register. If it needs ports from a range, it gets its former ports or the first free
-    /// ones.
+    /// Returns the instance to register, with a number for each port that is 0. An instance that registers again keeps
+    /// its previous numbers; otherwise it gets the first free ones of the registration's range.
     fn with_port(&self, node: &NodeName, registration: &ServiceRegistration) -> Result<Service, ApplyError> {
         let mut service = registration.service.clone();
         service.name = self.stored_service_name(service.name);
-        let Some((first, last)) = registration.port_range else { return Ok(service) };
+        let Some(range) = registration.port_range else { return Ok(service) };
+
         let former = self.state.services.get(&(node.clone(), service.id.clone())).map(|former| &former.value);
-        let mut own: BTreeSet<u16> = service.port_numbers().collect();
-        let mut assigned = |former: Option<u16>| match former.filter(|port| own.insert(*port)) {
-            Some(port) => Ok(port),
-            None => {
-                let free = self.state.unused_ports(node, (first, last)).find(|port| !own.contains(port)).ok_or_else(|| {
-                    ApplyError::Refused(format!(
-                        "Bad request: Invalid SidecarService: no port provided for sidecar_service and none left in the configured range [{first}, {last}]"
-                    ))
-                })?;
-                own.insert(free);
-                Ok(free)
-            }
-        };
+        let former_port = |name: &str| former.and_then(|former| former.port_named(name));
+        let mut ports = PortAllocator { state: &self.state, node, range, taken: service.port_numbers().collect() };
+
         if service.port == 0 {
-            let default = service.ports.iter().find(|port| port.default).map_or("", |port| &port.name);
-            let is_named = former.is_some_and(|former| !former.ports.is_empty());
-            let default = if is_named { default } else { "" };
-            service.port = assigned(former.and_then(|former| former.port_named(default)))?;
+            // The empty name stands for the only port of an instance without named ports.
+            let had_named_ports = former.is_some_and(|former| !former.ports.is_empty());
+            let name = match service.ports.iter().find(|port| port.default) {
+                Some(default) if had_named_ports => default.name.as_str(),
+                Some(_) | None => "",
+            };
+            service.port = ports.allocate(former_port(name))?;
         }
+
         for address in service.tagged_addresses.values_mut().filter(|address| address.port == 0) {
             address.port = service.port;
         }
         for port in service.ports.iter_mut().filter(|port| port.port == 0) {
-            port.port = if port.default {
-                service.port
-            } else {
-                assigned(former.and_then(|former| former.port_named(&port.name)))?
-            };
+            port.port = if port.default { service.port } else { ports.allocate(former_port(&port.name))? };
         }
         Ok(service)
     }
 
+    /// Creates or updates a service instance, with the indexes, virtual IPs and checks that depend on it. An unchanged
+    /// instance keeps its modify index and wakes no reader.
     pub(super) fn put_service(&mut self, node: &NodeName, service: Service) {
         let key = (node.clone(), service.id.clone());
-        let former = self.state.services.get(&key).cloned();
-        if former.as_ref().is_some_and(|former| *former.value == service) {
+        let former_row = self.state.services.get(&key).cloned();
+        let former = former_row.as_ref().map(|row| &*row.value);
+        if former == Some(&service) {
             return;
         }
-        if let Some(former) = &former {
-            self.touch_service(node, &former.value);
+
+        // The instance may move to another service, which affects both the old one and the new one.
+        if let Some(former) = former {
+            self.touch_service(node, former);
         }
         self.touch_service(node, &service);
-        self.state.derived.replace_service(node, former.as_ref().map(|former| &*former.value), Some(&service));
-        let renamed = former
-            .as_ref()
-            .is_some_and(|former| former.value.name != service.name || former.value.tags != service.tags);
-        let name = service.name.clone();
-        let tags = service.tags.clone();
-        let id = service.id.clone();
-        let create_index = former.as_ref().map_or(self.index, |former| former.create_index);
-        let service = Arc::new(service);
-        let destinations = former.iter().map(|former| &former.value).chain([&service]);
-        for destination in destinations.filter_map(|service| service.mesh_destination()) {
+        self.state.derived.replace_service(node, former, Some(&service));
+        let destinations = [former.and_then(Service::mesh_destination), service.mesh_destination()];
+        for destination in destinations.into_iter().flatten() {
             self.state.update_virtual_ip(destination);
             self.drop_invalid_chosen_ips(destination);
         }
-        self.state.services.insert(key, Indexed { value: service, create_index, modify_index: self.index });
-        if renamed {
-            self.rename_checks(node, &id, &name, &tags);
+
+        let row = Indexed::written(service, former_row.as_ref(), self.index);
+        let service = Arc::clone(&row.value);
+        self.state.services.insert(key, row);
+
+        // Each check holds a copy of its instance's name and tags.
+        if former.is_some_and(|former| former.name != service.name || former.tags != service.tags) {
+            self.rename_checks(node, &service.id, &service.name, &service.tags);
         }
     }
 
+    /// Removes a node with its sessions, instances, checks and coordinate.
     pub(super) fn remove_node(&mut self, node: &NodeName) {
         self.end_sessions_on(node);
         let gateways = self.gateways_of_agent(node);
+
         for id in self.state.services_on(node).map(|service| service.value.id.clone()).collect::<Vec<_>>() {
             self.remove_service(node, &id);
         }
         for id in self.state.checks_on(node).map(|check| check.value.id.clone()).collect::<Vec<_>>() {
             self.remove_check(node, &id);
         }
+
         if let Some(former) = self.state.nodes.remove(node) {
             self.state.derived.remove_node(node, &former.value);
             self.touch(Topic::Nodes);
             self.touch(Topic::Node(node.clone()));
             self.remove_coordinate(node);
         }
+
+        // The agent may register its mesh gateways again when it returns.
         self.state.departed_gateways.extend(gateways);
     }
 
@@ -263,5 +272,35 @@ impl Txn {
         for service in services {
             self.touch_instance(node, &service);
         }
+    }
+}
+
+/// Chooses the ports of one instance from an inclusive range.
+struct PortAllocator<'a> {
+    state: &'a State,
+    node: &'a NodeName,
+    range: (u16, u16),
+    /// The ports that the instance has so far.
+    taken: BTreeSet<u16>,
+}
+
+impl PortAllocator<'_> {
+    /// Takes the `preferred` port unless the instance already uses it, and otherwise the first free port of the node.
+    fn allocate(&mut self, preferred: Option<u16>) -> Result<u16, ApplyError> {
+        if let Some(port) = preferred
+            && self.taken.insert(port)
+        {
+            return Ok(port);
+        }
+
+        let Some(port) = self.state.unused_ports(self.node, self.range).find(|port| !self.taken.contains(port)) else {
+            let (first, last) = self.range;
+            return Err(ApplyError::Refused(format!(
+                "Bad request: Invalid SidecarService: no port provided for sidecar_service and none left in the \
+                 configured range [{first}, {last}]"
+            )));
+        };
+        self.taken.insert(port);
+        Ok(port)
     }
 }

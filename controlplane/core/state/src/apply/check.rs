@@ -25,7 +25,10 @@ impl Txn {
         Ok(Reply::Done)
     }
 
+    /// Creates or updates a health check. With `keep_status`, an existing check keeps its status and output. A critical
+    /// check invalidates the sessions that depend on it.
     pub(super) fn put_check(&mut self, mut check: Check, keep_status: bool) -> Result<(), ApplyError> {
+        // A service check carries a copy of its instance's name and tags.
         if !check.service_id.is_empty() {
             let service =
                 self.state.services.get(&(check.node.clone(), check.service_id.clone())).ok_or_else(|| {
@@ -35,21 +38,24 @@ impl Txn {
             check.service_name = service.value.name.clone();
             check.service_tags.clone_from(&service.value.tags);
         }
+
         let key = (check.node.clone(), check.id.clone());
         let former = self.state.checks.get(&key).cloned();
-        if let Some(former) = former.as_ref().filter(|_| keep_status) {
+        if keep_status && let Some(former) = &former {
             check.status = former.value.status;
             check.output.clone_from(&former.value.output);
         }
         if former.as_ref().is_some_and(|former| *former.value == check) {
             return Ok(());
         }
+
         if let Some(former) = &former {
             self.state.derived.remove_check(&former.value);
             self.touch_check(&former.value);
         }
         self.touch_check(&check);
         self.state.derived.add_check(&check);
+
         let is_critical = check.status == CheckStatus::Critical;
         self.state.checks.insert(key.clone(), Indexed::written(check, former.as_ref(), self.index));
         if is_critical {

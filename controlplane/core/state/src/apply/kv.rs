@@ -23,14 +23,17 @@ impl Txn {
         self.kv_write(op).map(Reply::Swapped)
     }
 
-    /// Performs a KV write. Returns whether its compare-and-set or lock condition held. The caller checks lock delays.
+    /// Performs a KV write. Returns `false`, and changes nothing, if its compare-and-set or lock condition fails. The
+    /// caller checks lock delays.
     pub(super) fn kv_write(&mut self, op: &KvOp) -> Result<bool, ApplyError> {
         let former = self.state.kv.entries.get(&op.key).cloned();
         let holder = former.as_ref().and_then(|former| former.value.session);
         let lock_index = former.as_ref().map_or(0, |former| former.value.lock_index);
         let modify_index = former.as_ref().map_or(0, |former| former.modify_index);
+
         // A KV write without a lock operation keeps the session that holds the lock, and resets the lock index.
         let plain = KvEntry { value: op.value.clone(), flags: op.flags, lock_index: 0, session: holder };
+
         match op.verb {
             KvVerb::Set => self.put_key(&op.key, plain),
             KvVerb::Cas { index } => {
@@ -43,6 +46,8 @@ impl Txn {
                 if !self.state.sessions.contains_key(&session) {
                     return Err(ApplyError::Refused(format!("invalid session \"{session}\"")));
                 }
+
+                // The lock index counts acquisitions, so it stays the same if the holder locks the key again.
                 let lock_index = match holder {
                     Some(holder) if holder == session => lock_index,
                     Some(_) => return Ok(false),
@@ -89,17 +94,20 @@ impl Txn {
         if mutant::active(Mutant::ApplyReadsClock) {
             entry.flags = clock();
         }
+
         let table = &mut self.state.kv;
         let former = table.entries.get(key);
         if former.is_some_and(|former| *former.value == entry) {
             return;
         }
+
         let create_index = former.map_or(self.index, |former| former.create_index);
         let holder = former.and_then(|former| former.value.session);
         if holder != entry.session {
             self.state.derived.remove_lock(key, holder);
             self.state.derived.add_lock(key, entry.session);
         }
+
         if table.graves.contains_key(key) {
             table.graves.remove(key);
         }

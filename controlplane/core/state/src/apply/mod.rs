@@ -57,73 +57,74 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
     Applied { state, reply, changed }
 }
 
-/// Like [`apply`]. Consecutive writes of keys copy the shared parts of the state only once.
+/// Like [`apply`], but changes `state` itself, so that consecutive KV writes copy its shared parts only once.
 pub fn apply_in_place(state: &mut State, index: u64, envelope: &Envelope) -> (Result<Reply, ApplyError>, Changes) {
+    // A retried request gets its first reply, and is not applied again.
     if let Some(reply) = state.requests.answer(envelope.id).or_else(|| state.requests.client_answer(&envelope.command))
     {
         state.index = index;
         return (reply, Changes::default());
     }
+
     let command = if let Command::Once { command, .. } = &envelope.command { command } else { &envelope.command };
     let begins_history = state.history.is_none() && state.level >= REVISIONS;
     let applied = if matches!(command, Command::Kv(_)) && !begins_history {
-        // A write of a key fails before it changes anything, and nothing else in the state depends on keys.
+        // A KV write fails before it changes anything, and nothing else depends on keys, so it needs no copy.
         let mut txn = Txn::new(std::mem::take(state), index, envelope);
         let reply = txn.run(&envelope.command);
         Applied { state: txn.state, reply, changed: Changes(txn.touched) }
     } else {
         in_transaction(state, index, envelope)
     };
+
     *state = applied.state;
     state.index = index;
     state.requests.remember(envelope, index, applied.reply.clone());
     (applied.reply, applied.changed)
 }
 
-/// Runs a command on a copy of the state, and updates all that depends on its changes.
-fn in_transaction(state: &State, index: u64, envelope: &Envelope) -> Applied {
-    let mut txn = Txn::new(state.clone(), index, envelope);
+/// Runs a command on a copy of the state, and updates everything that depends on its changes. If the command is
+/// refused, the copy is discarded.
+fn in_transaction(before: &State, index: u64, envelope: &Envelope) -> Applied {
+    let mut txn = Txn::new(before.clone(), index, envelope);
     let mut reply = txn.run(&envelope.command);
-    if reply.is_ok() && state.lacks_proof(envelope, &txn.state, &txn.touched) {
+    if reply.is_ok() && before.lacks_proof(envelope, &txn.state, &txn.touched) {
         reply = Err(ApplyError::Unproven);
     }
-    if txn.touched.contains(&Topic::Ca) || txn.touched.contains(&Topic::Peerings) {
-        txn.record_revoked_callers(state);
-    }
-    if txn.touched.iter().any(|topic| txn.state.begins_namespaces(topic)) {
-        txn.state.uses_namespaces = true;
-        txn.touch(Topic::Intentions(WILDCARD.into()));
-    }
-    txn.update_virtual_ips(state.level);
-    if txn.touched.contains(&Topic::Everything) || txn.state.has_other_destinations(state) {
-        txn.state.destinations_changed_at.0 = index;
-        txn.touch(Topic::MeshDestinations);
-    }
-    txn.state.touch_transparent(state, index, &mut txn.touched);
-    txn.touched.extend(txn.state.changed_acl_objects(state));
+    txn.update_dependent_data(before);
+
     let (mut after, mut changed) = match &reply {
         Ok(_) => (txn.state, Changes(txn.touched)),
-        Err(_) => (state.clone(), Changes::default()),
+        Err(_) => (before.clone(), Changes::default()),
     };
     after.index = index;
     if reply.is_err() && matches!(envelope.command, Command::RestoreCommit { .. }) {
         // Drop the chunks of a failed snapshot restore, which can use up to a gigabyte of memory.
         after.staged = None;
     }
-    for topic in &changed.0 {
-        if after.has_row(topic) {
-            after.touched.insert(topic.clone(), index);
-        } else if topic.is_about_other_clusters() {
-            after.federation.touched.insert(topic.clone(), index);
-        } else if matches!(topic, Topic::Instance(..)) && after.touched.contains_key(topic) {
-            after.touched.remove(topic);
+
+    after.record_topic_indexes(&changed);
+    after.record_narrow_topics(before, &mut changed);
+    after.record_revocations(before);
+    after.record_deletions(before, txn.revives, envelope.at);
+    after.record_revision(before, envelope, &changed);
+    Applied { state: after, reply, changed }
+}
+
+impl State {
+    /// Stores the current log index as the last change of each topic whose data do not carry that index themselves.
+    fn record_topic_indexes(&mut self, changed: &Changes) {
+        for topic in &changed.0 {
+            if self.has_row(topic) {
+                self.touched.insert(topic.clone(), self.index);
+            } else if topic.is_about_other_clusters() {
+                self.federation.touched.insert(topic.clone(), self.index);
+            } else if matches!(topic, Topic::Instance(..)) && self.touched.contains_key(topic) {
+                // The instance exists again, and has a modify index of its own.
+                self.touched.remove(topic);
+            }
         }
     }
-    after.record_narrow_topics(state, &mut changed);
-    after.record_revocations(state);
-    after.record_deletions(state, txn.revives, envelope.at);
-    after.record_revision(state, envelope, &changed);
-    Applied { state: after, reply, changed }
 }
 
 /// A command that is being applied: a copy of the state, and the topics that it has changed so far.
@@ -140,8 +141,10 @@ impl Txn {
         Self { state, index, at: envelope.at, touched: BTreeSet::new(), revives: Revives::None }
     }
 
+    /// Passes a command to its handler, unless another datacenter owns the data that it writes.
     fn run(&mut self, command: &Command) -> Result<Reply, ApplyError> {
         self.check_owner(command)?;
+
         match command {
             Command::Register(registration) => self.register(registration),
             Command::Deregister { node, target } => Ok(self.deregister(node, target)),
@@ -182,32 +185,7 @@ impl Txn {
             Command::RestoreCommit { id, chunks, sha256 } => self.restore_commit(*id, *chunks, sha256),
             // The raft state machine executes `Mark` and `Verify` itself; they do not change the state.
             Command::Mark | Command::Verify { .. } => Ok(Reply::Done),
-            Command::Level(level) => {
-                if self.state.level < REVOCATIONS && *level >= REVOCATIONS {
-                    self.touch(Topic::Cut(WILDCARD.into()));
-                }
-                if self.state.level < PEER_ROUTES && *level >= PEER_ROUTES && !self.state.federation.peerings.is_empty()
-                {
-                    self.touch(Topic::Peerings);
-                }
-                if self.state.level < RECOVERY && *level >= RECOVERY {
-                    self.state.recovery.has_older_peerings = self.state.touched_at(&Topic::Peerings) > 0;
-                }
-                self.state.record_creation(*level);
-
-                let had_revocable_leaves = self.state.has_revocable_leaves();
-                self.state.level = self.state.level.max(*level);
-                if *level >= SETTINGS
-                    && self.state.ca.is_some()
-                    && self.state.has_revocable_leaves() != had_revocable_leaves
-                {
-                    // A stored value has only now become valid, and the proxies need other certificates.
-                    self.touch(Topic::ConfigEntry(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME.to_owned()));
-                }
-
-                self.drop_keys_set_aside();
-                Ok(Reply::Done)
-            }
+            Command::Level(level) => Ok(self.raise_level(*level)),
             Command::DefaultPolicySet { policy, cas } => Ok(self.default_policy_set(*policy, *cas)),
             Command::JwtKeysSet { provider, fetched } => Ok(self.jwt_keys_set(provider, fetched)),
             Command::Federation(op) => self.federation(op),
@@ -217,6 +195,54 @@ impl Txn {
         }
     }
 
+    /// Raises the cluster's feature level, and wakes the readers whose answers depend on a newly enabled feature.
+    fn raise_level(&mut self, level: u32) -> Reply {
+        let former_level = self.state.level;
+        let enables = |feature: u32| former_level < feature && level >= feature;
+        if enables(REVOCATIONS) {
+            self.touch(Topic::Cut(WILDCARD.into()));
+        }
+        if enables(PEER_ROUTES) && !self.state.federation.peerings.is_empty() {
+            self.touch(Topic::Peerings);
+        }
+        if enables(RECOVERY) {
+            self.state.recovery.has_older_peerings = self.state.touched_at(&Topic::Peerings) > 0;
+        }
+
+        self.state.record_creation(level);
+        let had_revocable_leaves = self.state.has_revocable_leaves();
+        self.state.level = self.state.level.max(level);
+
+        if level >= SETTINGS && self.state.ca.is_some() && self.state.has_revocable_leaves() != had_revocable_leaves {
+            // A stored setting has only now become valid, so the proxies need new certificates.
+            self.touch(Topic::ConfigEntry(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME.to_owned()));
+        }
+        self.drop_keys_set_aside();
+        Reply::Done
+    }
+
+    /// Updates the data and the topics that follow from what the command has changed.
+    fn update_dependent_data(&mut self, before: &State) {
+        if self.touched.contains(&Topic::Ca) || self.touched.contains(&Topic::Peerings) {
+            self.record_revoked_callers(before);
+        }
+
+        if self.touched.iter().any(|topic| self.state.begins_namespaces(topic)) {
+            self.state.uses_namespaces = true;
+            self.touch(Topic::Intentions(WILDCARD.into()));
+        }
+
+        self.update_virtual_ips(before.level);
+        if self.touched.contains(&Topic::Everything) || self.state.has_other_destinations(before) {
+            self.state.destinations_changed_at.0 = self.index;
+            self.touch(Topic::MeshDestinations);
+        }
+
+        self.state.touch_transparent(before, self.index, &mut self.touched);
+        self.touched.extend(self.state.changed_acl_objects(before));
+    }
+
+    /// Marks a topic as changed, which wakes its readers once the new state is published.
     fn touch(&mut self, topic: Topic) {
         self.touched.insert(topic);
     }

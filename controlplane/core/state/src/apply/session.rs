@@ -48,10 +48,12 @@ impl Txn {
         self.state.derived.remove_session(&session);
         self.touch_session(&session);
         self.end_queries_of(id);
+
         let keys: Vec<Key> = {
             let held = self.state.derived.held.range((id, Key::from(""))..);
             held.take_while(|(holder, _)| *holder == id).map(|(_, key)| key.clone()).collect()
         };
+
         let delay = GoDuration(session.lock_delay.0.min(Session::LOCK_DELAY_MAX));
         for key in keys {
             match session.behavior {

@@ -18,23 +18,33 @@ impl Txn {
         let touched = self.touched.clone();
         let outcome = self.try_all(ops);
         if outcome.is_err() {
-            (self.state, self.touched) = (state, touched);
+            self.state = state;
+            self.touched = touched;
         }
         Reply::Txn(outcome)
     }
 
+    /// Runs all operations. The caller undoes their changes if any of them fails.
     fn try_all(&mut self, ops: &[TxnOp]) -> TxnOutcome {
-        let error = |(op, what): (usize, Option<String>)| what.map(|what| TxnError { op, what });
-        let errors: Vec<_> = ops.iter().map(|op| self.precheck(op)).enumerate().filter_map(error).collect();
+        let mut errors = Vec::new();
+        for (position, op) in ops.iter().enumerate() {
+            if let Some(what) = self.precheck(op) {
+                errors.push(TxnError { op: position, what });
+            }
+        }
         if !errors.is_empty() {
             return Err(errors);
         }
         if mutant::active(Mutant::ApplyInHashOrder) {
             return self.in_no_order(ops);
         }
+
+        // Config entries must fit together only after the last operation, so they are checked at the end.
         let before = ops.iter().any(TxnOp::is_config).then(|| self.state.clone());
         let results = gather(ops.iter().map(|op| self.try_op(op)))?;
-        before.map_or(Ok(()), |before| self.finish_config_ops(&before, ops))?;
+        if let Some(before) = before {
+            self.finish_config_ops(&before, ops)?;
+        }
         Ok(results)
     }
 
@@ -94,11 +104,11 @@ impl Txn {
 
     fn node_op(&mut self, verb: CatalogVerb, node: &Node) -> OpOutcome {
         let stale = |what: &str| Err(format!("failed to {what} node {:?}, {StaleIndex}", node.name));
-        let index = self.state.nodes.get(&node.name).map(|node| node.modify_index);
+        let modify_index = self.state.nodes.get(&node.name).map(|node| node.modify_index);
         match verb {
             CatalogVerb::Get => return self.state.read_node(node),
-            CatalogVerb::Cas { index: wanted } if wanted != index.unwrap_or(0) => return stale("set"),
-            CatalogVerb::DeleteCas { index: wanted } if Some(wanted) != index => return stale("delete"),
+            CatalogVerb::Cas { index } if index != modify_index.unwrap_or(0) => return stale("set"),
+            CatalogVerb::DeleteCas { index } if Some(index) != modify_index => return stale("delete"),
             CatalogVerb::Set | CatalogVerb::Cas { .. } => {
                 self.put_node(node).map_err(text)?;
                 return self.state.read_node(node);
@@ -108,18 +118,21 @@ impl Txn {
         Ok(vec![])
     }
 
+    /// Reads, writes or deletes a service instance in a transaction. Returns the stored instance, or nothing after a
+    /// deletion. A compare-and-set with index 0 requires that the instance does not exist.
     fn service_op(&mut self, verb: CatalogVerb, node: &NodeName, service: &Service) -> OpOutcome {
         let mut service = service.clone();
         if service.id.is_empty() {
             service.id = service.name.as_str().into();
         }
         let id = &service.id.clone();
+
         let stale = |what: &str| Err(format!("failed to {what} service {id:?} on node {node:?}, {StaleIndex}"));
-        let index = self.state.services.get(&(node.clone(), id.clone())).map(|service| service.modify_index);
+        let modify_index = self.state.services.get(&(node.clone(), id.clone())).map(|service| service.modify_index);
         match verb {
             CatalogVerb::Get => {}
-            CatalogVerb::Cas { index: wanted } if wanted != index.unwrap_or(0) => return stale("set"),
-            CatalogVerb::DeleteCas { index: wanted } if Some(wanted) != index => return stale("delete"),
+            CatalogVerb::Cas { index } if index != modify_index.unwrap_or(0) => return stale("set"),
+            CatalogVerb::DeleteCas { index } if Some(index) != modify_index => return stale("delete"),
             CatalogVerb::Set | CatalogVerb::Cas { .. } => {
                 if !self.state.nodes.contains_key(node) {
                     return Err("Missing node registration".into());
@@ -132,9 +145,12 @@ impl Txn {
                 return Ok(vec![]);
             }
         }
+
         self.state.read_service(node, id)
     }
 
+    /// Reads, writes or deletes a health check in a transaction. Returns the stored check, or nothing after a deletion.
+    /// A compare-and-set with index 0 requires that the check does not exist.
     fn check_op(&mut self, verb: CatalogVerb, check: &Check) -> OpOutcome {
         let mut check = check.clone();
         if check.id.is_empty() {
@@ -142,12 +158,13 @@ impl Txn {
         }
         let node = &check.node.clone();
         let id = &check.id.clone();
+
         let stale = |what: &str| Err(format!("failed to {what} check {id:?} on node {node:?}, {StaleIndex}"));
-        let index = self.state.checks.get(&(node.clone(), id.clone())).map(|check| check.modify_index);
+        let modify_index = self.state.checks.get(&(node.clone(), id.clone())).map(|check| check.modify_index);
         match verb {
             CatalogVerb::Get => {}
-            CatalogVerb::Cas { index: wanted } if wanted != index.unwrap_or(0) => return stale("set"),
-            CatalogVerb::DeleteCas { index: wanted } if Some(wanted) != index => return stale("delete"),
+            CatalogVerb::Cas { index } if index != modify_index.unwrap_or(0) => return stale("set"),
+            CatalogVerb::DeleteCas { index } if Some(index) != modify_index => return stale("delete"),
             CatalogVerb::Set | CatalogVerb::Cas { .. } => {
                 if !self.state.nodes.contains_key(node) {
                     return Err("Missing node registration".into());
@@ -159,6 +176,7 @@ impl Txn {
                 return Ok(vec![]);
             }
         }
+
         self.state.read_check(node, id)
     }
 

@@ -14,37 +14,49 @@ use super::Txn;
 impl Txn {
     /// Assigns and frees the automatic virtual IPs that depend on what the command has changed.
     pub(super) fn update_virtual_ips(&mut self, former_level: u32) {
-        let has_level = self.state.level >= MORE_VIRTUAL_IPS;
-        let former = self.state.virtual_ips.by_name.clone();
-        let has_other_links = self.touched.contains(&Topic::ConfigKind(Kind::TerminatingGateway));
-        if self.touched.contains(&Topic::Everything)
-            || (has_level && (has_other_links || former_level < MORE_VIRTUAL_IPS))
-        {
+        let has_feature = self.state.level >= MORE_VIRTUAL_IPS;
+        let former_ips = self.state.virtual_ips.by_name.clone();
+
+        // These changes can affect any service, so all addresses are checked.
+        let is_restore = self.touched.contains(&Topic::Everything);
+        let gateways_changed = self.touched.contains(&Topic::ConfigKind(Kind::TerminatingGateway));
+        let lacked_feature = former_level < MORE_VIRTUAL_IPS;
+        if is_restore || (has_feature && (gateways_changed || lacked_feature)) {
             self.state.derive_virtual_ips();
-        } else if has_level {
-            for topic in &self.touched {
-                if let Topic::Service(name) = topic {
-                    self.state.update_virtual_ip(name);
-                } else if let Topic::ConfigEntry(_, name) = topic {
-                    self.state.update_virtual_ip(&name.into());
-                } else if let Topic::Imported(origin, Listing::Connect(name)) = topic {
-                    self.state.update_imported_ip(&(origin.clone(), name.clone()));
-                }
-            }
+        } else if has_feature {
+            self.update_touched_virtual_ips();
         }
-        let current = &self.state.virtual_ips.by_name;
-        if has_level && !former.ptr_eq(current) {
-            let changed = former.diff(current).map(|item| match item {
-                DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. } => name,
-            });
-            self.touched.extend(changed.cloned().map(Topic::Connect));
+
+        // Wake the readers of each service whose address has changed.
+        let current_ips = &self.state.virtual_ips.by_name;
+        if has_feature && !former_ips.ptr_eq(current_ips) {
+            for difference in former_ips.diff(current_ips) {
+                let (DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. }) =
+                    difference;
+                self.touched.insert(Topic::Connect(name.clone()));
+            }
         }
     }
 
+    /// Updates the virtual IPs of the services whose instances or config entries the command has changed.
+    fn update_touched_virtual_ips(&mut self) {
+        for topic in &self.touched {
+            if let Topic::Service(name) = topic {
+                self.state.update_virtual_ip(name);
+            } else if let Topic::ConfigEntry(_, name) = topic {
+                self.state.update_virtual_ip(&name.into());
+            } else if let Topic::Imported(origin, Listing::Connect(name)) = topic {
+                self.state.update_imported_ip(&(origin.clone(), name.clone()));
+            }
+        }
+    }
+
+    /// Gives a service these manual addresses. The reply lists the services that have lost one of them.
     pub(super) fn virtual_ips_assign(&mut self, service: &ServiceName, addresses: &[IpAddr]) -> Reply {
         if !self.state.can_have_virtual_ips(service) {
             return Reply::Assigned(None);
         }
+
         let has_any = |(name, had): &(&ServiceName, &Vec<IpAddr>)| {
             *name != service && had.iter().any(|address| addresses.contains(address))
         };
@@ -55,6 +67,7 @@ impl Txn {
             left.retain(|address| !addresses.contains(address));
             self.set_chosen_ips(holder, left);
         }
+
         self.set_chosen_ips(service, addresses.to_vec());
         Reply::Assigned(Some(former_holders))
     }
