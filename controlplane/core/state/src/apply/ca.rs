@@ -18,35 +18,45 @@ use crate::Legacy;
 use crate::holders::{Holding, holder_text};
 use crate::{State, StateView};
 
-/// After how many leaves the records of deleted tokens are looked at.
+/// The records of deleted tokens are swept once per this many leaf certificates.
 const SWEEP_EVERY: u64 = 1024;
 
 impl Txn {
+    /// Replaces the state of the CA, if it still has the expected modify index. Unexpired revocations are kept.
     pub(super) fn ca_update(&mut self, expected_modify_index: u64, ca: &CaState) -> Result<Reply, ApplyError> {
         let former = self.state.ca.as_ref();
         if former.map_or(0, |former| former.modify_index) != expected_modify_index {
             return Err(ApplyError::Stale);
         }
+
         // A datacenter that becomes a secondary takes the trust domain of its primary.
         let of_primary = self.state.federation.primary_roots.as_ref().map(|roots| &roots.trust_domain);
         let is_joining = of_primary == Some(&ca.trust_domain);
-        if let Some(former) = former.filter(|former| former.value.trust_domain != ca.trust_domain && !is_joining) {
+        if let Some(former) = former
+            && former.value.trust_domain != ca.trust_domain
+            && !is_joining
+        {
             return Err(ApplyError::Refused(format!(
                 "the trust domain cannot be changed from {} to {}",
                 former.value.trust_domain, ca.trust_domain
             )));
         }
+
         // New root certificates get their serial numbers from the same counter as leaf certificates.
         let highest = ca.roots.iter().map(|root| root.serial_number).max().unwrap_or(0);
         self.state.serial = self.state.serial.max(highest);
+
         let mut ca = ca.clone();
-        ca.revoked.extend(former.into_iter().flat_map(|former| lasting(&former.value, self.at)));
+        if let Some(former) = former {
+            ca.revoked.extend(lasting(&former.value, self.at));
+        }
         self.state.ca = Some(Indexed::written(ca, former, self.index));
         self.touch(Topic::Ca);
         Ok(Reply::Done)
     }
 
-    /// Reserves the next serial number for a leaf certificate.
+    /// Reserves the next serial number for a leaf certificate that is valid `until` the given time. `holder` is the
+    /// accessor ID of the requesting token, which is recorded so that its certificates can be revoked later.
     pub(super) fn ca_issue(
         &mut self,
         service: &ServiceName,
@@ -59,15 +69,21 @@ impl Txn {
                 "CA is uninitialized and unable to sign certificates yet: no root certificate".into(),
             ));
         };
-        // The first leaf of a token in an upgraded cluster follows those that no record covers.
+
+        // The record with the nil ID stands for all leaves whose holder is unknown. In an upgraded cluster, such
+        // leaves may precede the first recorded one.
         let is_first = self.state.holdings.is_empty() && self.state.may_have(Legacy::UnrecordedLeaves);
-        if let Some(until) = until.filter(|_| is_first || !self.state.has_revocable_leaves()) {
-            let unnamed = self.state.holdings.entry(Uuid::nil()).or_default();
-            (unnamed.until, unnamed.root) = (unnamed.until.max(until), root);
+        if let Some(until) = until
+            && (is_first || !self.state.has_revocable_leaves())
+        {
+            let untracked = self.state.holdings.entry(Uuid::nil()).or_default();
+            untracked.until = untracked.until.max(until);
+            untracked.root = root;
         }
+
         if let Some(accessor) = holder {
             let revocation = StateView::untracked(&self.state).revoked().get(&holder_text(accessor));
-            if revocation.is_some_and(|one| one.until > self.at) {
+            if revocation.is_some_and(|revocation| revocation.until > self.at) {
                 return Err(ApplyError::Refused(
                     "the certificates of this token are revoked: use another token".into(),
                 ));
@@ -76,6 +92,7 @@ impl Txn {
             holding.services.insert(service.clone());
             holding.until = holding.until.max(until.unwrap_or_default());
         }
+
         self.state.serial += 1;
         if self.state.serial.is_multiple_of(SWEEP_EVERY) {
             self.sweep_holdings();
@@ -97,50 +114,76 @@ impl Txn {
         }
     }
 
-    /// Finds the services to which the holder of a newly revoked certificate may have open connections. Compares the tables, so that
-    /// no kind of command can be missed.
+    /// Records the services to which the holder of a newly revoked certificate may have open connections. Compares the
+    /// states before and after the command, so that no kind of command can be missed.
     pub(super) fn record_revoked_callers(&mut self, before: &State) {
-        let was = StateView::untracked(before);
-        let is = StateView::untracked(&self.state);
-        let new = Vec::from_iter(is.revoked().iter().filter(|(key, _)| !was.revoked().contains_key(*key)));
-        let callers = Vec::from_iter(new.iter().flat_map(|(_, revocation)| &revocation.services));
-        let has_new_of_peer = is.peers().iter().any(|(name, peer)| {
-            !peer.revoked.is_empty() && was.peer(name).is_some_and(|former| !peer.revoked.is_subset(&former.revoked))
+        let old = StateView::untracked(before);
+        let new = StateView::untracked(&self.state);
+        let added: Vec<_> = new.revoked().iter().filter(|(key, _)| !old.revoked().contains_key(*key)).collect();
+        let peer_has_revoked = new.peers().iter().any(|(name, peer)| {
+            !peer.revoked.is_empty() && old.peer(name).is_some_and(|former| !peer.revoked.is_subset(&former.revoked))
         });
-        if new.is_empty() && !has_new_of_peer && was.revoked().len() == is.revoked().len() {
+        if added.is_empty() && !peer_has_revoked && old.revoked().len() == new.revoked().len() {
             return;
         }
-        let admits = |service: &ServiceName| {
-            let rules = Vec::from_iter(is.grants_to(service).into_iter().chain(is.enforced_intentions_to(service)));
-            let allows = |rule: &Intention| rule.rule != Rule::Action(Action::Deny);
-            let may_call = |caller: &&ServiceName| {
-                let deciding = rules.iter().find(|rule| rule.source_peer.is_empty() && rule.source.covers(caller));
-                caller.is_wildcard() || deciding.map_or(is.default_policy() != Some(DefaultPolicy::Deny), allows)
-            };
-            callers.iter().any(may_call) || (has_new_of_peer && !is.consumers_of(service).is_empty())
-        };
-        let services: BTreeSet<_> =
-            is.registered_services().map(|one| one.proxy_identity().unwrap_or(&one.name)).collect();
-        let linked = is
-            .documents::<ServiceDefaults>()
-            .filter(|one| one.destination.is_some())
-            .map(|one| ServiceName::from(&one.name));
-        let reached = Vec::from_iter(services.into_iter().cloned().chain(linked).filter(admits));
-        self.state.revoked_callers.extend(reached.into_iter().map(|service| (service, self.index)));
+
+        // A revoked caller at a peer may have reached any exported service.
+        let revoked_callers: Vec<_> = added.iter().flat_map(|(_, revocation)| &revocation.services).collect();
+        let mut reachable = callable_services(&new);
+        reachable.retain(|service| {
+            admits_any(&new, service, &revoked_callers) || (peer_has_revoked && !new.consumers_of(service).is_empty())
+        });
+
+        for service in reachable {
+            self.state.revoked_callers.insert(service, self.index);
+        }
         self.touch(Topic::Intentions(WILDCARD.into()));
     }
 }
 
 /// The revocations that have not ended.
 fn lasting(ca: &CaState, now: Timestamp) -> impl Iterator<Item = (String, Revocation)> {
-    ca.revoked.iter().filter(move |(_, one)| one.until > now).map(|(key, one)| (key.clone(), one.clone()))
+    let unexpired = ca.revoked.iter().filter(move |(_, revocation)| revocation.until > now);
+    unexpired.map(|(key, revocation)| (key.clone(), revocation.clone()))
+}
+
+/// The registered services, and the external destinations that `service-defaults` entries declare.
+fn callable_services(view: &StateView<'_>) -> BTreeSet<ServiceName> {
+    let mut names = BTreeSet::new();
+    for service in view.registered_services() {
+        names.insert(service.proxy_identity().unwrap_or(&service.name).clone());
+    }
+    for defaults in view.documents::<ServiceDefaults>() {
+        if defaults.destination.is_some() {
+            names.insert(ServiceName::from(&defaults.name));
+        }
+    }
+    names
+}
+
+/// Whether any of the callers may be allowed to connect to a service. In case of doubt, the answer is yes.
+fn admits_any(view: &StateView<'_>, service: &ServiceName, callers: &[&ServiceName]) -> bool {
+    let mut rules: Vec<Intention> = view.grants_to(service);
+    rules.extend(view.enforced_intentions_to(service));
+
+    callers.iter().any(|caller| {
+        if caller.is_wildcard() {
+            return true;
+        }
+        match rules.iter().find(|rule| rule.source_peer.is_empty() && rule.source.covers(caller)) {
+            Some(deciding) => deciding.rule != Rule::Action(Action::Deny),
+            None => view.default_policy() != Some(DefaultPolicy::Deny),
+        }
+    })
 }
 
 impl State {
-    /// Keeps in a restored state what the replaced one knows about revocations. No distrusted root comes back.
+    /// Carries the revocations of the replaced state into this restored one, so that a restore brings back no revoked
+    /// certificate or root.
     pub(super) fn keep_revocations(&mut self, former: &Self, now: Timestamp) {
         self.revoked_callers = former.revoked_callers.clone();
         self.holdings.extend(former.holdings.clone());
+
         let Some((restored, present)) = self.ca.as_mut().zip(former.ca.as_ref()) else { return };
         if restored.value.roots.iter().any(|root| present.value.revoked.contains_key(&root.id)) {
             restored.value = Arc::clone(&present.value);

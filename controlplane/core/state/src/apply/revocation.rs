@@ -14,22 +14,29 @@ use crate::diff::differences;
 use crate::state::State;
 
 impl State {
-    /// Compares the tables, so that no kind of command can be missed.
+    /// Stores the current log index for each destination that may have lost a caller. Compares the states before and
+    /// after the command, so that no kind of command can be missed.
     pub(super) fn record_revocations(&mut self, before: &Self) {
-        let has_other_default = self.default_policy != before.default_policy;
-        if self.level < REVOCATIONS || (self.config.ptr_eq(&before.config) && !has_other_default) {
+        let default_changed = self.default_policy != before.default_policy;
+        if self.level < REVOCATIONS || (self.config.ptr_eq(&before.config) && !default_changed) {
             return;
         }
+
         let destination = |(kind, name): &(Kind, String)| kind.destination(name);
-        let mut names: BTreeSet<_> =
+        let mut affected: BTreeSet<_> =
             differences(&before.config, &self.config).filter_map(|(key, ..)| destination(key)).collect();
-        let any = StateView::untracked(before).any_caller();
-        if has_other_default || names.iter().any(ServiceName::is_wildcard) {
-            names.extend(self.config.keys().filter_map(destination).chain(self.revocations.keys().cloned()));
-            names.extend([WILDCARD.into(), any.clone()]);
+        let any_caller = StateView::untracked(before).any_caller();
+        if default_changed || affected.iter().any(ServiceName::is_wildcard) {
+            // Such a change can affect every destination.
+            affected.extend(self.config.keys().filter_map(destination));
+            affected.extend(self.revocations.keys().cloned());
+            affected.extend([WILDCARD.into(), any_caller.clone()]);
         }
-        let (revoked, kept): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| revokes(before, self, &any, name));
+
+        let (revoked, kept): (Vec<_>, Vec<_>) =
+            affected.into_iter().partition(|name| revokes(before, self, &any_caller, name));
         if revoked.iter().any(ServiceName::is_wildcard) {
+            // A destination without a row inherits the wildcard's index, so pin those that have lost no caller.
             for name in kept {
                 let former = StateView::untracked(before).last_revocation(&name);
                 self.revocations.entry(name).or_insert(former.unwrap_or(0));
@@ -63,7 +70,7 @@ impl Callers {
     fn of(state: &State, destination: &ServiceName) -> Self {
         let view = StateView::untracked(state);
         let mut callers = Self { named: BTreeMap::new(), has_wildcards: false, others: None };
-        for intention in view.enforced_intentions_to(destination).into_iter().filter(|one| !one.is_partial_grant()) {
+        for intention in view.enforced_intentions_to(destination).into_iter().filter(|rule| !rule.is_partial_grant()) {
             let allows = intention.rule == Rule::Action(Action::Allow) && intention.jwt.is_none();
             if callers.admits(&intention.source).is_none() {
                 callers.has_wildcards |= intention.source.is_wildcard();
@@ -73,11 +80,21 @@ impl Callers {
         Self { others: view.default_policy().map(|policy| policy == DefaultPolicy::Allow), ..callers }
     }
 
+    /// Whether a caller may connect, by its own rule, the narrowest wildcard, or the default policy.
     fn admits(&self, caller: &ServiceName) -> Option<bool> {
-        let of_wildcard = || {
-            let mut rules = caller.with_wildcards().skip(1).filter(|name| name.covers(caller));
-            rules.find_map(|name| self.named.get(&name))
-        };
-        self.named.get(caller).or_else(|| self.has_wildcards.then(of_wildcard)?).copied().or(self.others)
+        if let Some(allows) = self.named.get(caller) {
+            return Some(*allows);
+        }
+
+        if self.has_wildcards {
+            for wildcard in caller.with_wildcards().skip(1) {
+                if wildcard.covers(caller)
+                    && let Some(allows) = self.named.get(&wildcard)
+                {
+                    return Some(*allows);
+                }
+            }
+        }
+        self.others
     }
 }

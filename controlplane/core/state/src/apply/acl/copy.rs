@@ -25,12 +25,16 @@ impl Txn {
     /// Stores the copy of a token. It replaces a token of this datacenter that has the same accessor ID or secret.
     pub(in crate::apply) fn copy_token(&mut self, token: &Indexed<Token>) {
         let accessor = token.value.accessor;
-        let same_secret = self.state.derived.tokens.get(&token.value.secret).copied();
-        same_secret.into_iter().chain([accessor]).for_each(|former| self.remove_token(former));
-        // Whoever gets this state by a promotion or a snapshot must not be able to bootstrap its ACLs again.
+        if let Some(&with_same_secret) = self.state.derived.tokens.get(&token.value.secret) {
+            self.remove_token(with_same_secret);
+        }
+        self.remove_token(accessor);
+
+        // A cluster that inherits this state by a promotion or a snapshot must refuse another ACL bootstrap.
         if self.state.acl.bootstrapped_at == 0 && accessor != Token::ANONYMOUS {
             self.state.acl.bootstrapped_at = self.index;
         }
+
         self.state.derived.add_token(&token.value);
         self.state.acl.tokens.insert(accessor, token.clone());
         self.touch_acl(AclTable::Tokens);

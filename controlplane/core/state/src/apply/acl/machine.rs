@@ -31,6 +31,8 @@ impl Txn {
         Ok(())
     }
 
+    /// Uses up a join token and admits its machine, which replaces any earlier machine of that node name. Creates the
+    /// ACL token of its agent, with the ID `accessor`. A retry of a successful join changes nothing.
     fn machine_join(
         &mut self,
         secret: SecretHash,
@@ -41,9 +43,17 @@ impl Txn {
         let node = &request.node;
         let view = StateView::new(&self.state);
         let Some(grant) = view.check_machine_join(&secret, request, self.at)? else { return Ok(()) };
-        let kept = request.service_tokens.iter().filter(|(name, _)| grant.services.contains_key(*name));
-        let kept = kept.filter_map(|(name, hash)| Some((name.clone(), (view.service_token(node, name, hash)?, *hash))));
-        let kept = kept.collect();
+
+        // A machine that joins again keeps the service tokens that it presents, if the new grant covers them.
+        let mut kept_tokens = BTreeMap::new();
+        for (service, token_secret) in &request.service_tokens {
+            if grant.services.contains_key(service)
+                && let Some(token_accessor) = view.service_token(node, service, token_secret)
+            {
+                kept_tokens.insert(service.clone(), (token_accessor, *token_secret));
+            }
+        }
+
         let machine = Machine {
             root: request.root.clone(),
             join_token: secret,
@@ -54,32 +64,37 @@ impl Txn {
         };
         self.state.acl.machine_grants.remove(node);
         self.remove_machine(node);
+
         let identities = machine.agent_identities(node, datacenter);
-        self.machine_token((accessor, request.agent_token), format!("Agent of the machine {node}"), identities)?;
+        self.machine_token(accessor, request.agent_token, format!("Agent of the machine {node}"), identities)?;
         self.state.acl.machines.insert(node.clone(), machine);
-        self.machine_issue(node, &request.root, &kept)
+        self.machine_issue(node, &request.root, &kept_tokens)
     }
 
+    /// Creates or replaces the ACL tokens of a machine's services.
     fn machine_issue(&mut self, node: &NodeName, root: &str, tokens: &BTreeMap<String, (Uuid, SecretHash)>) -> Changed {
         let machine = self.state.acl.machines.get(node).filter(|machine| machine.root == root);
         let mut machine = machine.cloned().ok_or_else(|| format!("the machine {node} was removed"))?;
-        for (service, token) in tokens {
+
+        for (service, &(accessor, secret)) in tokens {
             if !machine.services.contains_key(service) {
                 return Err(format!("the join token of the machine {node} did not name the service {service}"));
             }
-            if let Some(former) = machine.service_tokens.insert(service.clone(), token.0) {
+            if let Some(former) = machine.service_tokens.insert(service.clone(), accessor) {
                 self.remove_token_of(node, former);
             }
             let description = format!("Service {service} on the machine {node}");
-            self.machine_token(*token, description, machine.service_identities(service))?;
+            self.machine_token(accessor, secret, description, machine.service_identities(service))?;
         }
+
         self.state.acl.machines.insert(node.clone(), machine);
         Ok(())
     }
 
     fn machine_token(
         &mut self,
-        (accessor, secret): (Uuid, SecretHash),
+        accessor: Uuid,
+        secret: SecretHash,
         description: String,
         identities: Identities,
     ) -> Changed {
@@ -92,8 +107,8 @@ impl Txn {
 
     /// Removes the machine whose agent has this token. Otherwise the agent would get new tokens for its services.
     pub(super) fn remove_machine_of(&mut self, accessor: Uuid) {
-        let found = self.state.acl.machines.iter().find(|(_, machine)| machine.agent_token == accessor);
-        if let Some(node) = found.map(|(node, _)| node.clone()) {
+        let machine = self.state.acl.machines.iter().find(|(_, machine)| machine.agent_token == accessor);
+        if let Some(node) = machine.map(|(node, _)| node.clone()) {
             self.remove_machine(&node);
         }
     }
@@ -107,9 +122,13 @@ impl Txn {
                 self.remove_node(&node);
             }
         }
+
         self.state.acl.machines = former.acl.machines.clone();
-        let accessors =
-            former.acl.machines.values().flat_map(|one| one.service_tokens.values().chain([&one.agent_token]));
+        let accessors = former
+            .acl
+            .machines
+            .values()
+            .flat_map(|machine| machine.service_tokens.values().chain([&machine.agent_token]));
         for token in accessors.filter_map(|accessor| former.acl.tokens.get(accessor)) {
             self.put_token(Token::clone(&token.value));
         }
@@ -122,9 +141,11 @@ impl Txn {
         }
     }
 
-    /// The leaves of the token stay with the machine, whose removal revokes them.
+    /// Removes a machine's token. Its leaf certificates pass to the machine, whose removal revokes them.
     fn remove_token_of(&mut self, node: &NodeName, accessor: Uuid) {
-        self.state.holdings.get_mut(&accessor).into_iter().for_each(|holding| holding.machine = Some(node.clone()));
+        if let Some(holding) = self.state.holdings.get_mut(&accessor) {
+            holding.machine = Some(node.clone());
+        }
         self.remove_token(accessor);
     }
 }

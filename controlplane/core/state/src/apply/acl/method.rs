@@ -42,10 +42,12 @@ impl Txn {
             return;
         }
         self.touch_acl(AclTable::Methods);
+
         let rules = self.state.acl.rules.iter().filter(|(_, rule)| rule.value.auth_method == name);
         for id in rules.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.rule_delete(id);
         }
+
         // The global tokens of a secondary datacenter come from the primary, whose auth method may have the same name.
         let is_own = |token: &Token| token.local || !self.state.is_secondary();
         let tokens = self.state.acl.tokens.iter();
@@ -68,6 +70,7 @@ impl Txn {
             }
             Some(_) => {}
         }
+
         stored.validate()?;
         if !self.state.acl.methods.contains_key(&stored.auth_method) {
             return Err(format!("cannot find auth method with name {:?}", stored.auth_method));

@@ -19,12 +19,14 @@ use super::Txn;
 type Changed = Result<(), String>;
 
 impl Txn {
+    /// Passes an ACL operation to its handler. The handler's error message becomes the reason of the refusal.
     pub(super) fn acl(&mut self, op: &AclOp) -> Result<Reply, ApplyError> {
         let refused = ApplyError::Refused;
         // Older versions have refused such identities only here, so a log may contain them.
         if self.state.level < NAMESPACES && !matches!(op, AclOp::PolicySet { .. }) && op.has_namespaces() {
             return Err(refused("an identity in a namespace needs a higher feature level".to_owned()));
         }
+
         match op {
             AclOp::Establish { anonymous, initial } => self.establish(anonymous, initial.as_deref()),
             AclOp::Bootstrap { token, reset } => self.bootstrap(token, *reset).map_err(refused)?,
@@ -55,22 +57,28 @@ impl Txn {
 
     /// Replaces links to ACL policies by links with the policies' IDs, without duplicates.
     fn policy_links(&self, links: &[Link], missing: impl Fn(&Link) -> String) -> Result<Vec<Link>, String> {
-        stored_links(links, missing, |link| {
-            if link.id.is_nil() {
-                return self.state.policy_id(&link.name);
-            }
-            let is_known = Policy::builtin_by_id(link.id).is_some() || self.state.acl.policies.contains_key(&link.id);
-            is_known.then_some(link.id)
-        })
+        stored_links(links, missing, |link| self.linked_policy(link))
     }
 
     fn role_links(&self, links: &[Link], missing: impl Fn(&Link) -> String) -> Result<Vec<Link>, String> {
-        stored_links(links, missing, |link| {
-            if link.id.is_nil() {
-                return self.state.derived.role_names.get(&link.name).copied();
-            }
-            self.state.acl.roles.contains_key(&link.id).then_some(link.id)
-        })
+        stored_links(links, missing, |link| self.linked_role(link))
+    }
+
+    /// The ID of the existing policy to which a link refers by ID or by name.
+    fn linked_policy(&self, link: &Link) -> Option<uuid::Uuid> {
+        if link.id.is_nil() {
+            return self.state.policy_id(&link.name);
+        }
+        let exists = Policy::builtin_by_id(link.id).is_some() || self.state.acl.policies.contains_key(&link.id);
+        exists.then_some(link.id)
+    }
+
+    /// The ID of the existing role to which a link refers by ID or by name.
+    fn linked_role(&self, link: &Link) -> Option<uuid::Uuid> {
+        if link.id.is_nil() {
+            return self.state.derived.role_names.get(&link.name).copied();
+        }
+        self.state.acl.roles.contains_key(&link.id).then_some(link.id)
     }
 }
 

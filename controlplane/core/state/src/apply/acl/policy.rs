@@ -7,14 +7,16 @@ use super::{Changed, put, release_name};
 use crate::apply::Txn;
 
 impl Txn {
+    /// Creates or updates an ACL policy. Its name must be unique, and built-in policies cannot be changed.
     pub(super) fn policy_set(&mut self, policy: &Policy, create: bool) -> Changed {
         if let Some(builtin) = Policy::builtin_by_id(policy.id) {
             return Err(format!("Changing the Rules for the builtin {} policy is not permitted", builtin.name));
         }
-        let former = self.state.acl.policies.get(&policy.id).map(|former| former.value.name.clone());
-        if former.is_none() && !create {
+        let former_name = self.state.acl.policies.get(&policy.id).map(|former| former.value.name.clone());
+        if former_name.is_none() && !create {
             return Err(format!("cannot find policy {}", policy.id));
         }
+
         policy.validate_name()?;
         // Validate the rules of an ACL policy here at feature level 0 only. From level 1 on, the server does this
         // before it proposes the policy.
@@ -26,6 +28,8 @@ impl Txn {
                     .to_owned()
             }));
         }
+
+        // Consul's messages for a creation and an update differ in their capitals.
         if self.state.policy_id(&policy.name).is_some_and(|other| other != policy.id) {
             return Err(if create {
                 format!("Invalid Policy: A Policy with Name {:?} already exists", policy.name)
@@ -33,8 +37,9 @@ impl Txn {
                 format!("Invalid Policy: A policy with name {:?} already exists", policy.name)
             });
         }
-        if let Some(former) = former {
-            self.state.derived.policy_names.remove(&former);
+
+        if let Some(former_name) = former_name {
+            self.state.derived.policy_names.remove(&former_name);
         }
         self.state.derived.policy_names.insert(policy.name.clone(), policy.id);
         if put(&mut self.state.acl.policies, policy.id, policy.clone(), self.index) {

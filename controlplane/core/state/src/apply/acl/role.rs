@@ -7,11 +7,13 @@ use super::{Changed, no_such, put, release_name};
 use crate::apply::Txn;
 
 impl Txn {
+    /// Creates or updates an ACL role. Its name must be unique, and the policies that it links must exist.
     pub(super) fn role_set(&mut self, role: &Role, create: bool) -> Changed {
-        let former = self.state.acl.roles.get(&role.id).map(|former| former.value.name.clone());
-        if former.is_none() && !create {
+        let former_name = self.state.acl.roles.get(&role.id).map(|former| former.value.name.clone());
+        if former_name.is_none() && !create {
             return Err(format!("cannot find role {}", role.id));
         }
+
         role.validate_name()?;
         if self.state.derived.role_names.get(&role.name).is_some_and(|other| *other != role.id) {
             return Err(if create {
@@ -20,14 +22,17 @@ impl Txn {
                 format!("Invalid Role: A role with name {:?} already exists", role.name)
             });
         }
+
+        // Store the links by ID, so that a policy can be renamed.
         let mut stored = role.clone();
         stored.policies = self.policy_links(&role.policies, |link| {
             if link.id.is_nil() { no_such("policy", link) } else { format!("No such policy with ID: {}", link.id) }
         })?;
         stored.identities.validate("role", false)?;
         stored.identities.normalize();
-        if let Some(former) = former {
-            self.state.derived.role_names.remove(&former);
+
+        if let Some(former_name) = former_name {
+            self.state.derived.role_names.remove(&former_name);
         }
         self.state.derived.role_names.insert(stored.name.clone(), stored.id);
         if put(&mut self.state.acl.roles, stored.id, stored, self.index) {

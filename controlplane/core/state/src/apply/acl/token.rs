@@ -68,10 +68,13 @@ impl Txn {
         Ok(token.clone())
     }
 
+    /// Merges an update into the stored token, which must not have expired. The secret, locality, auth method and
+    /// expiration time cannot change.
     fn updated_token(&self, token: &Token) -> Result<Token, String> {
         let accessor = token.accessor;
         let former = self.state.acl.tokens.get(&accessor).filter(|former| !former.value.is_expired(self.at));
         let former = &former.ok_or_else(|| format!("Cannot find token \"{accessor}\""))?.value;
+
         if !token.secret.is_empty() && token.secret != former.secret {
             return Err("Changing a tokens SecretID is not permitted".to_owned());
         }
@@ -84,10 +87,11 @@ impl Txn {
         if token.expires.is_some() && token.expires != former.expires {
             return Err(format!("Cannot change expiration time of {accessor}"));
         }
+
+        let sealed_secret = if token.sealed_secret.is_empty() { &former.sealed_secret } else { &token.sealed_secret };
         Ok(Token {
             secret: former.secret,
-            sealed_secret: if token.sealed_secret.is_empty() { &former.sealed_secret } else { &token.sealed_secret }
-                .clone(),
+            sealed_secret: sealed_secret.clone(),
             auth_method: former.auth_method.clone(),
             expires: former.expires,
             created: former.created,
@@ -102,15 +106,13 @@ impl Txn {
         if !self.state.acl.methods.contains_key(&token.auth_method) {
             return Err(ErrorCode::AclNotFound.into());
         }
+
         let mut stored = token.clone();
-        let each = |links: &[Link]| links.iter().map(|link| vec![link.clone()]).collect::<Vec<_>>();
-        let roles = each(&token.roles).into_iter().filter_map(|link| self.role_links(&link, |_| String::new()).ok());
-        stored.roles = roles.flatten().collect();
-        let policies =
-            each(&token.policies).into_iter().filter_map(|link| self.policy_links(&link, |_| String::new()).ok());
-        stored.policies = policies.flatten().collect();
+        stored.roles = token.roles.iter().filter_map(|link| self.linked_role(link)).map(Link::to).collect();
+        stored.policies = token.policies.iter().filter_map(|link| self.linked_policy(link)).map(Link::to).collect();
         stored.identities.validate("token", false)?;
         stored.identities.normalize();
+
         let identities = &stored.identities;
         let has_identity =
             !(identities.services.is_empty() && identities.nodes.is_empty() && identities.templates.is_empty());
