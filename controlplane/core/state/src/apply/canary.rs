@@ -14,18 +14,21 @@ pub(super) fn concerns_canary(kind: Kind) -> bool {
 }
 
 impl Txn {
-    /// The entry as a write of this datacenter stores it.
+    /// The entry as this datacenter stores it. A canary that is written without progress inherits it from the stored
+    /// one; other kinds of entries are unchanged.
     pub(super) fn with_progress(&self, entry: &ConfigEntry) -> ConfigEntry {
         let Some(mut canary) = entry.document::<Canary>().cloned() else { return entry.clone() };
+
         if let Some(progress) = &mut canary.progress {
-            progress
-                .events
-                .iter_mut()
-                .filter(|event| event.revision == 0)
-                .for_each(|event| (event.at, event.revision) = (self.at, self.index));
+            // New events get the time and the index of this log entry.
+            for event in progress.events.iter_mut().filter(|event| event.revision == 0) {
+                event.at = self.at;
+                event.revision = self.index;
+            }
         } else if let Some(stored) = StateView::untracked(&self.state).document(&canary.name) {
             if canary.continues(stored) {
-                (canary.progress, canary.promotions) = (stored.progress.clone(), stored.promotions.clone());
+                canary.progress = stored.progress.clone();
+                canary.promotions = stored.promotions.clone();
             } else if canary.promotions.is_empty() {
                 canary.promotions = stored.all_promotions();
             }
@@ -33,17 +36,20 @@ impl Txn {
         canary.into()
     }
 
-    /// Runs after all operations of a write that has named this entry.
+    /// Adjusts a service's canary after a write of one of the service's entries, or refuses that write. Runs after all
+    /// operations of the write.
     pub(super) fn fit_canary(&mut self, before: &State, kind: Kind, name: &str) -> Result<(), ApplyError> {
         if !concerns_canary(kind) {
             return Ok(());
         }
         self.take_back_written_routes(before, name);
+
         let former = StateView::untracked(before).document::<Canary>(name);
         let written = self.state.written_routes(name);
         let Some(canary) = StateView::untracked(&self.state).document::<Canary>(name) else {
             return former.map_or(Ok(()), |former| self.end_promotions(before, former));
         };
+
         // Servers write the progress together with the entries that it belongs to, as in a rollback.
         let is_by_servers = canary.progress.is_some() && former.is_none_or(|former| former.progress != canary.progress);
         let was = if is_by_servers { written } else { before.written_routes(name) };
@@ -52,16 +58,20 @@ impl Txn {
         Ok(())
     }
 
-    /// Deletes a canary that may have moved calls for good. They return only if a folder or a resource says where they belong.
+    /// Handles the deletion of a canary whose promotions have moved traffic. The traffic returns to the written routes
+    /// only if an applied folder or a Kubernetes resource declares the canary.
     fn end_promotions(&mut self, before: &State, deleted: &Canary) -> Result<(), ApplyError> {
         let name = &deleted.name;
         let is_declared = [MARK, KUBERNETES_OWNER].iter().any(|key| deleted.meta.contains_key(*key));
         let rest = Canary { promotions: deleted.all_promotions(), ..deleted.settings() };
         let written = self.state.written_routes(name);
         let rest = rest.after_write(before.written_routes(name), written).map_err(ApplyError::refused)?;
-        let Some((why, splitter)) = rest.unwritten(written).zip(rest.splitter(written)).filter(|_| !is_declared) else {
+        if is_declared {
             return Ok(());
-        };
+        }
+
+        let Some(why) = rest.unwritten(written) else { return Ok(()) };
+        let Some(splitter) = rest.splitter(written) else { return Ok(()) };
         if StateView::untracked(&self.state).resolve(&KEEP_PROMOTED_CANARIES).value {
             return Err(ApplyError::Refused(format!("{why}, and then delete the canary")));
         }
@@ -70,50 +80,75 @@ impl Txn {
         Ok(())
     }
 
-    /// Keeps the canaries of a snapshot from going on by themselves: a person may have aborted them since.
+    /// Stops the unfinished canaries of a restored snapshot, because an operator may have aborted them since. `is_own`
+    /// says whether the snapshot comes from this cluster.
     pub(super) fn hold_restored_canaries(&mut self, former: &State, is_own: bool) {
-        let all = StateView::untracked(&self.state).documents::<Canary>();
-        for mut canary in Vec::from_iter(all.filter(|canary| !canary.phase().has_ended()).cloned()) {
-            let later = former.splits_in_effect(&canary.name);
-            let progress: &mut Progress = canary.progress.get_or_insert_default();
+        let canaries = StateView::untracked(&self.state).documents::<Canary>();
+        let unfinished: Vec<_> = canaries.filter(|canary| !canary.phase().has_ended()).cloned().collect();
+
+        for canary in unfinished {
+            let former_splits = former.splits_in_effect(&canary.name);
+            let routing = canary.progress.as_ref().and_then(|progress| progress.routing.as_ref());
             let was_rolled_back =
-                is_own && progress.routing.as_ref().is_some_and(|it| it.share(&later).is_none_or(|share| share == 0));
-            // The figures from before the restore must not count.
-            (progress.since, progress.follows_step) = (self.at, false);
-            if progress.routing.is_none() {
-                progress.enter(Phase::NotStarted, "a snapshot was restored: start it with \"weft canary start\"");
-            } else if was_rolled_back {
-                progress.step = None;
-                progress.enter(Phase::Paused, "a snapshot was restored while its new version had no calls");
-            } else {
-                progress.enter(Phase::Paused, "a snapshot was restored");
-            }
-            if was_rolled_back && let Some(routing) = progress.routing.as_mut().filter(|it| !it.is_derived) {
-                let name = canary.name.clone();
-                let view = StateView::untracked(&self.state);
-                let splitter = routing.split(&name, view.document(&name), Phase::Paused, None);
-                let routing = routing.clone();
-                self.write_routes(&name, splitter, routing.route(&canary, view.document(&name), None));
-            }
-            self.put_config(self.with_progress(&canary.into()));
+                is_own && routing.is_some_and(|routing| routing.share(&former_splits).unwrap_or(0) == 0);
+            self.hold_canary(canary, was_rolled_back);
         }
     }
 
-    /// Takes back a canary that writes its routes, if it is deleted or replaced while it runs: nothing would judge its weights any
-    /// more. A splitter that somebody has changed stays.
+    /// Pauses a restored canary. If it `was_rolled_back` after the snapshot, its new version gets no traffic.
+    fn hold_canary(&mut self, mut canary: Canary, was_rolled_back: bool) {
+        // Statistics from before the restore must not count.
+        let progress: &mut Progress = canary.progress.get_or_insert_default();
+        progress.since = self.at;
+        progress.follows_step = false;
+
+        if progress.routing.is_none() {
+            progress.enter(Phase::NotStarted, "a snapshot was restored: start it with \"weft canary start\"");
+        } else if was_rolled_back {
+            progress.step = None;
+            progress.enter(Phase::Paused, "a snapshot was restored while its new version had no calls");
+        } else {
+            progress.enter(Phase::Paused, "a snapshot was restored");
+        }
+
+        // Derived routes follow the progress by themselves. Stored ones have to be rewritten.
+        if was_rolled_back
+            && let Some(routing) = &mut progress.routing
+            && !routing.is_derived
+        {
+            let name = &canary.name;
+            let view = StateView::untracked(&self.state);
+            let splitter = routing.split(name, view.document(name), Phase::Paused, None);
+            let router = routing.clone().route(&canary, view.document(name), None);
+            self.write_routes(name, splitter, router);
+        }
+
+        self.put_config(self.with_progress(&canary.into()));
+    }
+
+    /// Rolls back the stored routes of a canary that is deleted or replaced while it runs, because nothing would watch
+    /// its new version any more. A splitter that a user has changed in the meantime stays.
     fn take_back_written_routes(&mut self, before: &State, name: &str) {
-        let view = StateView::untracked(&self.state);
         let Some(former) = StateView::untracked(before).document::<Canary>(name) else { return };
-        let started = view.document::<Canary>(name).and_then(|canary| Some(canary.progress.as_ref()?.started));
-        let dropped = former.progress.as_ref().filter(|it| it.phase.is_active() && Some(it.started) != started);
-        let Some((progress, mut routing)) =
-            dropped.and_then(|it| Some((it, it.routing.clone().filter(|it| !it.is_derived)?)))
-        else {
+        let Some(progress) = &former.progress else { return };
+        let Some(routing) = &progress.routing else { return };
+
+        let view = StateView::untracked(&self.state);
+        let current = view.document::<Canary>(name).and_then(|canary| canary.progress.as_ref());
+        let is_same_run = current.is_some_and(|current| current.started == progress.started);
+        if is_same_run || !progress.phase.is_active() || routing.is_derived {
             return;
+        }
+
+        let mut routing = routing.clone();
+        let splitter = match view.document::<ServiceSplitter>(name) {
+            Some(stored) if routing.has_written(stored) && !progress.old_is_down => {
+                routing.split(name, Some(stored), Phase::RolledBack, None)
+            }
+            Some(_) | None => None,
         };
-        let own = view.document(name).filter(|splitter| routing.has_written(splitter) && !progress.old_is_down);
-        let splitter = own.and_then(|own| routing.split(name, Some(own), Phase::RolledBack, None));
-        self.write_routes(name, splitter, routing.route(former, view.document(name), None));
+        let router = routing.route(former, view.document(name), None);
+        self.write_routes(name, splitter, router);
     }
 
     fn write_routes(&mut self, name: &str, splitter: Option<ServiceSplitter>, router: Option<ServiceRouter>) {

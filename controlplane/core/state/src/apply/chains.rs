@@ -30,41 +30,51 @@ impl<'a> Chains<'a> {
     /// A discovery chain no longer compiles; the text is Consul's reason.
     pub(super) fn validate(&mut self, kind: Kind, name: &str) -> Result<(), ApplyError> {
         // A canary changes the chains as its splitter would.
-        let derives = |state: &State| state.derived_entry(Kind::ServiceSplitter, name).is_some();
-        let is_splitter = kind == Kind::Canary && (derives(self.before) || derives(self.after));
-        let kind = if is_splitter { Kind::ServiceSplitter } else { kind };
-        // The chains that lead to a service which was checked have been checked with it.
+        let derives_splitter = |state: &State| state.derived_entry(Kind::ServiceSplitter, name).is_some();
+        let acts_as_splitter = kind == Kind::Canary && (derives_splitter(self.before) || derives_splitter(self.after));
+        let kind = if acts_as_splitter { Kind::ServiceSplitter } else { kind };
+
+        // When a service was checked, so were all chains that lead to it.
         if kind != Kind::ProxyDefaults && self.checked.contains(name) {
             return Ok(());
         }
-        let before = self.before;
-        let after = self.after;
-        // A chain that reaches the entry only over a new link depends on the entry with this link, too.
-        let mut affected_services: BTreeSet<String> = match kind.chains() {
-            Dependents::None => return Ok(()),
-            Dependents::OfService => leading_to(BTreeSet::from([name.to_owned()]), &[before]),
+
+        // The changed entry's own chain comes first, because its error is the one that the writer expects.
+        let mut dependents = self.dependents_of(kind, name);
+        let changed_service = dependents.take(name);
+        for service in changed_service.into_iter().chain(dependents) {
+            if self.may_block(&service, name) && self.checked.insert(service.clone()) {
+                self.check_still_compiles(service)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The services whose discovery chains read a config entry.
+    fn dependents_of(&self, kind: Kind, name: &str) -> BTreeSet<String> {
+        match kind.chains() {
+            Dependents::None => BTreeSet::new(),
+            // The old links suffice: a chain that uses a new link is checked with the entry that adds it.
+            Dependents::OfService => leading_to(BTreeSet::from([name.to_owned()]), &[self.before]),
             Dependents::All => {
-                let former = CHAIN_KINDS.into_iter().flat_map(|kind| before.entries_in_effect(kind));
-                former.chain(after.entry_in_effect(kind, name)).map(|it| it.value.name().to_owned()).collect()
+                let former = CHAIN_KINDS.into_iter().flat_map(|kind| self.before.entries_in_effect(kind));
+                let entries = former.chain(self.after.entry_in_effect(kind, name));
+                entries.map(|entry| entry.value.name().to_owned()).collect()
             }
-        };
-        // The datacenter appears only in the error texts of discovery chains, so the one of any node will do.
-        let datacenter = before.nodes.values().next().map(|node| node.value.datacenter.clone()).unwrap_or_default();
-        // The discovery chain of the changed config entry comes first, because its error is the one that the writer
-        // expects.
-        let own = affected_services.take(name);
-        for service in own.into_iter().chain(affected_services) {
-            if !self.may_block(&service, name) || !self.checked.insert(service.clone()) {
-                continue;
-            }
-            let datacenter = datacenter.clone();
-            let overrides = Overrides::default();
-            let request = Request { service, datacenter, trust_domain: String::new(), overrides };
-            if let Err(why) = compile(after, &request)
-                && compile(before, &request).is_ok()
-            {
-                return Err(ApplyError::refused(why));
-            }
+        }
+    }
+
+    /// Refuses the change if it breaks a service's chain. A chain that was already broken does not count.
+    fn check_still_compiles(&self, service: String) -> Result<(), ApplyError> {
+        // The datacenter appears only in error messages, so that of any node will do.
+        let any_node = self.before.nodes.values().next();
+        let datacenter = any_node.map(|node| node.value.datacenter.clone()).unwrap_or_default();
+        let request = Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() };
+
+        if let Err(error) = compile(self.after, &request)
+            && compile(self.before, &request).is_ok()
+        {
+            return Err(ApplyError::refused(error));
         }
         Ok(())
     }
@@ -74,18 +84,23 @@ impl<'a> Chains<'a> {
     fn may_block(&self, dependent: &str, changed: &str) -> bool {
         let from = namespace::split(dependent).0;
         let to = namespace::split(changed).0;
-        let admits = |destination: String| {
-            let entry = self.after.config.get(&(Kind::ServiceIntentions, destination));
-            let intentions = entry.and_then(|entry| entry.value.document::<ServiceIntentions>());
-            intentions.into_iter().flat_map(|it| &it.sources).any(|source| {
-                source.action != Some(Action::Deny)
-                    && source.peer.is_empty()
-                    && [from, WILDCARD].contains(&source.name.namespace())
-            })
-        };
-        from == to
-            || [from, to].contains(&namespace::DEFAULT)
-            || !self.after.uses_namespaces()
-            || [changed.to_owned(), namespace::join(to, WILDCARD), namespace::ALL.to_owned()].into_iter().any(admits)
+        if from == to || [from, to].contains(&namespace::DEFAULT) || !self.after.uses_namespaces() {
+            return true;
+        }
+
+        let destinations = [changed.to_owned(), namespace::join(to, WILDCARD), namespace::ALL.to_owned()];
+        destinations.into_iter().any(|destination| self.admits_namespace(destination, from))
+    }
+
+    /// Whether the intentions of a destination allow any calls from a namespace of this mesh.
+    fn admits_namespace(&self, destination: String, from: &str) -> bool {
+        let Some(entry) = self.after.config.get(&(Kind::ServiceIntentions, destination)) else { return false };
+        let Some(intentions) = entry.value.document::<ServiceIntentions>() else { return false };
+
+        intentions.sources.iter().any(|source| {
+            source.action != Some(Action::Deny)
+                && source.peer.is_empty()
+                && [from, WILDCARD].contains(&source.name.namespace())
+        })
     }
 }

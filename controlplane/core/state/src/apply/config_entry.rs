@@ -40,11 +40,13 @@ impl Txn {
         Ok(Reply::Swapped(true))
     }
 
-    /// Runs an operation of a transaction. [`Txn::finish_config_ops`] checks the result of all operations.
+    /// Runs one config operation of a transaction. It fails if its compare-and-set index is stale. Whether the entries
+    /// fit together is checked later, by [`Txn::finish_config_ops`].
     pub(super) fn config_op(&mut self, op: &ConfigOp) -> OpOutcome {
         let stale = |verb: &str, kind: Kind, name: &str| {
             Err(format!("failed to {verb} config entry {}/{name}, {StaleIndex}", kind.as_str()))
         };
+
         match op {
             ConfigOp::Set { entry, cas } | ConfigOp::Restore { entry, cas, .. } => {
                 let kind = entry.kind();
@@ -52,6 +54,7 @@ impl Txn {
                 if !self.cas_holds(kind, name, *cas) {
                     return stale("set", kind, name);
                 }
+
                 self.put_config(self.with_progress(entry));
                 if let ConfigOp::Restore { create_index, .. } = op {
                     self.set_create_index(kind, name, *create_index);
@@ -75,22 +78,27 @@ impl Txn {
 
     /// Completes and checks the config entries that a transaction has written, in the state after its last operation.
     pub(super) fn finish_config_ops(&mut self, before: &State, ops: &[TxnOp]) -> Result<(), Vec<TxnError>> {
+        // Adjust each affected canary once.
         let mut fitted = BTreeSet::new();
-        for (op, written) in ops.iter().enumerate() {
-            if let TxnOp::Config(written) = written
-                && let Some((kind, name)) = written.entry().filter(|(kind, _)| concerns_canary(*kind))
+        for (position, op) in ops.iter().enumerate() {
+            if let Some((kind, name)) = written_entry(op)
+                && concerns_canary(kind)
                 && fitted.insert(name)
             {
-                self.fit_canary(before, kind, name).map_err(|error| vec![TxnError { op, what: error.to_string() }])?;
+                self.fit_canary(before, kind, name)
+                    .map_err(|error| vec![TxnError { op: position, what: error.to_string() }])?;
             }
         }
+
         let mut chains = Chains::new(before, &self.state);
-        let check = |(op, written): (usize, &TxnOp)| {
-            let TxnOp::Config(written) = written else { return None };
-            let (kind, name) = written.entry()?;
-            Some(TxnError { op, what: self.check_written(&mut chains, kind, name).err()?.to_string() })
-        };
-        let errors: Vec<_> = ops.iter().enumerate().filter_map(check).collect();
+        let mut errors = Vec::new();
+        for (position, op) in ops.iter().enumerate() {
+            if let Some((kind, name)) = written_entry(op)
+                && let Err(error) = self.check_written(&mut chains, kind, name)
+            {
+                errors.push(TxnError { op: position, what: error.to_string() });
+            }
+        }
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
@@ -98,7 +106,9 @@ impl Txn {
     fn check_written(&self, chains: &mut Chains<'_>, kind: Kind, name: &str) -> Result<(), ApplyError> {
         chains.validate(kind, name)?;
         if let Some(entry) = self.state.config.get(&(kind, name.to_owned())) {
-            entry.value.document().map_or(Ok(()), |grant| self.check_grant(grant)).map_err(ApplyError::Refused)?;
+            if let Some(grant) = entry.value.document::<Grant>() {
+                self.check_grant(grant).map_err(ApplyError::Refused)?;
+            }
             return self.check_jwt_providers(&entry.value);
         }
         if kind == Kind::JwtProvider
@@ -137,8 +147,8 @@ impl Txn {
             let intentions = entry.document::<ServiceIntentions>();
             intentions.is_some_and(|intentions| intentions.jwt_providers().any(|name| name == provider))
         };
-        let mut all = self.state.entries_of(Kind::ServiceIntentions);
-        all.find(|(_, entry)| needs(&entry.value)).map(|(name, _)| name.clone())
+        let mut entries = self.state.entries_of(Kind::ServiceIntentions);
+        entries.find(|(_, entry)| needs(&entry.value)).map(|(name, _)| name.clone())
     }
 
     /// Whether the compare-and-set condition of a write to a config entry holds: there is none, or the entry has the
@@ -158,34 +168,35 @@ impl Txn {
         if former.is_some_and(|former| *former.value == entry) {
             return;
         }
-        // Keys of a former issuer must not verify tokens any more.
-        let uri =
-            |entry: &ConfigEntry| Some(entry.document::<JwtProvider>()?.key_set.as_ref()?.remote.as_ref()?.uri.clone());
-        let has_other_issuer = former.is_some_and(|former| uri(&former.value) != uri(&entry));
-        let stored = Indexed::written(entry, former, self.index);
-        if kind == Kind::JwtProvider && has_other_issuer {
+
+        // The keys of a previous issuer must no longer verify tokens.
+        if kind == Kind::JwtProvider && former.is_some_and(|former| key_set_uri(&former.value) != key_set_uri(&entry)) {
             self.state.jwt_keys.remove(&name);
         }
+
+        let stored = Indexed::written(entry, former, self.index);
         self.store_config(kind, &name, Some(stored));
     }
 
-    /// Changes a row, and touches the topics of the entries that a canary derives from it.
+    /// Stores a row, or removes it if `row` is `None`. Also touches the topics of the entries that a canary derives
+    /// from it.
     fn store_config(&mut self, kind: Kind, name: &str, row: Option<Indexed<ConfigEntry>>) {
-        let derived = |state: &State| {
-            let is_read = matches!(kind, Kind::Canary | Kind::ServiceResolver);
-            DERIVED.map(|kind| is_read.then(|| state.derived_entry(kind, name)).flatten().map(|entry| entry.value))
-        };
+        let affects_derived = matches!(kind, Kind::Canary | Kind::ServiceResolver);
+        let derived = |state: &State, derived_kind| state.derived_entry(derived_kind, name).map(|entry| entry.value);
+        let derived_before = affects_derived.then(|| DERIVED.map(|derived_kind| derived(&self.state, derived_kind)));
+
         let key = (kind, name.to_owned());
-        let before = derived(&self.state);
         match row {
             Some(row) => self.state.config.insert(key, row),
             None => self.state.config.remove(&key),
         };
         self.state.index_entry(kind, name);
         self.touch_config(kind, name);
-        for (kind, (was, is)) in DERIVED.into_iter().zip(before.into_iter().zip(derived(&self.state))) {
-            if was != is {
-                self.touch_config(kind, name);
+
+        let Some(derived_before) = derived_before else { return };
+        for (derived_kind, former) in DERIVED.into_iter().zip(derived_before) {
+            if former != derived(&self.state, derived_kind) {
+                self.touch_config(derived_kind, name);
             }
         }
     }
@@ -217,4 +228,16 @@ impl Txn {
             self.touch(Topic::AllIntentions);
         }
     }
+}
+
+/// The kind and the name of the config entry that an operation writes or deletes.
+fn written_entry(op: &TxnOp) -> Option<(Kind, &str)> {
+    let TxnOp::Config(op) = op else { return None };
+    op.entry()
+}
+
+/// The address from which the keys of a `jwt-provider` are fetched.
+fn key_set_uri(entry: &ConfigEntry) -> Option<&str> {
+    let key_set = entry.document::<JwtProvider>()?.key_set.as_ref()?;
+    Some(&key_set.remote.as_ref()?.uri)
 }

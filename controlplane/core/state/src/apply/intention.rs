@@ -11,13 +11,13 @@ use weft_model::{ApplyError, Reply, ServiceName};
 use super::Txn;
 
 impl Txn {
+    /// Creates or replaces one intention, which is a source in its destination's `service-intentions` entry.
     pub(super) fn intention_upsert(&mut self, write: &IntentionWrite) -> Result<Reply, ApplyError> {
         let key = (Kind::ServiceIntentions, write.destination.as_str().to_owned());
         let create_index = self.state.config.get(&key).map(|stored| stored.create_index);
         let legacy = self.legacy_part(write)?;
-        // A change of the only source has removed the entry.
-        let create_index =
-            create_index.filter(|_| self.state.level() >= CONSUL_FORMS && !self.state.config.contains_key(&key));
+        let is_recreated = !self.state.config.contains_key(&key);
+
         let mut entry = self.intentions_of(&write.destination);
         let source = Source {
             name: write.source.clone(),
@@ -32,12 +32,18 @@ impl Txn {
             Some(known) => *known = Source { audit: known.audit, ..source },
             None => entry.sources.push(source),
         }
+
         entry.normalize();
         let entry = entry.into();
         self.check_jwt_providers(&entry)?;
         self.put_config(entry);
-        if let Some(create_index) = create_index {
-            self.set_create_index(key.0, &key.1, create_index);
+
+        // If the write renames the only source, `legacy_part` has removed the entry. It keeps its create index.
+        if is_recreated
+            && self.state.level() >= CONSUL_FORMS
+            && let Some(create_index) = create_index
+        {
+            self.set_create_index(Kind::ServiceIntentions, write.destination.as_str(), create_index);
         }
         Ok(Reply::Done)
     }
@@ -62,8 +68,8 @@ impl Txn {
     /// The intention's ID, metadata and times, which Consul's deprecated id-based endpoints need. If an update changes
     /// the source or the destination, the former intention is removed.
     fn legacy_part(&mut self, write: &IntentionWrite) -> Result<Option<Legacy>, ApplyError> {
-        let existing =
-            self.intentions_of(&write.destination).sources.into_iter().find(|known| is_source(known, &write.source));
+        let existing = self.stored_source(&write.source, &write.destination);
+
         match &write.form {
             // A write that names source and destination keeps the intention's ID, for clients of the deprecated
             // endpoints.
@@ -81,11 +87,11 @@ impl Txn {
                     .find_legacy(id)
                     .ok_or_else(|| ApplyError::Refused(format!("Cannot modify non-existent intention: '{id}'")))?;
                 let moved = source != write.source || destination != write.destination;
-                if let Some(known) = existing.as_ref().filter(|_| moved) {
+                if moved && let Some(known) = &existing {
                     return Err(ApplyError::Refused(duplicate(known, &write.destination)));
                 }
-                let former =
-                    self.intentions_of(&destination).sources.into_iter().find(|known| is_source(known, &source));
+
+                let former = self.stored_source(&source, &destination);
                 let created_at = former.and_then(|known| known.legacy).map_or(self.at, |legacy| legacy.created_at);
                 if moved {
                     self.intention_delete(&IntentionKey::Exact { source, destination })?;
@@ -93,6 +99,11 @@ impl Txn {
                 Ok(Some(Legacy { id: id.clone(), meta: meta.clone(), created_at, updated_at: self.at }))
             }
         }
+    }
+
+    /// The stored intention with this source and destination.
+    fn stored_source(&self, source: &ServiceName, destination: &ServiceName) -> Option<Source> {
+        self.intentions_of(destination).sources.into_iter().find(|known| is_source(known, source))
     }
 
     /// The `service-intentions` entry of a destination, or an empty one.

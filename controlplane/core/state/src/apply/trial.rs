@@ -16,6 +16,7 @@ impl Txn {
                 "trial {id} is still running: wait for its end, or end it with DELETE /v1/weft/trial/{id}"
             )));
         }
+
         let started = Indexed::written(trial.clone(), None, self.index);
         match self.state.trial {
             None => self.state.trial = Some(started),
@@ -26,13 +27,9 @@ impl Txn {
     }
 
     pub(super) fn trial_end(&mut self, id: u64) -> Reply {
-        if self
-            .state
-            .trial
-            .take_if(|trial| trial.create_index == id)
-            .or_else(|| self.state.further_trials.remove(&id))
-            .is_some()
-        {
+        let first_trial = self.state.trial.take_if(|trial| trial.create_index == id);
+        let ended = first_trial.or_else(|| self.state.further_trials.remove(&id));
+        if ended.is_some() {
             self.touch(Topic::Trial);
         }
         Reply::Done
