@@ -29,12 +29,14 @@ impl PendingRestore {
                 Self::CHUNK_MAX
             ));
         }
+
         let seq = seq as usize;
         let mut staged = match former {
             Some(staged) if staged.id == id => staged,
             _ if seq == 0 => Self { id, chunks: Vector::new() },
             _ => return Err("this restore has ended or another restore has started: start the restore again".into()),
         };
+
         if seq < staged.chunks.len() {
             // Ignore a snapshot chunk that was sent twice.
             return Ok(staged);
@@ -45,6 +47,7 @@ impl PendingRestore {
         if seq == Self::CHUNKS_MAX {
             return Err(format!("a restore can have at most {} chunks", Self::CHUNKS_MAX));
         }
+
         staged.chunks.push_back(bytes.clone());
         Ok(staged)
     }

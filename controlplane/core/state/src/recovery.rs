@@ -12,6 +12,7 @@ use std::time::Duration;
 use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use weft_model::acl::Token;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
 use weft_model::feature::{CAREFUL_RESTORES, DATACENTERS, RECOVERY};
@@ -139,66 +140,78 @@ impl State {
         }
     }
 
-    /// Compares the tables, so that no kind of command can be missed.
+    /// Remembers which rules and credentials a command has deleted, and lists those that a restore or a first copy has
+    /// brought back. Compares the states, so that no kind of command can be missed.
     pub(crate) fn record_deletions(&mut self, before: &Self, revives: Revives, now: Timestamp) {
+        let is_restore = revives == Revives::All;
         if self.level >= CAREFUL_RESTORES {
-            self.record_changed_back(before, revives == Revives::All);
+            if is_restore {
+                self.record_changed_back(before);
+            } else {
+                self.unlist_rewritten(before);
+            }
         }
+
         let is_federated = before.place().is_some();
-        let is_same = self.config.ptr_eq(&before.config) && self.acl.changed_at == before.acl.changed_at;
-        if self.level < RECOVERY || is_same || (!is_federated && revives == Revives::None && self.revived().len() == 0)
-        {
+        let is_unchanged = self.config.ptr_eq(&before.config) && self.acl.changed_at == before.acl.changed_at;
+        let has_nothing_to_track = !is_federated && revives == Revives::None && self.revived().len() == 0;
+        if self.level < RECOVERY || is_unchanged || has_nothing_to_track {
             return;
         }
+
         let former = differing(before, self);
         let present = differing(self, before);
-        // Local tokens come back only by a restore, and expired ones do no harm.
-        let token = |state: &Self, object: &Object| {
-            let Object::Token(accessor) = object else { return None };
-            state
-                .acl
-                .tokens
-                .get(accessor)
-                .map(|token| (token.value.local, token.value.expires.is_some_and(|at| at <= now)))
-        };
+        let has_expired = |token: &Token| token.expires.is_some_and(|expires| expires <= now);
+
+        // The objects that the command has deleted.
         for (object, created) in former.iter().filter(|(object, _)| !present.contains_key(object)) {
-            if revives != Revives::All || self.recovery.revived.get(object) != Some(&true) {
+            if !is_restore || self.recovery.revived.get(object) != Some(&true) {
                 self.recovery.revived.remove(object);
             }
-            if is_federated && token(before, object).is_none_or(|(is_local, has_expired)| !is_local && !has_expired) {
+            // Local tokens come back only by a restore, and expired ones do no harm.
+            if is_federated && before.token_of(object).is_none_or(|token| !token.local && !has_expired(token)) {
                 push_bounded(&mut self.recovery.tombstones, (object.clone(), *created), TOMBSTONES_MAX);
             }
         }
         if revives == Revives::None {
             return;
         }
+
+        // The objects that the command has added.
         let tombstones: BTreeMap<_, _> = before.recovery.tombstones.iter().map(|(object, at)| (object, *at)).collect();
         for (object, created) in present.into_iter().filter(|(object, _)| !former.contains_key(object)) {
-            let deleted = tombstones.get(&object).filter(|at| revives == Revives::DeletedNames || **at == created);
-            let has_expired = token(self, &object).is_some_and(|(_, has_expired)| has_expired);
-            if (revives == Revives::All || deleted.is_some()) && !has_expired {
+            let was_deleted =
+                tombstones.get(&object).is_some_and(|at| revives == Revives::DeletedNames || *at == created);
+            if (is_restore || was_deleted) && !self.token_of(&object).is_some_and(has_expired) {
                 let is_changed = matches!(&object, Object::Intention { destination, peer, source, .. }
                     if StateView::new(before).intention_of_peer(peer, &source.into(), &destination.into()).is_some());
                 self.recovery.revived.insert(object, is_changed);
             }
         }
     }
+
+    /// The stored token, if the object is one.
+    fn token_of(&self, object: &Object) -> Option<&Token> {
+        let Object::Token(accessor) = object else { return None };
+        Some(&self.acl.tokens.get(accessor)?.value)
+    }
 }
 
 impl State {
-    /// Lists what a restore has undone besides the deletions of rules and credentials. A later write unlists its object.
-    fn record_changed_back(&mut self, before: &Self, is_restore: bool) {
-        if !is_restore {
-            let is_decided = |object: &Object, is_changed: bool| {
-                (is_changed || matches!(object, Object::Query(_) | Object::Instance(..)))
-                    && !is_same(object, before, self)
-            };
-            let decided = self.recovery.revived.iter().filter(|(object, is_changed)| is_decided(object, **is_changed));
-            for object in Vec::from_iter(decided.map(|(object, _)| object.clone())) {
-                self.recovery.revived.remove(&object);
-            }
-            return;
+    /// Takes the objects that a command has written off the list of what a restore has undone.
+    fn unlist_rewritten(&mut self, before: &Self) {
+        let is_decided = |object: &Object, is_changed: bool| {
+            (is_changed || matches!(object, Object::Query(_) | Object::Instance(..))) && !is_same(object, before, self)
+        };
+        let decided = self.recovery.revived.iter().filter(|(object, is_changed)| is_decided(object, **is_changed));
+        for object in Vec::from_iter(decided.map(|(object, _)| object.clone())) {
+            self.recovery.revived.remove(&object);
         }
+    }
+
+    /// Lists what a restore has undone, besides the deletions of rules and credentials.
+    fn record_changed_back(&mut self, before: &Self) {
+        // Rules and credentials that have older content again, and restrictions that are gone.
         let later = differing(before, self);
         let restored = differing(self, before);
         let restricts = |object: &Object| match object {
@@ -217,22 +230,25 @@ impl State {
             .map(|(name, _)| Object::Entry(Kind::ServiceIntentions, name.clone()));
         let changed =
             changed.chain(with_tokens).chain([Object::DefaultPolicy]).filter(|object| !is_same(object, before, self));
-        let mut found = Vec::from_iter(changed.map(|object| (object, true)));
+        let mut undone = Vec::from_iter(changed.map(|object| (object, true)));
+
         let queries = self.queries.keys().map(|id| (Object::Query(*id), before.queries.contains_key(id)));
-        found.extend(queries.filter(|(object, _)| !is_same(object, before, self)));
+        undone.extend(queries.filter(|(object, _)| !is_same(object, before, self)));
+
+        // Instances that are back on a node without an agent that would remove them again.
         let has_agent =
             |node: &NodeName| self.checks.contains_key(&(node.clone(), weft_model::health::SERF_HEALTH.into()));
         let instances = self.services.keys().filter(|key| !before.services.contains_key(*key) && !has_agent(&key.0));
-        found.extend(
+        undone.extend(
             instances.take(TOMBSTONES_MAX).map(|(node, id)| (Object::Instance(node.clone(), id.clone()), false)),
         );
-        self.recovery.revived.extend(found);
+        self.recovery.revived.extend(undone);
     }
 }
 
 fn intention<'a>(state: &'a State, destination: &str, peer: &str, source: &str) -> Option<&'a Source> {
     let entry = StateView::untracked(state).document::<ServiceIntentions>(destination)?;
-    entry.sources.iter().find(|one| one.peer == peer && one.name.as_str() == source)
+    entry.sources.iter().find(|stored| stored.peer == peer && stored.name.as_str() == source)
 }
 
 /// Whether two states have an object with the same content, or both lack it.
@@ -240,15 +256,18 @@ fn is_same(object: &Object, one: &State, other: &State) -> bool {
     fn row<K: Ord, T: PartialEq>(key: &K, one: &OrdMap<K, Indexed<T>>, other: &OrdMap<K, Indexed<T>>) -> bool {
         one.get(key).map(|row| &row.value) == other.get(key).map(|row| &row.value)
     }
+
     match object {
         Object::Intention { destination, peer, source, .. } => {
-            let rule = |state| intention(state, destination, peer, source).map(|it| (it.action, &it.permissions));
+            let rule =
+                |state| intention(state, destination, peer, source).map(|stored| (stored.action, &stored.permissions));
             rule(one) == rule(other)
         }
         // Its sources are objects of their own.
         Object::Entry(Kind::ServiceIntentions, name) => {
-            let tokens =
-                |state| StateView::untracked(state).document::<ServiceIntentions>(name).and_then(|it| it.jwt.as_ref());
+            let tokens = |state| {
+                StateView::untracked(state).document::<ServiceIntentions>(name).and_then(|entry| entry.jwt.as_ref())
+            };
             tokens(one) == tokens(other)
         }
         Object::Entry(kind, name) => row(&(*kind, name.clone()), &one.config, &other.config),

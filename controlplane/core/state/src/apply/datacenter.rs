@@ -37,15 +37,18 @@ impl Txn {
         Ok(Reply::Done)
     }
 
-    /// Refuses a write to a row that another datacenter owns, or is about to own.
+    /// Refuses a write to data that another datacenter owns, or is about to own: a secondary only copies the primary's
+    /// data, and a primary that is handing over its role accepts no more changes to them.
     pub(super) fn check_owner(&self, command: &Command) -> Result<(), ApplyError> {
         let Some(place) = self.state.place() else { return Ok(()) };
+
         // Each datacenter removes its copy of an ended grant, so that the grant also ends without the primary.
         if let Command::ConfigDelete { kind: Kind::Grant, name, .. } = command
             && StateView::untracked(&self.state).document::<Grant>(name).is_none_or(|grant| grant.end() <= self.at)
         {
             return Ok(());
         }
+
         let is_for_primary = self.state.is_for_primary(command);
         if is_for_primary && place.is_secondary() && !mutant::active(Mutant::CopyAcceptsWrites) {
             return Err(ApplyError::Refused(format!(
@@ -53,17 +56,20 @@ impl Txn {
                 place.own, place.primary
             )));
         }
+
         // Every datacenter has these commands, but in the primary they change rows that secondaries copy.
         let changes_copies = matches!(command, Command::CaUpdate { .. } | Command::RestoreCommit { .. })
             || matches!(command, Command::Acl(op) if matches!(**op, AclOp::MethodDelete(_)));
-        match place.successor.as_ref().filter(|_| is_for_primary || changes_copies) {
-            Some(successor) => Err(ApplyError::Refused(format!(
+        if let Some(successor) = &place.successor
+            && (is_for_primary || changes_copies)
+        {
+            return Err(ApplyError::Refused(format!(
                 "datacenter {successor} is becoming the primary: try again, or cancel the promotion with `weft \
                  datacenter promote {}`",
                 place.own
-            ))),
-            None => Ok(()),
+            )));
         }
+        Ok(())
     }
 
     fn datacenter_set(&mut self, other: &OtherDatacenter) -> Result<(), ApplyError> {
@@ -111,7 +117,8 @@ impl Txn {
         }
     }
 
-    /// Without its time of the rebuild, a copy would look like the original to peers. So its peerings end, here only.
+    /// Makes a rebuilt cluster a mere copy of its original. Without the time of the rebuild, peers would mistake it for
+    /// the original, so its peerings end, on this side only.
     fn cancel_rebuild(&mut self) -> Result<(), ApplyError> {
         for (name, _) in std::mem::take(&mut self.state.federation.peerings) {
             self.remove_imported(&Origin::Peer(name));
@@ -121,30 +128,37 @@ impl Txn {
         self.state.recovery.rebuilt.take().map(drop).ok_or(ApplyError::Stale)
     }
 
-    /// A secondary that has the rows of its primary does not wait for those of other datacenters.
+    /// Stops waiting for a feed after a rebuild. Once a secondary has its primary's rows, it waits for no other
+    /// possible primary.
     pub(super) fn stop_awaiting(&mut self, feed: &Feed) {
         let is_copy = self.state.place().is_some_and(|place| *feed == Feed::Primary(place.primary.clone()));
         let is_open = |other: &&Feed| *other != feed && !(is_copy && matches!(other, Feed::Primary(_)));
         self.state.recovery.awaited = self.state.awaited().filter(is_open).cloned().collect();
     }
 
+    /// Sets this datacenter's place in its federation, if it still has the `expected` one. A change of the primary
+    /// discards what belonged to the previous primary.
     fn federation_set(&mut self, federation: &Federation, expected: Option<&Federation>) -> Result<(), ApplyError> {
         if self.state.place() != expected {
             return Err(ApplyError::Stale);
         }
+
         let tables = &mut self.state.federation;
         if let Some(former) = expected.filter(|former| former.primary != federation.primary) {
             tables.cursors.remove(&Feed::Primary(former.primary.clone()));
             tables.primary_roots = None;
             tables.join_tokens.clear();
         }
+
         if expected.is_none() {
-            // The members of other federations, which an independent datacenter may know, are none of this one.
-            let others = Arc::make_mut(&mut tables.datacenters).values_mut();
-            others
-                .filter(|other| other.primary != federation.primary)
-                .for_each(|other| other.primary = Datacenter::default());
+            // An independent datacenter may know members of other federations. They do not join this one.
+            for other in Arc::make_mut(&mut tables.datacenters).values_mut() {
+                if other.primary != federation.primary {
+                    other.primary = Datacenter::default();
+                }
+            }
         }
+
         tables.place = Some(federation.clone());
         self.touch(Topic::Datacenters);
         self.touch(Topic::Replication);

@@ -15,10 +15,12 @@ use super::Txn;
 use crate::{PeeringError, State};
 
 impl Txn {
+    /// Applies one step in the life of a cluster peering.
     pub(super) fn peering(&mut self, op: &PeeringOp) -> Result<(), ApplyError> {
         match op {
             PeeringOp::Invite { id, name, meta, secret } => self.invite_peer(*id, name, meta, *secret)?,
             PeeringOp::Accept { id, secret, stream, cluster } => {
+                // The token's secret works only once. From now on the peer authenticates with the stream secret.
                 let peering = self.state.check_peering_token(*id, secret).map_err(ApplyError::refused)?.clone();
                 let side = Side::Acceptor { establishment: None, stream: Some(*stream) };
                 self.establish_peering(Peering { side, ..peering }, cluster)?;
@@ -28,26 +30,38 @@ impl Txn {
                 let peering = self.kept_or_new(*id, name, meta, Side::Dialer(dialer.clone()));
                 self.establish_peering(peering, cluster)?;
             }
+
             PeeringOp::Delete(name) => self.delete_peering(name),
-            PeeringOp::Purge(id) => {
-                let deleted = self.state.peering_by_id(*id).filter(|found| matches!(found.phase, Phase::Deleting(_)));
-                let name = deleted.ok_or(ApplyError::Stale)?.name.clone();
-                self.remove_peering(&name);
-            }
+            PeeringOp::Purge(id) => self.purge_peering(*id)?,
             PeeringOp::Terminate { id, expected } => self.terminate_peering(*id, expected)?,
+
             PeeringOp::Reseal { id, expected, sealed } => {
+                // Store the secret as encrypted with a new key, unless it has changed since the proposal.
                 let peering = self.state.peering_by_id(*id).ok_or(ApplyError::Stale)?;
                 let dialer = peering.dialer().filter(|dialer| dialer.secret == *expected).ok_or(ApplyError::Stale)?;
                 let side = Side::Dialer(Dialer { secret: sealed.clone(), ..dialer.clone() });
                 self.put_peering(Peering { side, ..peering.clone() });
             }
             PeeringOp::Publish { id, service, routes } => {
+                // Publishing routes without targets withdraws the service's routes.
                 let mut peering = self.state.peering_by_id(*id).ok_or(ApplyError::Stale)?.clone();
                 peering.routes.insert(service.clone(), routes.clone());
                 peering.routes.retain(|_, routes| !routes.targets.is_empty());
                 self.put_peering(peering);
             }
         }
+        Ok(())
+    }
+
+    /// Removes a peering that is marked as being deleted.
+    fn purge_peering(&mut self, id: Uuid) -> Result<(), ApplyError> {
+        let peering = self.state.peering_by_id(id).ok_or(ApplyError::Stale)?;
+        if !matches!(peering.phase, Phase::Deleting(_)) {
+            return Err(ApplyError::Stale);
+        }
+
+        let name = peering.name.clone();
+        self.remove_peering(&name);
         Ok(())
     }
 
@@ -85,8 +99,11 @@ impl Txn {
         }
     }
 
+    /// Marks a peering as established with `cluster`. What was imported under its name is kept only if it came from the
+    /// same cluster.
     fn establish_peering(&mut self, peering: Peering, cluster: &Arc<PeerCluster>) -> Result<(), ApplyError> {
         self.state.check_trust_domain_of(&peering.name, &cluster.trust_domain).map_err(ApplyError::refused)?;
+
         let is_same = |former: &Arc<PeerCluster>| {
             former.trust_domain == cluster.trust_domain && former.datacenter == cluster.datacenter
         };
@@ -97,10 +114,12 @@ impl Txn {
         if former.is_none() {
             self.remove_imported(&Origin::Peer(peering.name.clone()));
         }
+
         // The commands of a former stream name an older cursor, and are refused.
         let feed = Feed::Instances(Origin::Peer(peering.name.clone()));
         let cursor = Cursor { written_at: self.index, ..self.state.cursor(&feed) };
         self.state.federation.cursors.insert(feed, cursor);
+
         self.put_peering(Peering { phase: Phase::Established(self.at), cluster: Some(cluster), ..peering });
         Ok(())
     }
@@ -115,8 +134,8 @@ impl Txn {
     }
 
     fn terminate_peering(&mut self, id: Uuid, expected: &Side) -> Result<(), ApplyError> {
-        let found = self.state.peering_by_id(id).filter(|found| found.side == *expected && found.peer().is_some());
-        let peering = found.ok_or(ApplyError::Stale)?.clone();
+        let stored = self.state.peering_by_id(id).filter(|stored| stored.side == *expected && stored.peer().is_some());
+        let peering = stored.ok_or(ApplyError::Stale)?.clone();
         let side = match peering.side {
             Side::Acceptor { establishment, .. } => Side::Acceptor { establishment, stream: None },
             Side::Dialer(dialer) => Side::Dialer(Dialer { secret: "".into(), ..dialer }),

@@ -57,13 +57,15 @@ impl State {
         self.place().map(|place| place.own.clone()).or_else(of_server)
     }
 
-    /// Moves the tables about other clusters of this restored state to the log of the cluster that had `former`.
+    /// Makes this restored state the successor of the lost cluster: it waits to hear from each datacenter and peer, and
+    /// its rows about them get indexes of the new log.
     pub(super) fn take_place(&mut self, former: &Self, index: u64, now: Timestamp) {
         let members = self.other_members().into_iter();
         let members = members.flat_map(|name| [Feed::Primary(name.clone()), Feed::Instances(Origin::Datacenter(name))]);
         let peers = StateView::new(self).peers().into_keys().map(|name| Feed::Instances(Origin::Peer(name)));
         self.recovery.awaited = members.chain(peers).collect();
         (self.recovery.rebuilt, self.recovery.has_older_peerings) = (Some(now), false);
+
         let tables = &mut self.federation;
         tables.cursors.clear();
         // A token that was unused in the snapshot may have been used since.
@@ -73,20 +75,23 @@ impl State {
         if let Some(place) = &mut tables.place {
             place.successor = None;
         }
+
         set_index(&mut tables.imported, index);
         set_index(&mut tables.peerings, index);
         let topics = tables.touched.keys().chain(former.federation.touched.keys());
         tables.touched = topics.map(|topic| (topic.clone(), index)).collect();
     }
 
-    /// Keeps the certificates valid that the cluster has issued since its own snapshot, which this state is.
+    /// Keeps trusting the roots that have signed certificates since this snapshot was taken.
     pub(super) fn keep_roots(&mut self, former: &Self, now: Timestamp) {
         let Some((restored, present)) = self.ca.as_mut().zip(former.ca.as_ref()) else { return };
+
         // Other clusters may not trust the snapshot's root any more.
         if former.has_relations() {
             restored.value = Arc::clone(&present.value);
             return;
         }
+
         let has_signed = |root: &&CaRoot| root.active || root.rotated_out_at.is_some();
         let ca = Arc::make_mut(&mut restored.value);
         for root in present.value.roots.iter().filter(has_signed) {

@@ -15,38 +15,61 @@ use crate::federation::ImportedKey;
 use crate::recovery::Revives;
 
 impl Txn {
+    /// Applies a batch of changes from another cluster, and advances the feed's cursor. The batch is stale unless it
+    /// continues exactly at that cursor.
     pub(super) fn replicate(&mut self, replication: &Replication) -> Result<(), ApplyError> {
         let Replication { feed, after, source_index, changes } = replication;
         let cursor = self.state.cursor(feed);
         if cursor.written_at != *after || !self.has_feed(feed) {
             return Err(ApplyError::Stale);
         }
+
         // Mutant M22, a deliberate bug for tests: the rows of every eighth command are lost, and its cursor is written.
         let is_lost =
             mutant::active(Mutant::CursorWithoutRows) && cursor.source_index > 0 && self.index.is_multiple_of(8);
-        // A rebuilt secondary has only an old copy, and no rows of its own.
-        let has_old_copy = self.state.recovery.awaited.contains(feed) && self.state.federation.primary_roots.is_some();
-        let is_first = cursor.source_index == 0 && !has_old_copy;
-        if let (Feed::Primary(primary), true) = (feed, is_first) {
-            let is_rebuilt =
-                self.state.federation.datacenters.get(primary).is_some_and(|other| other.rebuilt.is_some());
-            self.revives = if is_rebuilt { Revives::DeletedNames } else { Revives::Deleted };
-        }
-        for change in changes.iter().filter(|_| !is_lost) {
-            match feed {
-                Feed::Primary(primary) => {
-                    if is_first {
-                        self.set_aside(change);
-                    }
-                    self.copy(primary, change)?;
+        let changes = if is_lost { &[] } else { &changes[..] };
+
+        match feed {
+            Feed::Primary(primary) => {
+                // A rebuilt secondary has only an old copy, and no rows of its own.
+                let has_old_copy =
+                    self.state.recovery.awaited.contains(feed) && self.state.federation.primary_roots.is_some();
+                let is_first_copy = cursor.source_index == 0 && !has_old_copy;
+                self.copy_from_primary(primary, changes, is_first_copy)?;
+            }
+            Feed::Instances(origin) => {
+                for change in changes {
+                    self.import(origin, change)?;
                 }
-                Feed::Instances(origin) => self.import(origin, change)?,
             }
         }
+
         let source_index = source_index.unwrap_or(cursor.source_index);
         self.state.federation.cursors.insert(feed.clone(), Cursor { written_at: self.index, source_index });
         if matches!(feed, Feed::Primary(_)) {
             self.touch(Topic::Replication);
+        }
+        Ok(())
+    }
+
+    /// Applies changes from the primary. The first copy overwrites this datacenter's own rows, so they are set aside.
+    fn copy_from_primary(
+        &mut self,
+        primary: &Datacenter,
+        changes: &[Change],
+        is_first_copy: bool,
+    ) -> Result<(), ApplyError> {
+        if is_first_copy {
+            let is_rebuilt =
+                self.state.federation.datacenters.get(primary).is_some_and(|other| other.rebuilt.is_some());
+            self.revives = if is_rebuilt { Revives::DeletedNames } else { Revives::Deleted };
+        }
+
+        for change in changes {
+            if is_first_copy {
+                self.set_aside(change);
+            }
+            self.copy(primary, change)?;
         }
         Ok(())
     }
@@ -66,25 +89,27 @@ impl Txn {
     fn set_aside(&mut self, change: &Change) {
         let key = change.key();
         let state = &self.state;
-        let own = match &key {
+        let local = match &key {
             RowKey::Entry(kind, name) => state.config.get(&(*kind, name.clone())).cloned().map(Row::Entry),
             RowKey::Policy(id) => state.acl.policies.get(id).cloned().map(Row::Policy),
             RowKey::Role(id) => state.acl.roles.get(id).cloned().map(Row::Role),
             RowKey::Token(accessor) => state.acl.tokens.get(accessor).cloned().map(Row::Token),
             RowKey::DefaultPolicy | RowKey::Roots | RowKey::Datacenter(_) | RowKey::Instance(..) | RowKey::Peer => None,
         };
-        let is_same = |own: &Row| match (own, change) {
-            (Row::Entry(own), Change::Set(Row::Entry(new))) => {
-                state.without_key(own).value == state.without_key(new).value
+        let Some(local) = local else { return };
+
+        let is_unchanged = match (&local, change) {
+            (Row::Entry(local), Change::Set(Row::Entry(new))) => {
+                state.without_key(local).value == state.without_key(new).value
             }
-            (Row::Policy(own), Change::Set(Row::Policy(new))) => own.value == new.value,
-            (Row::Role(own), Change::Set(Row::Role(new))) => own.value == new.value,
-            (Row::Token(own), Change::Set(Row::Token(new))) => own.value == new.value,
+            (Row::Policy(local), Change::Set(Row::Policy(new))) => local.value == new.value,
+            (Row::Role(local), Change::Set(Row::Role(new))) => local.value == new.value,
+            (Row::Token(local), Change::Set(Row::Token(new))) => local.value == new.value,
             _ => false,
         };
-        if let Some(own) = own.filter(|own| !is_same(own)) {
-            let own = self.as_set_aside(own);
-            self.state.federation.set_aside.push_back(own);
+        if !is_unchanged {
+            let local = self.as_set_aside(local);
+            self.state.federation.set_aside.push_back(local);
         }
     }
 
@@ -104,10 +129,13 @@ impl Txn {
         row
     }
 
+    /// Applies one change from the primary to the matching table. Instances and peers belong to other feeds, and are
+    /// refused.
     pub(super) fn copy(&mut self, primary: &Datacenter, change: &Change) -> Result<(), ApplyError> {
         // The primary's list of secondaries contains this datacenter, and says nothing about the primary itself.
-        let own = self.state.place().map(|place| place.own.clone());
-        let is_other = |name: &Datacenter| name != primary && Some(name) != own.as_ref();
+        let own_name = self.state.place().map(|place| place.own.clone());
+        let is_other = |name: &Datacenter| name != primary && Some(name) != own_name.as_ref();
+
         match change {
             Change::Set(Row::Entry(entry)) => self.copy_config(entry),
             Change::Remove(RowKey::Entry(kind, name)) => self.remove_config(*kind, name),
@@ -123,7 +151,8 @@ impl Txn {
             Change::Set(Row::Roots(roots)) => self.state.federation.primary_roots = Some(Arc::clone(roots)),
             Change::Set(Row::Datacenter(other)) if is_other(&other.name) => self.put_datacenter(other),
             Change::Remove(RowKey::Datacenter(name)) if is_other(name) => self.datacenter_forget(name),
-            // Without a default policy or without roots, the last ones stay.
+
+            // Ignore rows about this datacenter or the primary, and keep the last default policy and roots.
             Change::Set(Row::Datacenter(_))
             | Change::Remove(RowKey::Datacenter(_) | RowKey::DefaultPolicy | RowKey::Roots) => {}
             Change::Set(Row::Instance(..) | Row::Peer(_)) | Change::Remove(RowKey::Instance(..) | RowKey::Peer) => {

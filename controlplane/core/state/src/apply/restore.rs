@@ -26,12 +26,14 @@ impl Txn {
         Ok(Reply::Done)
     }
 
+    /// Assembles the staged chunks into a snapshot, checks it, and replaces the state with it.
     pub(super) fn restore_commit(&mut self, id: Uuid, chunks: u32, sha256: &[u8; 32]) -> Result<Reply, ApplyError> {
         let staged = self.state.staged.take();
         let missing = || ApplyError::Refused("no restore is in progress: start the restore again".into());
         let bytes = staged.ok_or_else(missing)?.complete(id, chunks, sha256).map_err(ApplyError::Refused)?;
         let restored = State::decode(&bytes).map_err(|error| ApplyError::Refused(error.to_string()))?;
         drop(bytes);
+
         // At feature level 0, accept every snapshot: older servers, which know no levels, do so too, and all servers
         // must decide alike.
         if self.state.level > 0 && restored.level > self.state.level {
@@ -41,6 +43,7 @@ impl Txn {
             )));
         }
         self.check_trust_domain(&restored)?;
+
         self.replace_with(restored)?;
         Ok(Reply::Done)
     }
@@ -63,87 +66,122 @@ impl Txn {
         ))
     }
 
+    /// Replaces the state with a snapshot, except for the data that belong to the running cluster.
     fn replace_with(&mut self, mut restored: State) -> Result<(), ApplyError> {
         let index = self.index;
         let former = &self.state;
-        let recovers = former.level >= RECOVERY;
-        let is_own = recovers && former.is_source_of(&restored);
+
+        // A snapshot is this cluster's own, or that of a lost cluster whose place this one takes, or neither.
+        let supports_recovery = former.level >= RECOVERY;
+        let is_own = supports_recovery && former.is_source_of(&restored);
+        let is_foreign = supports_recovery && !is_own;
         let takes_place =
-            recovers && !is_own && former.takes_place_of(&restored) && !mutant::active(Mutant::RebuildDropsRelations);
+            is_foreign && former.takes_place_of(&restored) && !mutant::active(Mutant::RebuildDropsRelations);
+
         // A cluster with entries of its own keeps its history, in which the restore can be rolled back.
         let has_own_entries = former.config.keys().any(|key| !restored.config.contains_key(key));
-        if !recovers || is_own || has_own_entries || former.has_relations() {
+        let adopts_history = is_foreign && !has_own_entries && !former.has_relations();
+        if !adopts_history {
             restored.history = None;
         }
-        if recovers && !is_own {
+
+        // Fit the snapshot's indexes into this cluster's log.
+        if is_foreign {
             restored.renumber_policy(index);
         }
         if !mutant::active(Mutant::RestoreResetsIndex) {
             restored.move_to(index, former);
         }
-        // A snapshot restore keeps the values that belong to the cluster: the feature level, the timekeeper, serial
-        // numbers, answered requests and retired servers.
-        restored.level = former.level;
-        restored.keeper = former.keeper;
-        restored.serial = restored.serial.max(former.serial);
-        restored.requests.add(&former.requests);
-        restored.retired = former.retired.clone();
-        restored.staged = None;
-        // A join token that is unused in the snapshot may have been used since.
-        restored.acl.machine_grants = former.acl.machine_grants.clone();
-        // A trial is about the policy from which it was made, and its counts are in no snapshot.
-        (restored.trial, restored.further_trials) = Default::default();
-        // Other indexes of cuts and revocations would close connections.
-        restored.cuts = former.cuts.clone();
-        restored.revocations = former.revocations.clone();
-        // If the restored snapshot has no default intention policy, keep the one of the cluster: without any, each
-        // server would use its own configuration, and these may differ. Below the feature level `DEFAULT_POLICY`,
-        // always keep it, because older servers drop the snapshot's policy.
-        let policy = restored.default_policy.take().filter(|_| former.level >= DEFAULT_POLICY);
-        restored.default_policy = policy.as_ref().or(former.default_policy.as_ref()).map(|policy| at(policy, index));
-        if former.level < ENTRY_ADDITIONS {
-            // Older servers drop the keys of JWT providers. The leader fetches them again.
-            restored.jwt_keys.clear();
-        }
-        if let Some(ca) = restored.ca.as_mut().filter(|_| former.level < REVISIONS) {
-            // Older servers drop the key of a certificate request.
-            Arc::make_mut(&mut ca.value).request_key = None;
-        }
-        // A snapshot restore keeps the user events of the cluster, and their Lamport times continue.
-        restored.events = former.events.clone();
-        restored.history = restored.history.or_else(|| former.history.clone());
+
+        restored.drop_data_above_level(former.level);
+        restored.keep_cluster_data(former, index);
         if takes_place {
             restored.take_place(former, index, self.at);
         } else {
-            (restored.federation, restored.recovery) = (former.federation.clone(), former.recovery.clone());
+            restored.federation = former.federation.clone();
+            restored.recovery = former.recovery.clone();
         }
         if is_own {
             restored.keep_roots(former, self.at);
             self.revives = Revives::All;
         }
         restored.keep_revocations(former, self.at);
+
         let former = std::mem::replace(&mut self.state, restored);
         self.touch(Topic::Everything);
+
+        // The remaining steps are ordinary writes to the restored state.
         if is_own {
             self.keep_machines(&former);
         }
         if former.level >= weft_model::feature::CAREFUL_RESTORES && !self.state.is_secondary() {
             self.hold_restored_canaries(&former, is_own);
         }
-        if takes_place { Ok(()) } else { self.keep_copies(&former) }
+        if !takes_place {
+            self.keep_copies(&former)?;
+        }
+        Ok(())
     }
 
     /// Keeps what a secondary datacenter has from its primary, so that no deleted row returns with a snapshot.
     fn keep_copies(&mut self, former: &State) -> Result<(), ApplyError> {
         let Some(place) = former.place().filter(|place| place.is_secondary()) else { return Ok(()) };
-        self.state.ca = former.ca.as_ref().map(|ca| at(ca, self.index));
-        self.state.default_policy = former.default_policy.as_ref().map(|policy| at(policy, self.index));
+        self.state.ca = former.ca.as_ref().map(|ca| modified_at(ca, self.index));
+        self.state.default_policy = former.default_policy.as_ref().map(|policy| modified_at(policy, self.index));
         let changes = reconcile(self.state.table_rows(), former.table_rows());
         changes.iter().try_for_each(|change| self.copy(&place.primary, change))
     }
 }
 
 impl State {
+    /// Removes what older servers drop when they decode a snapshot, so that all servers get the same state.
+    fn drop_data_above_level(&mut self, level: u32) {
+        if level < DEFAULT_POLICY {
+            self.default_policy = None;
+        }
+        if level < ENTRY_ADDITIONS {
+            // The leader fetches these keys again.
+            self.jwt_keys.clear();
+        }
+        if level < REVISIONS
+            && let Some(ca) = &mut self.ca
+        {
+            Arc::make_mut(&mut ca.value).request_key = None;
+        }
+    }
+
+    /// Copies into this restored state the data of the running cluster, `former`, that a restore must not turn back.
+    fn keep_cluster_data(&mut self, former: &Self, index: u64) {
+        self.level = former.level;
+        self.keeper = former.keeper;
+        self.serial = self.serial.max(former.serial);
+        self.requests.add(&former.requests);
+        self.retired = former.retired.clone();
+        self.staged = None;
+
+        // A join token that is unused in the snapshot may have been used since.
+        self.acl.machine_grants = former.acl.machine_grants.clone();
+
+        // A trial is about the policy from which it was made, and no snapshot has its counts.
+        self.trial = None;
+        self.further_trials = OrdMap::new();
+
+        // Proxies would close their connections if these indexes changed.
+        self.cuts = former.cuts.clone();
+        self.revocations = former.revocations.clone();
+
+        // Without a default intention policy, each server would use its own configuration, and these may differ.
+        let policy = self.default_policy.as_ref().or(former.default_policy.as_ref());
+        self.default_policy = policy.map(|policy| modified_at(policy, index));
+
+        // The Lamport times of user events must continue.
+        self.events = former.events.clone();
+
+        if self.history.is_none() {
+            self.history = former.history.clone();
+        }
+    }
+
     /// Sets the modify index of everything in the restored state to `index`, also of topics that exist only in
     /// `former`, the replaced state.
     fn move_to(&mut self, index: u64, former: &Self) {
@@ -161,23 +199,28 @@ impl State {
         self.acl.changed_at = index;
         set_index(&mut self.queries, index);
         set_index(&mut self.jwt_keys, index);
-        self.ca = self.ca.as_ref().map(|ca| at(ca, index));
-        self.autopilot = self.autopilot.as_ref().map(|config| at(config, index));
+        self.ca = self.ca.as_ref().map(|ca| modified_at(ca, index));
+        self.autopilot = self.autopilot.as_ref().map(|config| modified_at(config, index));
+
+        // Lock delays start again.
         let keys = self.delays.iter();
         self.delays = keys.map(|(key, delay)| (key.clone(), LockDelay { since: index, ..*delay })).collect();
+
         // The new `floor` replaces the KV tombstones of the restored state and of the replaced one.
         self.kv.graves = OrdMap::new();
         (self.kv.index, self.kv.floor) = (index, index);
-        let gone = former.services.keys().map(|(node, id)| Topic::Instance(node.clone(), id.clone()));
-        let topics = self.touched.keys().chain(former.touched.keys()).cloned().chain(gone);
+
+        // Readers of data that the restore removes must also see a higher index.
+        let former_instances = former.services.keys().map(|(node, id)| Topic::Instance(node.clone(), id.clone()));
+        let topics = self.touched.keys().chain(former.touched.keys()).cloned().chain(former_instances);
         self.touched = topics.filter(|topic| self.has_row(topic)).map(|topic| (topic, index)).collect();
     }
 }
 
 pub(super) fn set_index<K: Clone + Ord, T: Clone>(table: &mut OrdMap<K, Indexed<T>>, index: u64) {
-    *table = table.iter().map(|(key, stored)| (key.clone(), at(stored, index))).collect();
+    *table = table.iter().map(|(key, stored)| (key.clone(), modified_at(stored, index))).collect();
 }
 
-fn at<T>(stored: &Indexed<T>, index: u64) -> Indexed<T> {
+fn modified_at<T>(stored: &Indexed<T>, index: u64) -> Indexed<T> {
     Indexed { value: Arc::clone(&stored.value), create_index: stored.create_index.min(index), modify_index: index }
 }
