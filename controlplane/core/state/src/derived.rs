@@ -78,35 +78,56 @@ impl Derived {
         }
     }
 
-    /// Updates the indexes after an instance was added, changed or removed. Most changes leave the indexes as they are, and
-    /// each write of one copies a path of its tree.
+    /// Updates the indexes after an instance was added, changed or removed. An index is written only if its rows
+    /// differ, because each write copies a path of its tree.
     pub(crate) fn replace_service(&mut self, node: &NodeName, former: Option<&Service>, new: Option<&Service>) {
-        let is_listed_alike = former.zip(new).is_some_and(|(former, new)| {
-            let [was, is] = [former, new].map(|it| (&it.name, it.kind, &it.address, it.mesh_destination()));
-            was == is && Properties::are_equal(former, new)
-        });
-        if !is_listed_alike {
-            former.into_iter().for_each(|former| self.remove_service(node, former));
-            new.into_iter().for_each(|new| self.add_service(node, new));
-        }
-        self.references.replace_sidecar(former, new);
-        let [was, is] = [former, new].map(|it| Vec::from_iter(it.into_iter().flat_map(|it| ports(node, it))));
-        if was != is {
-            for (key, _) in &was {
-                self.ports.remove(key);
+        if !former.zip(new).is_some_and(|(former, new)| is_listed_alike(former, new)) {
+            if let Some(former) = former {
+                self.remove_service(node, former);
             }
-            self.ports.extend(is);
+            if let Some(new) = new {
+                self.add_service(node, new);
+            }
         }
-        let [was, is] = [former, new].map(|it| Some((node.clone(), it?.sidecar_of.clone()?, it?.id.clone())));
-        if was != is {
-            was.iter().for_each(|key| drop(self.sidecars.remove(key)));
-            self.sidecars.extend(is);
+
+        self.references.replace_sidecar(former, new);
+        self.replace_ports(node, former, new);
+        self.replace_sidecar_link(node, former, new);
+    }
+
+    fn replace_ports(&mut self, node: &NodeName, former: Option<&Service>, new: Option<&Service>) {
+        let rows = |service: &Service| Vec::from_iter(ports(node, service));
+        let former_rows = former.map(rows).unwrap_or_default();
+        let new_rows = new.map(rows).unwrap_or_default();
+        if former_rows == new_rows {
+            return;
+        }
+
+        for (key, _) in &former_rows {
+            self.ports.remove(key);
+        }
+        self.ports.extend(new_rows);
+    }
+
+    fn replace_sidecar_link(&mut self, node: &NodeName, former: Option<&Service>, new: Option<&Service>) {
+        let key = |sidecar: &Service| Some((node.clone(), sidecar.sidecar_of.clone()?, sidecar.id.clone()));
+        let former_key = former.and_then(key);
+        let new_key = new.and_then(key);
+        if former_key == new_key {
+            return;
+        }
+
+        if let Some(key) = former_key {
+            self.sidecars.remove(&key);
+        }
+        if let Some(key) = new_key {
+            self.sidecars.insert(key);
         }
     }
 
     fn add_service(&mut self, node: &NodeName, service: &Service) {
         self.by_name.insert((service.name.clone(), node.clone(), service.id.clone()));
-        self.instances_at.extend(at(node, service));
+        self.instances_at.extend(address_keys(node, service));
         self.spellings.add_service(&service.name);
         self.properties.add(service);
         if service.kind.is_gateway() {
@@ -124,7 +145,7 @@ impl Derived {
         if service.kind.is_gateway() {
             self.gateways.remove(&(node.clone(), service.id.clone()));
         }
-        for key in at(node, service) {
+        for key in address_keys(node, service) {
             self.instances_at.remove(&key);
         }
         if let Some(destination) = service.mesh_destination() {
@@ -214,13 +235,25 @@ impl Derived {
 
 /// The rows of an instance in [`Derived::ports`]. Of two rows with one key, the later one counts.
 fn ports(node: &NodeName, service: &Service) -> impl Iterator<Item = ((NodeName, u16, ServiceId), bool)> {
-    let all = listeners::possible_ports(service).map(|port| (port, false));
-    let all = all.chain(service.port_numbers().map(|port| (port, true)));
-    all.map(|(port, is_own)| ((node.clone(), port, service.id.clone()), is_own))
+    let listener_ports = listeners::possible_ports(service).map(|port| (port, false));
+    let own_ports = service.port_numbers().map(|port| (port, true));
+    listener_ports.chain(own_ports).map(|(port, is_own)| ((node.clone(), port, service.id.clone()), is_own))
+}
+
+/// Whether [`Derived::add_service`] writes the same rows for two versions of an instance.
+fn is_listed_alike(former: &Service, new: &Service) -> bool {
+    former.name == new.name
+        && former.kind == new.kind
+        && former.address == new.address
+        && former.mesh_destination() == new.mesh_destination()
+        && Properties::are_equal(former, new)
 }
 
 /// The keys of a service instance in [`Derived::instances_at`], one for each IP address of its own.
-fn at(node: &NodeName, service: &Service) -> impl Iterator<Item = (IpAddr, ServiceName, NodeName, ServiceId)> {
+fn address_keys(
+    node: &NodeName,
+    service: &Service,
+) -> impl Iterator<Item = (IpAddr, ServiceName, NodeName, ServiceId)> {
     let addresses = service.address.parse().ok().into_iter().chain(Sidecar::second_of_pod(service));
     addresses.map(|address| (address, service.name.clone(), node.clone(), service.id.clone()))
 }

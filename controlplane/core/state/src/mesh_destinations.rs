@@ -72,16 +72,17 @@ impl Sidecar {
     /// The address of the other family that the sidecar of a pod has besides its own.
     pub(crate) fn second_of_pod(service: &Service) -> Option<IpAddr> {
         let tagged = ["lan_ipv4", "lan_ipv6"].into_iter().filter_map(|tag| service.tagged_addresses.get(tag));
-        let mut others =
-            tagged.filter(|it| it.address != service.address && service.meta.contains_key(REDIRECTED_PORTS_META));
+        let mut others = tagged
+            .filter(|tagged| tagged.address != service.address && service.meta.contains_key(REDIRECTED_PORTS_META));
         others.next()?.address.parse().ok()
     }
 
     /// The second address of the pod, or of the node for a sidecar without an address, if the sidecar listens there.
     pub(crate) fn at_second(node: &Node, service: &Service) -> Option<IpAddr> {
-        let listens = ConfigKey::ListenIpv6.is_on(&service.proxy.as_ref()?.config);
+        if !ConfigKey::ListenIpv6.is_on(&service.proxy.as_ref()?.config) {
+            return None;
+        }
         if service.address.is_empty() { Self::second_address(node) } else { Self::second_of_pod(service) }
-            .filter(|_| listens)
     }
 
     fn at_each_address(
@@ -115,7 +116,11 @@ impl Sidecar {
 }
 
 fn is_dialed_directly(service: &Service) -> bool {
-    service.proxy.as_ref().and_then(|proxy| proxy.transparent_proxy.as_ref()).is_some_and(|it| it.dialed_directly)
+    service
+        .proxy
+        .as_ref()
+        .and_then(|proxy| proxy.transparent_proxy.as_ref())
+        .is_some_and(|settings| settings.dialed_directly)
 }
 
 /// Whether a sidecar may be called by its own address because of its registration, if no config entry says otherwise.
@@ -167,14 +172,16 @@ impl Properties {
 }
 
 fn properties(service: &Service) -> impl Iterator<Item = (ServiceName, Property)> {
-    let named = service.ports.iter().filter(|port| !port.default);
-    let direct = service.mesh_destination().filter(|_| is_dialed_directly(service));
-    named
-        .map(|port| (service.name.clone(), Property::Port(port.port, port.name.clone())))
-        .chain(direct.map(|destination| (destination.clone(), Property::DialedDirectly)))
-        .chain(
-            service.mesh_destination().filter(|_| may_be_direct(service)).map(|to| (to.clone(), Property::MayBeDirect)),
-        )
+    let named_ports = service.ports.iter().filter(|port| !port.default);
+    let ports = named_ports.map(|port| (service.name.clone(), Property::Port(port.port, port.name.clone())));
+
+    let mut dialed_directly = None;
+    let mut possibly_direct = None;
+    if let Some(destination) = service.mesh_destination() {
+        dialed_directly = is_dialed_directly(service).then(|| (destination.clone(), Property::DialedDirectly));
+        possibly_direct = may_be_direct(service).then(|| (destination.clone(), Property::MayBeDirect));
+    }
+    ports.chain(dialed_directly).chain(possibly_direct)
 }
 
 /// The log index of the last change of the list. It is not encoded, because older servers must get the same bytes. A
@@ -286,7 +293,7 @@ impl StateView<'_> {
         if sidecar.ports.len() > 1 {
             self.note(Topic::Service(proxy.destination_service_name.clone()));
             let application = self.state.services.get(&(node.clone(), proxy.destination_service_id.clone()));
-            let application = application.filter(|it| it.value.name == proxy.destination_service_name);
+            let application = application.filter(|instance| instance.value.name == proxy.destination_service_name);
             let named = sidecar.ports.iter().filter(|port| !port.default);
             ports.extend(named.filter_map(|port| Some((application?.value.port_named(&port.name)?, port.port))));
         }

@@ -34,10 +34,9 @@ pub const ROUTE_TOPICS: [Topic; 7] = [
 
 impl State {
     fn watched_topics(&self) -> impl Iterator<Item = Topic> {
-        PROOF_TOPICS
-            .into_iter()
-            .chain(ROUTE_TOPICS.into_iter().filter(|_| self.level >= ROUTE_PROOFS))
-            .chain((self.level >= GRANTS).then_some(Topic::ConfigKind(Kind::Grant)))
+        let routes = (self.level >= ROUTE_PROOFS).then_some(ROUTE_TOPICS);
+        let grants = (self.level >= GRANTS).then_some(Topic::ConfigKind(Kind::Grant));
+        PROOF_TOPICS.into_iter().chain(routes.into_iter().flatten()).chain(grants)
     }
 
     /// The log index of the last change to anything that a proof reads.

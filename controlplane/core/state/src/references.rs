@@ -37,15 +37,26 @@ impl References {
 
 /// The keys of a sidecar in [`References::callers`]. Extensions and prepared queries can lead to any service.
 fn calls(service: &Service) -> Option<BTreeSet<(Option<ServiceName>, ServiceName)>> {
-    let proxy = service.proxy.as_deref().filter(|_| service.kind == ServiceKind::ConnectProxy)?;
-    let named = proxy.upstreams.iter();
-    let named = named.map(|it| (it.destination_type == DestinationType::Service).then(|| it.destination_name.clone()));
-    let any = (proxy.is_transparent() || !proxy.envoy_extensions.is_empty()).then_some(None);
-    Some(named.chain(any).map(|to| (to, proxy.destination_service_name.clone())).collect())
+    if service.kind != ServiceKind::ConnectProxy {
+        return None;
+    }
+    let proxy = service.proxy.as_deref()?;
+    let caller = &proxy.destination_service_name;
+
+    let mut keys = BTreeSet::new();
+    for upstream in &proxy.upstreams {
+        let names_service = upstream.destination_type == DestinationType::Service;
+        let callee = names_service.then(|| upstream.destination_name.clone());
+        keys.insert((callee, caller.clone()));
+    }
+    if proxy.is_transparent() || !proxy.envoy_extensions.is_empty() {
+        keys.insert((None, caller.clone()));
+    }
+    Some(keys)
 }
 
 pub(crate) fn paired_with<'a>(pairs: &'a OrdSet<(String, String)>, first: &'a str) -> impl Iterator<Item = &'a String> {
-    pairs.range((first.to_owned(), String::new())..).take_while(move |(own, _)| own == first).map(|(_, second)| second)
+    pairs.range((first.to_owned(), String::new())..).take_while(move |(key, _)| key == first).map(|(_, second)| second)
 }
 
 impl State {
@@ -53,30 +64,44 @@ impl State {
     pub(crate) fn index_entry(&mut self, kind: Kind, name: &str) {
         self.index_gateway_entry(kind, name);
         if kind == Kind::ServiceDefaults {
-            let has_further = StateView::untracked(self).document::<ServiceDefaults>(name).is_some_and(|own| {
-                own.mode == ProxyMode::Transparent || own.ext_authz.is_some() || !own.envoy_extensions.is_empty()
-            });
-            let index = &mut self.derived.references.with_further_calls;
-            let name = ServiceName::from(name);
-            if has_further {
-                index.insert(name);
-            } else if index.contains(&name) {
-                index.remove(&name);
-            }
+            self.index_further_calls(name);
         } else if kind == Kind::Canary || CHAIN_KINDS.contains(&kind) {
-            let entries = CHAIN_KINDS.map(|kind| self.entry_in_effect(kind, name));
-            let targets = entries.iter().flatten().flat_map(|entry| entry.value.destinations());
-            let new: BTreeSet<_> = targets.filter(|to| !to.is_empty() && *to != name).map(str::to_owned).collect();
-            let References { by_target, by_service, .. } = &mut self.derived.references;
-            let former: BTreeSet<_> = paired_with(by_service, name).cloned().collect();
-            for to in former.difference(&new) {
-                by_target.remove(&(to.clone(), name.to_owned()));
-                by_service.remove(&(name.to_owned(), to.clone()));
-            }
-            for to in new.difference(&former) {
-                by_target.insert((to.clone(), name.to_owned()));
-                by_service.insert((name.to_owned(), to.clone()));
-            }
+            self.index_routing_targets(name);
+        }
+    }
+
+    /// Notes whether a service's defaults let its sidecars call services that are not among their upstreams.
+    fn index_further_calls(&mut self, name: &str) {
+        let has_further = StateView::untracked(self).document::<ServiceDefaults>(name).is_some_and(|defaults| {
+            defaults.mode == ProxyMode::Transparent
+                || defaults.ext_authz.is_some()
+                || !defaults.envoy_extensions.is_empty()
+        });
+
+        let index = &mut self.derived.references.with_further_calls;
+        let name = ServiceName::from(name);
+        if has_further {
+            index.insert(name);
+        } else if index.contains(&name) {
+            index.remove(&name);
+        }
+    }
+
+    /// Notes the other services to which a service's router, splitter and resolver lead.
+    fn index_routing_targets(&mut self, name: &str) {
+        let entries = CHAIN_KINDS.map(|kind| self.entry_in_effect(kind, name));
+        let targets = entries.iter().flatten().flat_map(|entry| entry.value.destinations());
+        let new: BTreeSet<_> = targets.filter(|to| !to.is_empty() && *to != name).map(str::to_owned).collect();
+
+        let References { by_target, by_service, .. } = &mut self.derived.references;
+        let former: BTreeSet<_> = paired_with(by_service, name).cloned().collect();
+        for to in former.difference(&new) {
+            by_target.remove(&(to.clone(), name.to_owned()));
+            by_service.remove(&(name.to_owned(), to.clone()));
+        }
+        for to in new.difference(&former) {
+            by_target.insert((to.clone(), name.to_owned()));
+            by_service.insert((name.to_owned(), to.clone()));
         }
     }
 
@@ -90,16 +115,16 @@ impl State {
 /// These services, and those whose discovery chains lead to one of them over the entries of any of the states.
 #[must_use]
 pub fn leading_to(services: BTreeSet<String>, states: &[&State]) -> BTreeSet<String> {
-    let mut ahead = Vec::from_iter(services.iter().cloned());
-    let mut found = services;
-    while let Some(to) = ahead.pop() {
+    let mut pending = Vec::from_iter(services.iter().cloned());
+    let mut reached = services;
+    while let Some(to) = pending.pop() {
         for from in states.iter().flat_map(|state| paired_with(&state.derived.references.by_target, &to)) {
-            if found.insert(from.clone()) {
-                ahead.push(from.clone());
+            if reached.insert(from.clone()) {
+                pending.push(from.clone());
             }
         }
     }
-    found
+    reached
 }
 
 impl StateView<'_> {
@@ -109,15 +134,18 @@ impl StateView<'_> {
         self.note(Topic::Services);
         self.note(Topic::ConfigKind(Kind::ServiceDefaults));
         let general = self.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
-        if general.is_some_and(|all| all.mode == ProxyMode::Transparent || !all.envoy_extensions.is_empty()) {
+        if general
+            .is_some_and(|defaults| defaults.mode == ProxyMode::Transparent || !defaults.envoy_extensions.is_empty())
+        {
             return None;
         }
+
         let References { callers, with_further_calls, .. } = &self.state().derived.references;
-        let of = |to: Option<ServiceName>| {
+        let callers_of = |to: Option<ServiceName>| {
             let from_first = callers.range((to.clone(), ServiceName::default())..).map(|(key, _)| key);
-            from_first.take_while(move |(own, _)| *own == to).map(|(_, caller)| caller)
+            from_first.take_while(move |(callee, _)| *callee == to).map(|(_, caller)| caller)
         };
-        let named = names.iter().cloned().map(Some).chain([None]).flat_map(of);
+        let named = names.iter().cloned().map(Some).chain([None]).flat_map(callers_of);
         Some(named.chain(with_further_calls).cloned().collect())
     }
 }

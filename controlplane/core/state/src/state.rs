@@ -148,38 +148,57 @@ impl State {
     /// The log index at which the data of `topic` last changed; 0 if they never did.
     #[must_use]
     pub fn touched_at(&self, topic: &Topic) -> u64 {
-        if let Topic::Kv(key) = topic {
-            self.kv.changed_at(key)
-        } else if let Topic::KvPrefix(prefix) = topic {
-            self.kv.prefix_indexes(prefix).0
-        } else if let Topic::Session(id) = topic {
-            // For a removed session, use the index of the last change to any session, which also counts removals. A
-            // removed session never returns.
-            let session = self.sessions.get(id).map(|session| session.modify_index);
-            session.unwrap_or_else(|| self.touched_at(&Topic::Sessions))
-        } else if *topic == Topic::DefaultPolicy {
-            // `touched` does not contain the topic of the default intention policy, because older servers cannot decode
-            // it: they would report a snapshot as damaged instead of naming its feature level.
-            self.default_policy.as_ref().map_or(0, |policy| policy.modify_index)
-        } else if let Topic::AclObject(_) = topic {
+        let recorded_in = |table: &OrdMap<Topic, u64>| table.get(topic).copied().unwrap_or(0);
+
+        match topic {
+            Topic::Kv(key) => self.kv.changed_at(key),
+            Topic::KvPrefix(prefix) => self.kv.prefix_indexes(prefix).0,
+            Topic::Session(id) => match self.sessions.get(id) {
+                Some(session) => session.modify_index,
+                // A removed session never returns, so use the last change to any session, which counts removals.
+                None => self.touched_at(&Topic::Sessions),
+            },
+            Topic::Instance(node, id) => match self.services.get(&(node.clone(), id.clone())) {
+                Some(service) => service.modify_index,
+                None => recorded_in(&self.touched),
+            },
+
+            // `touched` lacks this topic, because older servers cannot decode it: they would report a snapshot as
+            // damaged instead of naming its feature level.
+            Topic::DefaultPolicy => self.default_policy.as_ref().map_or(0, |policy| policy.modify_index),
             // The rows of a secondary have the indexes of the primary, and a removed row has none.
-            self.acl.changed_at
-        } else if matches!(topic, Topic::TrustDomain | Topic::ListenerDefaults) {
-            self.narrow.0.get(topic).copied().unwrap_or(0)
-        } else if *topic == Topic::JwtKeys {
-            self.jwt_keys.values().map(|keys| keys.modify_index).max().unwrap_or(0)
-        } else if *topic == Topic::MeshDestinations {
-            self.destinations_changed_at.0
-        } else if let Topic::Transparent(topic) = topic {
-            self.transparent_indexes.of(topic)
-        } else if topic.is_about_other_clusters() {
-            self.federation.touched.get(topic).copied().unwrap_or(0)
-        } else if let Topic::Instance(node, id) = topic
-            && let Some(service) = self.services.get(&(node.clone(), id.clone()))
-        {
-            service.modify_index
-        } else {
-            self.touched.get(topic).copied().unwrap_or(0)
+            Topic::AclObject(_) => self.acl.changed_at,
+            Topic::TrustDomain | Topic::ListenerDefaults => self.narrow.0.get(topic).copied().unwrap_or(0),
+            Topic::JwtKeys => self.jwt_keys.values().map(|keys| keys.modify_index).max().unwrap_or(0),
+            Topic::MeshDestinations => self.destinations_changed_at.0,
+            Topic::Transparent(topic) => self.transparent_indexes.of(topic),
+
+            Topic::Datacenters | Topic::Replication | Topic::Imported(..) | Topic::Imports(_) | Topic::Peerings => {
+                recorded_in(&self.federation.touched)
+            }
+            Topic::Nodes
+            | Topic::Node(_)
+            | Topic::Services
+            | Topic::Service(_)
+            | Topic::Connect(_)
+            | Topic::Checks
+            | Topic::ConfigKind(_)
+            | Topic::ConfigEntry(..)
+            | Topic::AllIntentions
+            | Topic::Intentions(_)
+            | Topic::Ca
+            | Topic::Sessions
+            | Topic::NodeSessions(_)
+            | Topic::LockDelays
+            | Topic::Timekeeper
+            | Topic::Autopilot
+            | Topic::Acl(_)
+            | Topic::Queries
+            | Topic::Coordinates
+            | Topic::Events
+            | Topic::Trial
+            | Topic::Cut(_)
+            | Topic::Everything => recorded_in(&self.touched),
         }
     }
 
@@ -226,6 +245,7 @@ impl State {
         for topic in self.touched.keys().filter(is_redundant).cloned().collect::<Vec<_>>() {
             self.touched.remove(&topic);
         }
+
         let mut derived = Derived::default();
         for (name, node) in &self.nodes {
             derived.add_node(name, &node.value);
@@ -247,6 +267,8 @@ impl State {
         }
         derived.add_acl(&self.acl);
         self.derived = derived;
+
+        // The remaining indexes are built in place, because they read the state.
         for (kind, name) in self.config.clone().keys() {
             self.index_entry(*kind, name);
         }

@@ -92,11 +92,12 @@ impl Store {
                 // Tests build their first state with other origins: a request with a known ID would not be applied.
                 let id = RequestId { origin: u64::MAX, sequence: state.index() };
                 let envelope = Envelope::new(id, state.index(), now(), proposal.command);
-                let outcome = crate::apply(&state, state.index() + 1, &envelope);
-                let index = outcome.state.index();
-                log.publish(Arc::new(outcome.state), &outcome.changed);
+
+                let applied = crate::apply(&state, state.index() + 1, &envelope);
+                let index = applied.state.index();
+                log.publish(Arc::new(applied.state), &applied.changed);
                 // Sending the result fails if the proposer no longer waits for it.
-                drop(proposal.reply.send(Ok(Committed { index, reply: outcome.reply })));
+                drop(proposal.reply.send(Ok(Committed { index, reply: applied.reply })));
             }
         };
         (store, task)
@@ -152,11 +153,13 @@ impl Store {
         if let Some(Feature { name, level, .. }) = feature::missing(&command, self.current().level()) {
             return Err(ProposeError::TooEarly { feature: name, level: *level });
         }
+
         let (reply, answer) = oneshot::channel();
         let proposal = Proposal { command, author, note, proven_on, reply };
         self.proposals.send(proposal).await.map_err(|_| ProposeError::ShuttingDown)?;
-        let applied = answer.await.map_err(|_| ProposeError::ShuttingDown)??;
-        Ok((applied.index, applied.reply?))
+
+        let committed = answer.await.map_err(|_| ProposeError::ShuttingDown)??;
+        Ok((committed.index, committed.reply?))
     }
 
     /// Publishes a newer state and wakes the readers of changed topics. Only the raft state machine calls this, after

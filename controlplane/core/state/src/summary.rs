@@ -41,6 +41,7 @@ pub fn summary(state: &State) -> Vec<Table> {
         table("Indexes", state.touched.len(), &state.touched),
         table("Requests", state.requests.len(), &state.requests),
     ];
+
     tables.into_iter().filter(|table| table.count > 0).collect()
 }
 

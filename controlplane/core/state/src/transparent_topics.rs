@@ -72,58 +72,75 @@ impl TransparentIndexes {
 }
 
 impl State {
-    /// Adds to the topics that the log entry at `index` has `touched` those of transparent proxies.
+    /// Adds the topics of transparent proxies to those that the log entry at `index` has `touched`. They are narrower,
+    /// so that a proxy wakes only for the addresses and rules that concern it.
     pub(crate) fn touch_transparent(&mut self, older: &Self, index: u64, touched: &mut BTreeSet<Topic>) {
+        // After a restore, or if too many topics are tracked, treat all of them as changed.
         if touched.contains(&Topic::Everything) || self.transparent_indexes.changed.len() > TOPICS_MAX {
             self.transparent_indexes = TransparentIndexes::all_at(index, self);
             touched.insert(Topic::Transparent(TransparentTopic::Outside));
             return;
         }
-        let mut found = Vec::new();
-        let mut addresses = Vec::new();
+
+        let mut topics = Vec::new();
         let mut instances = BTreeSet::new();
-        let mut removed = Vec::new();
-        let mut added = Vec::new();
-        let states = [older, &*self];
         for topic in &*touched {
             if let Topic::Instance(node, id) = topic {
                 instances.insert((node.clone(), id.clone()));
-            } else if let Topic::Node(name) = topic {
-                let [was, is] = states.map(|state| {
-                    state.nodes.get(name).map(|node| (&node.value.address, Sidecar::second_address(&node.value)))
-                });
-                if was != is {
-                    instances.extend(older.services_on(name).map(|service| (name.clone(), service.value.id.clone())));
-                }
-            } else if let Topic::Intentions(to) = topic {
-                let [was, is] = states.map(|state| state.callers_of(to));
-                let gone = was.keys().filter(|from| !is.contains_key(*from));
-                let changed = is.iter().filter(|(from, rules)| was.get(*from) != Some(rules)).map(|(from, _)| from);
-                let sources: Vec<_> = gone.chain(changed).take(SOURCES_MAX + 1).cloned().collect();
-                for from in if sources.len() > SOURCES_MAX { vec![WILDCARD.into()] } else { sources } {
-                    found.extend(
-                        [None, Some(to.watched_as())].map(|to| TransparentTopic::Callable(from.watched_as(), to)),
-                    );
+            } else if let Topic::Node(name) = topic
+                && self.node_addresses(name) != older.node_addresses(name)
+            {
+                instances.extend(older.services_on(name).map(|service| (name.clone(), service.value.id.clone())));
+            } else if let Topic::Intentions(destination) = topic {
+                for caller in self.changed_callers(older, destination) {
+                    topics.push(TransparentTopic::Callable(caller.watched_as(), None));
+                    topics.push(TransparentTopic::Callable(caller.watched_as(), Some(destination.watched_as())));
                 }
             } else if let Topic::ConfigEntry(Kind::ServiceDefaults, name) = topic {
-                let [was, is] = states.map(|state| StateView::new(state).service_defaults(name)?.destination);
-                found.extend((was != is).then_some(TransparentTopic::Outside));
-            } else if *topic == Topic::MeshDestinations {
-                addresses.extend(self.changed_virtual_ips(older));
-                for (_, was, is) in differences(&older.chosen_ips, &self.chosen_ips) {
-                    removed.extend(was.into_iter().flatten().copied().map(Member::Assigned));
-                    added.extend(is.into_iter().flatten().copied().map(Member::Assigned));
+                let destination = |state: &Self| StateView::new(state).service_defaults(name)?.destination;
+                if destination(older) != destination(self) {
+                    topics.push(TransparentTopic::Outside);
                 }
+            }
+        }
+
+        // Find the addresses that have left or joined the mesh: virtual IPs, and those of the changed sidecars.
+        let mut addresses = Vec::new();
+        let mut removed = Vec::new();
+        let mut added = Vec::new();
+        if touched.contains(&Topic::MeshDestinations) {
+            addresses.extend(self.changed_virtual_ips(older));
+            for (_, old_ips, new_ips) in differences(&older.chosen_ips, &self.chosen_ips) {
+                removed.extend(old_ips.into_iter().flatten().copied().map(Member::Assigned));
+                added.extend(new_ips.into_iter().flatten().copied().map(Member::Assigned));
             }
         }
         removed.extend(instances.iter().flat_map(|key| older.sidecar_addresses(key)));
         added.extend(instances.iter().flat_map(|key| self.sidecar_addresses(key)));
         addresses.extend(removed.iter().chain(&added).map(|member| member.address()));
-        found.extend(self.transparent_indexes.networks.update(&removed, &added));
-        for topic in found.into_iter().chain(addresses.into_iter().map(TransparentTopic::Address)) {
+        topics.extend(self.transparent_indexes.networks.update(&removed, &added));
+
+        for topic in topics.into_iter().chain(addresses.into_iter().map(TransparentTopic::Address)) {
             self.transparent_indexes.record(&topic, index);
             touched.insert(Topic::Transparent(topic));
         }
+    }
+
+    /// The main address of a node, and its second one.
+    fn node_addresses(&self, name: &NodeName) -> Option<(&str, Option<IpAddr>)> {
+        let node = &self.nodes.get(name)?.value;
+        Some((&node.address, Sidecar::second_address(node)))
+    }
+
+    /// The callers whose rules for a destination differ from those in `older`; the wildcard if there are too many.
+    fn changed_callers(&self, older: &Self, destination: &ServiceName) -> Vec<ServiceName> {
+        let old = older.callers_of(destination);
+        let new = self.callers_of(destination);
+        let removed = old.keys().filter(|caller| !new.contains_key(*caller));
+        let changed = new.iter().filter(|(caller, rules)| old.get(*caller) != Some(rules)).map(|(caller, _)| caller);
+
+        let callers: Vec<_> = removed.chain(changed).take(SOURCES_MAX + 1).cloned().collect();
+        if callers.len() > SOURCES_MAX { vec![WILDCARD.into()] } else { callers }
     }
 
     /// The sources that have gained or lost a destination at or after a log index; `None` if that is not known.
@@ -136,7 +153,7 @@ impl State {
     /// The sources in the grants and intentions of one destination, with the action of each, and whether it needs a JWT.
     fn callers_of(&self, destination: &ServiceName) -> BTreeMap<ServiceName, Vec<(Option<Action>, bool)>> {
         let intentions = StateView::new(self).enforced_intentions_to(destination).into_iter();
-        let own = intentions.filter(|one| one.destination == *destination && !one.is_implied());
+        let own = intentions.filter(|rule| rule.destination == *destination && !rule.is_implied());
         let action = |rule| if let Rule::Action(action) = rule { Some(action) } else { None };
         let mut callers = BTreeMap::<_, Vec<_>>::new();
         for one in own {

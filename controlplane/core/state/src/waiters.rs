@@ -97,8 +97,12 @@ impl Waiters {
 impl Index {
     fn wake(&self, changes: &Changes) {
         if changes.0.contains(&Topic::Everything) {
-            return self.by_topic.iter().for_each(|(topic, waiters)| fire(topic, waiters));
+            for (topic, waiters) in &self.by_topic {
+                fire(topic, waiters);
+            }
+            return;
         }
+
         for topic in &changes.0 {
             if let Some(waiters) = self.by_topic.get(topic) {
                 fire(topic, waiters);
@@ -123,12 +127,11 @@ impl Index {
             waiters.insert(number, Arc::downgrade(waiter));
             return;
         }
-        let waiters = self.by_topic.entry(topic.clone()).or_insert_with(|| {
-            if let Topic::KvPrefix(prefix) = topic {
-                *self.prefix_lengths.entry(prefix.len()).or_default() += 1;
-            }
-            TopicWaiters::new()
-        });
+
+        if let Topic::KvPrefix(prefix) = topic {
+            *self.prefix_lengths.entry(prefix.len()).or_default() += 1;
+        }
+        let waiters = self.by_topic.entry(topic.clone()).or_default();
         waiters.insert(number, Arc::downgrade(waiter));
     }
 
@@ -138,6 +141,7 @@ impl Index {
         if !waiters.is_empty() {
             return;
         }
+
         self.by_topic.remove(topic);
         if let Topic::KvPrefix(prefix) = topic
             && let Some(count) = self.prefix_lengths.get_mut(&prefix.len())
@@ -170,8 +174,8 @@ fn fire(topic: &Topic, waiters: &TopicWaiters) {
 
 /// The topics that are in one of `sets` and in none of `others`.
 fn difference<'a>(sets: &'a [Arc<BTreeSet<Topic>>], others: &[Arc<BTreeSet<Topic>>]) -> Vec<&'a Topic> {
-    let own = sets.iter().filter(|set| !others.iter().any(|other| Arc::ptr_eq(set, other)));
-    own.flat_map(|set| set.iter()).filter(|topic| !others.iter().any(|other| other.contains(topic))).collect()
+    let unshared = sets.iter().filter(|set| !others.iter().any(|other| Arc::ptr_eq(set, other)));
+    unshared.flat_map(|set| set.iter()).filter(|topic| !others.iter().any(|other| other.contains(topic))).collect()
 }
 
 impl Subscription {
@@ -185,6 +189,7 @@ impl Subscription {
     pub fn watch_all(&mut self, sets: Vec<Arc<BTreeSet<Topic>>>) {
         let gone = difference(&self.sets, &sets);
         let added = difference(&sets, &self.sets);
+
         let mut index = self.waiters.0.lock();
         for topic in gone {
             index.remove(topic, self.number);
@@ -193,6 +198,7 @@ impl Subscription {
             index.add(topic, self.number, &self.waiter);
         }
         drop(index);
+
         self.sets = sets;
     }
 
