@@ -153,18 +153,33 @@ impl State {
     /// with the log entry that raises the feature level.
     pub(crate) fn record_revision(&mut self, before: &Self, envelope: &Envelope, changes: &Changes) {
         if self.history.is_none() {
-            let floor = Floor { index: self.index, at: envelope.at };
-            self.history = (self.level >= REVISIONS).then(|| History { floor, bytes: 0, revisions: OrdMap::new() });
+            if self.level >= REVISIONS {
+                let floor = Floor { index: self.index, at: envelope.at };
+                self.history = Some(History { floor, bytes: 0, revisions: OrdMap::new() });
+            }
             return;
         }
+
         // The history of a snapshot already ends with the restored policy.
-        if changes.0.contains(&Topic::Everything) && self.history != before.history {
+        let is_restore = changes.0.contains(&Topic::Everything);
+        if is_restore && self.history != before.history {
             return;
         }
-        let is_touched = [Topic::DefaultPolicy, Topic::Ca, Topic::Everything].iter().any(|one| changes.0.contains(one));
-        if !is_touched && self.config.ptr_eq(&before.config) {
-            return;
+
+        let may_have_changed = is_restore
+            || changes.0.contains(&Topic::DefaultPolicy)
+            || changes.0.contains(&Topic::Ca)
+            || !self.config.ptr_eq(&before.config);
+        if may_have_changed
+            && let Some(revision) = self.revision_since(before, envelope)
+            && let Some(history) = &mut self.history
+        {
+            history.add(revision);
         }
+    }
+
+    /// The revision that holds the values of `before` that this state has replaced; `None` if there are none.
+    fn revision_since(&self, before: &Self, envelope: &Envelope) -> Option<Revision> {
         let mut changed = Vec::new();
         let mut reindexed = Vec::new();
         for difference in self.differences_with_indexes(before) {
@@ -173,17 +188,14 @@ impl State {
             list.push((difference.subject, difference.before));
         }
         if changed.is_empty() && reindexed.is_empty() {
-            return;
+            return None;
         }
+
         let author = envelope.author.clone();
         let note = envelope.note.clone();
-        let bytes = weft_codec::json::to_value(&(&author, &note, &changed, &reindexed)).map_or(0, |value| size(&value));
-        let index = self.index;
-        let at = envelope.at;
         let cause = cause(&envelope.command);
-        if let Some(history) = &mut self.history {
-            history.add(Revision { index, at, author, note, cause, changed, reindexed, bytes });
-        }
+        let bytes = weft_codec::json::to_value(&(&author, &note, &changed, &reindexed)).map_or(0, |value| size(&value));
+        Some(Revision { index: self.index, at: envelope.at, author, note, cause, changed, reindexed, bytes })
     }
 }
 
@@ -221,9 +233,11 @@ fn cause(command: &Command) -> Cause {
 fn size(value: &Value) -> u64 {
     /// The bytes of a field besides its name and its text.
     const FIELD: u64 = 8;
-    let field = |(name, value): (&String, &Value)| {
-        Some(size(value)).filter(|size| *size > 0).map(|size| size + name.len() as u64)
+    let field_size = |(name, value): (&String, &Value)| match size(value) {
+        0 => 0,
+        bytes => bytes + name.len() as u64,
     };
+
     match value {
         Value::Null | Value::Bool(false) => 0,
         Value::Number(number) if number.as_f64() == Some(0.0) => 0,
@@ -231,6 +245,6 @@ fn size(value: &Value) -> u64 {
         Value::Bool(true) | Value::Number(_) => FIELD,
         Value::String(text) => FIELD + text.len() as u64,
         Value::Array(items) => items.iter().map(|item| size(item) + 1).sum(),
-        Value::Object(fields) => fields.iter().filter_map(field).sum(),
+        Value::Object(fields) => fields.iter().map(field_size).sum(),
     }
 }

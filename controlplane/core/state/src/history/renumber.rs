@@ -33,9 +33,10 @@ impl State {
     pub(crate) fn renumber_policy(&mut self, end: u64) {
         let routes = self.config.values().filter(|entry| entry.value.kind().is_ordered_by_age());
         let mut distinct: BTreeSet<_> = routes.map(|route| route.create_index).collect();
-        distinct
-            .extend(self.records().map(|revision| revision.index).chain(self.history_floor().map(|floor| floor.index)));
+        distinct.extend(self.records().map(|revision| revision.index));
+        distinct.extend(self.history_floor().map(|floor| floor.index));
         let new = Renumbering { distinct: distinct.into_iter().collect(), end };
+
         for (key, mut entry) in self.config.clone() {
             new.apply(&mut entry);
             self.config.insert(key, entry);
@@ -48,6 +49,7 @@ impl History {
     fn renumbered(&self, new: &Renumbering) -> Self {
         let floor = Floor { index: new.of(self.floor.index), ..self.floor };
         let mut history = Self { floor, bytes: 0, revisions: OrdMap::new() };
+
         for revision in self.revisions.values().cloned().map(Arc::unwrap_or_clone) {
             let mut revision = Revision { index: new.of(revision.index), ..revision };
             for (_, before) in revision.changed.iter_mut().chain(&mut revision.reindexed) {
@@ -57,6 +59,8 @@ impl History {
                     Some(Setting::CaConfig(_) | Setting::CaRoot { .. }) | None => {}
                 }
             }
+
+            // A revision that does not fit into the log is dropped, and the history begins after it.
             match revision.index {
                 0 => history.floor.at = revision.at,
                 _ => history.add(revision),

@@ -54,35 +54,50 @@ impl State {
     /// A former value cannot be written, or `later` refuses to overwrite a later change.
     pub fn rollback(&self, changes: &[Difference], later: LaterChanges) -> Result<Vec<TxnOp>, RollbackError> {
         let mut ops = Vec::new();
-        let mut changed = Vec::new();
-        for change @ Difference { subject, before, after } in changes {
-            let now = self.setting(subject);
-            let has_value = is_same(now.as_ref(), before.as_ref());
-            let age = self.lost_age(change).filter(|_| self.level >= CONDITIONS);
-            if has_value && age.is_none() {
+        let mut conflicts = Vec::new();
+        for change in changes {
+            let Difference { subject, before, after } = change;
+            let current = self.setting(subject);
+            let has_former_value = is_same(current.as_ref(), before.as_ref());
+            let lost_age = if self.level >= CONDITIONS { self.lost_age(change) } else { None };
+            if has_former_value && lost_age.is_none() {
                 continue;
             }
-            if later == LaterChanges::Refuse && !has_value && !is_same(now.as_ref(), after.as_ref()) {
-                let last = self.revisions().find(|revision| revision.before(subject).is_some());
-                changed.extend(last.map(|revision| (subject.clone(), revision.clone())));
+
+            let was_changed_again = !has_former_value && !is_same(current.as_ref(), after.as_ref());
+            if was_changed_again
+                && later == LaterChanges::Refuse
+                && let Some(revision) = self.revisions().find(|revision| revision.before(subject).is_some())
+            {
+                conflicts.push((subject.clone(), revision.clone()));
             }
-            let cas = Some(now.as_ref().map_or(0, Setting::modify_index));
-            ops.push(TxnOp::Config(match (subject, before) {
-                (_, Some(Setting::Entry(entry))) => {
-                    let entry = self.with_key(&entry.value).ok_or_else(|| RollbackError::KeyIsGone(subject.clone()))?;
-                    match age {
-                        Some(create_index) => ConfigOp::Restore { entry: Box::new(entry), cas, create_index },
-                        None => ConfigOp::Set { entry: Box::new(entry), cas },
-                    }
-                }
-                (Subject::Entry(kind, name), None) => ConfigOp::Delete { kind: *kind, name: name.clone(), cas },
-                (_, Some(Setting::DefaultPolicy(policy))) => ConfigOp::DefaultPolicy { policy: *policy.value, cas },
-                (Subject::DefaultPolicy, None) => return Err(RollbackError::NoDefaultPolicy),
-                (_, Some(Setting::CaConfig(_))) | (Subject::CaConfig, None) => return Err(RollbackError::CaConfig),
-                (_, Some(Setting::CaRoot { .. })) | (Subject::CaRoot, None) => return Err(RollbackError::CaRoot),
-            }));
+
+            let modify_index = current.as_ref().map_or(0, Setting::modify_index);
+            ops.push(TxnOp::Config(self.undo_op(change, modify_index, lost_age)?));
         }
-        if changed.is_empty() { Ok(ops) } else { Err(RollbackError::Changed(changed)) }
+
+        if conflicts.is_empty() { Ok(ops) } else { Err(RollbackError::Changed(conflicts)) }
+    }
+
+    /// The operation that writes a subject's former value, provided that the subject still has `modify_index`.
+    fn undo_op(&self, change: &Difference, modify_index: u64, age: Option<u64>) -> Result<ConfigOp, RollbackError> {
+        let subject = &change.subject;
+        let cas = Some(modify_index);
+
+        match (subject, &change.before) {
+            (_, Some(Setting::Entry(entry))) => {
+                let entry = self.with_key(&entry.value).ok_or_else(|| RollbackError::KeyIsGone(subject.clone()))?;
+                match age {
+                    Some(create_index) => Ok(ConfigOp::Restore { entry: Box::new(entry), cas, create_index }),
+                    None => Ok(ConfigOp::Set { entry: Box::new(entry), cas }),
+                }
+            }
+            (Subject::Entry(kind, name), None) => Ok(ConfigOp::Delete { kind: *kind, name: name.clone(), cas }),
+            (_, Some(Setting::DefaultPolicy(policy))) => Ok(ConfigOp::DefaultPolicy { policy: *policy.value, cas }),
+            (Subject::DefaultPolicy, None) => Err(RollbackError::NoDefaultPolicy),
+            (_, Some(Setting::CaConfig(_))) | (Subject::CaConfig, None) => Err(RollbackError::CaConfig),
+            (_, Some(Setting::CaRoot { .. })) | (Subject::CaRoot, None) => Err(RollbackError::CaRoot),
+        }
     }
 
     /// The age that a route had before a change, if the rollback of the change has to restore it.
@@ -97,9 +112,12 @@ impl State {
     /// if that has another key.
     fn with_key(&self, former: &ConfigEntry) -> Option<ConfigEntry> {
         if let Some(mut canary) = former.document::<Canary>().cloned() {
-            canary.progress.iter_mut().for_each(|progress| progress.pause_for_rollback());
+            if let Some(progress) = &mut canary.progress {
+                progress.pause_for_rollback();
+            }
             return Some(canary.into());
         }
+
         let Some(certificate) = former.document::<InlineCertificate>() else { return Some(former.clone()) };
         let current: &InlineCertificate =
             self.config.get(&(former.kind(), former.name().to_owned()))?.value.document()?;

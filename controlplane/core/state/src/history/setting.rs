@@ -165,7 +165,9 @@ impl State {
             return key.to_owned();
         }
         // A secondary can copy a sealed key while it still has older servers, which hash the stored text.
-        if let Some((_, digest)) = certificate.sealed_key().filter(|_| self.level >= SEALED_ENTRIES) {
+        if let Some((_, digest)) = certificate.sealed_key()
+            && self.level >= SEALED_ENTRIES
+        {
             return digest.to_owned();
         }
         Sha256::digest(key).iter().fold(DIGEST.to_owned(), |text, byte| text + &format!("{byte:02x}"))
@@ -174,22 +176,25 @@ impl State {
     /// The subjects whose values or [ages](Setting::age) differ from those in the state `older`, sorted.
     #[must_use]
     pub fn differences(&self, older: &Self) -> Vec<Difference> {
-        self.differences_with_indexes(older).filter(|one| one.changes_value() || one.changes_age()).collect()
+        self.differences_with_indexes(older).filter(|change| change.changes_value() || change.changes_age()).collect()
     }
 
     /// As [`State::differences`], and the subjects of which only the indexes differ.
     pub(super) fn differences_with_indexes<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = Difference> + 'a {
         let entries = differences(&older.config, &self.config).map(|(key, ..)| Subject::Entry(key.0, key.1.clone()));
+
         // The creation of the CA is no change of its settings.
         let ca = (older.ca.is_some() && self.ca.is_some()).then_some(Subject::CaConfig);
         let has_root = |state: &Self| state.level >= ROOT_REVISIONS && state.setting(&Subject::CaRoot).is_some();
         let root = (has_root(older) && has_root(self)).then_some(Subject::CaRoot);
+
         let subjects = entries.chain([Subject::DefaultPolicy]).chain(ca).chain(root);
         let both = |subject| Difference { before: older.setting(&subject), after: self.setting(&subject), subject };
         subjects.map(both).filter(|difference| difference.before != difference.after)
     }
 
-    /// Gives a subject a former value, without any other effect of a write.
+    /// Gives a subject a former value, or removes it if `before` is `None`. Unlike a write, this validates nothing and
+    /// touches no topic.
     pub(super) fn put_back(&mut self, subject: &Subject, before: Option<&Setting>) {
         match (subject, before) {
             (_, Some(Setting::Entry(entry))) => {
@@ -204,15 +209,17 @@ impl State {
             // The history keeps no certificates, so only the description of the root changes.
             (_, Some(Setting::CaRoot { id, name, not_after })) => {
                 let Some(ca) = self.ca.as_mut().map(|ca| Arc::make_mut(&mut ca.value)) else { return };
-                if let Some(at) = ca.roots.iter().position(|root| Some(root) == ca.newest_root()) {
-                    let root = &mut ca.roots[at];
+                if let Some(position) = ca.roots.iter().position(|root| Some(root) == ca.newest_root()) {
+                    let root = &mut ca.roots[position];
                     (root.id, root.name, root.not_after) = (id.clone(), name.clone(), *not_after);
                 }
             }
+
             (Subject::Entry(kind, name), None) => drop(self.config.remove(&(*kind, name.clone()))),
             (Subject::DefaultPolicy, None) => self.default_policy = None,
             (Subject::CaConfig | Subject::CaRoot, None) => {}
         }
+
         if let Subject::Entry(kind, name) = subject {
             self.index_entry(*kind, name);
         }

@@ -35,7 +35,7 @@ impl<'a> StateView<'a> {
         let state = self.state;
         let name = name.clone();
         let keys = state.derived.by_destination.range((name.clone(), NodeName::default(), ServiceId::default())..);
-        keys.take_while(move |(found, ..)| *found == name)
+        keys.take_while(move |(listed, ..)| *listed == name)
             .filter_map(move |(_, node, id)| Some((node, &*state.services.get(&(node.clone(), id.clone()))?.value)))
     }
 
@@ -47,9 +47,9 @@ impl<'a> StateView<'a> {
         self.note(Topic::Services);
         let state = self.state;
         let gateways = state.derived.gateways.iter().filter_map(|key| Some((&key.0, &*state.services.get(key)?.value)));
-        let all = services.iter().flat_map(|name| self.mesh_registrations(name)).chain(gateways);
-        let sorted: BTreeMap<_, _> = all.map(|(node, one)| ((node, &one.id), one)).collect();
-        sorted.into_iter().map(|((node, _), one)| (node, one)).collect()
+        let proxies = services.iter().flat_map(|name| self.mesh_registrations(name)).chain(gateways);
+        let sorted: BTreeMap<_, _> = proxies.map(|(node, proxy)| ((node, &proxy.id), proxy)).collect();
+        sorted.into_iter().map(|((node, _), proxy)| (node, proxy)).collect()
     }
 
     /// All nodes.
@@ -134,10 +134,12 @@ impl<'a> StateView<'a> {
     pub fn services(&self, keep: impl Fn(&Node) -> bool) -> BTreeMap<ServiceName, BTreeSet<String>> {
         self.note(Topic::Services);
         let mut tags = BTreeMap::<ServiceName, BTreeSet<String>>::new();
-        let mut last = None;
+
+        // Instances are sorted by node, so `keep` runs once for each node.
+        let mut previous_node = None;
         let mut is_kept = false;
         for ((node, _), service) in &self.state.services {
-            if last.replace(node) != Some(node) {
+            if previous_node.replace(node) != Some(node) {
                 is_kept = self.state.nodes.get(node).is_some_and(|node| keep(&node.value));
             }
             if is_kept {
@@ -170,9 +172,17 @@ impl<'a> StateView<'a> {
         } else {
             services.iter().filter(|(_, service)| service.value.kind == kind).map(|(key, _)| key).collect()
         };
-        let found = keys.into_iter().filter_map(|(node, id)| self.join(node, id));
-        let of_kind = found.filter(|found| found.service.value.kind == kind);
-        of_kind.inspect(|found| self.note(Topic::Service(found.service.value.name.clone()))).collect()
+
+        let mut instances = Vec::new();
+        for (node, id) in keys {
+            if let Some(instance) = self.join(node, id)
+                && instance.service.value.kind == kind
+            {
+                self.note(Topic::Service(instance.service.value.name.clone()));
+                instances.push(instance);
+            }
+        }
+        instances
     }
 
     /// Whether a service has any [mesh endpoint](StateView::connect_instances).
@@ -184,9 +194,9 @@ impl<'a> StateView<'a> {
     /// The mesh endpoints of a service: its proxies and its Connect-native instances, then its terminating gateways.
     #[must_use]
     pub fn connect_instances(&self, destination: &ServiceName) -> Vec<Instance> {
-        let mut found = self.own_mesh_instances(destination);
-        found.extend(self.terminating_gateways_to(destination, !found.is_empty()));
-        found
+        let mut endpoints = self.own_mesh_instances(destination);
+        endpoints.extend(self.terminating_gateways_to(destination, !endpoints.is_empty()));
+        endpoints
     }
 
     /// The proxies and the Connect-native instances of a service.
@@ -211,7 +221,7 @@ impl<'a> StateView<'a> {
 
     fn collect(&self, order: &imbl::OrdSet<(ServiceName, NodeName, ServiceId)>, name: &ServiceName) -> Vec<Instance> {
         let from = (name.clone(), NodeName::default(), ServiceId::default());
-        let keys = order.range(from..).take_while(|(found, ..)| found == name);
+        let keys = order.range(from..).take_while(|(listed, ..)| listed == name);
         keys.filter_map(|(_, node, id)| self.join(node, id)).collect()
     }
 

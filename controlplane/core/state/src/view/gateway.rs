@@ -25,7 +25,9 @@ impl StateView<'_> {
     /// servers.
     #[must_use]
     pub fn ordinary_services(&self) -> Vec<ServiceName> {
-        let typical = self.registered_services().filter(|it| it.kind == ServiceKind::Typical && it.name != SERVERS);
+        let typical = self
+            .registered_services()
+            .filter(|service| service.kind == ServiceKind::Typical && service.name != SERVERS);
         typical.map(|service| &service.name).collect::<BTreeSet<_>>().into_iter().cloned().collect()
     }
 
@@ -41,7 +43,7 @@ impl StateView<'_> {
     }
 
     fn is_ordinary(&self, service: &ServiceName) -> bool {
-        let is_typical = |found: &Instance| found.service.value.kind == ServiceKind::Typical;
+        let is_typical = |instance: &Instance| instance.service.value.kind == ServiceKind::Typical;
         *service != SERVERS && self.instances(service).iter().any(is_typical)
     }
 
@@ -49,19 +51,19 @@ impl StateView<'_> {
     /// the wildcard covers it too.
     #[must_use]
     pub fn ingress_services(&self, listener: &IngressListener) -> BTreeMap<ServiceName, IngressRoute> {
-        let mut found = BTreeMap::new();
+        let mut routes = BTreeMap::new();
         for service in &listener.services {
             if namespace::is_wildcard(&service.name) {
                 for name in self.ordinary_services_of(&service.name).filter(|name| self.has_protocol_of(name, listener))
                 {
-                    found.entry(name).or_insert(IngressRoute { hosts: Vec::new(), from_wildcard: true });
+                    routes.entry(name).or_insert(IngressRoute { hosts: Vec::new(), from_wildcard: true });
                 }
             } else {
                 let hosts = service.hosts.clone().unwrap_or_default();
-                found.insert(ServiceName::from(&service.name), IngressRoute { hosts, from_wildcard: false });
+                routes.insert(ServiceName::from(&service.name), IngressRoute { hosts, from_wildcard: false });
             }
         }
-        found
+        routes
     }
 
     /// The names of the ingress gateways that expose a service.
@@ -69,7 +71,8 @@ impl StateView<'_> {
     pub fn ingress_gateways_to(&self, service: &ServiceName) -> BTreeSet<ServiceName> {
         let entries = self.config_entries(Kind::IngressGateway);
         let documents = entries.iter().filter_map(|entry| entry.value.document::<IngressGateway>());
-        let exposing = documents.filter(|gateway| gateway.listeners.iter().any(|one| self.exposes(one, service)));
+        let exposing =
+            documents.filter(|gateway| gateway.listeners.iter().any(|listener| self.exposes(listener, service)));
         exposing.map(|gateway| ServiceName::from(&gateway.name)).collect()
     }
 
@@ -77,28 +80,43 @@ impl StateView<'_> {
     /// ordinary services, and those with a `Destination`, that have neither a sidecar nor a Connect-native instance.
     #[must_use]
     pub fn linked_services<'e>(&self, gateway: &'e TerminatingGateway) -> BTreeMap<ServiceName, &'e LinkedService> {
-        let (all, named): (Vec<_>, Vec<_>) =
+        let (wildcards, named): (Vec<_>, Vec<_>) =
             gateway.services.iter().partition(|linked| namespace::is_wildcard(&linked.name));
-        let mut found = BTreeMap::new();
-        if !all.is_empty() {
-            let outside = self.ordinary_services().into_iter().filter(|name| self.own_mesh_instances(name).is_empty());
-            let defaults = self.config_entries(Kind::ServiceDefaults);
-            let defaults = defaults.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>());
-            let destinations = defaults.filter(|it| it.destination.is_some()).map(|it| ServiceName::from(&it.name));
-            let destinations = destinations.filter(|name| self.own_mesh_instances(name).is_empty());
-            let link = |name: &ServiceName| namespace::closest(&all, |linked| &linked.name, name.as_str()).copied();
-            found.extend(outside.chain(destinations).filter_map(|name| link(&name).map(|linked| (name, linked))));
+
+        let mut services = BTreeMap::new();
+        if !wildcards.is_empty() {
+            for name in self.services_outside_mesh() {
+                if let Some(linked) = namespace::closest(&wildcards, |linked| &linked.name, name.as_str()) {
+                    services.insert(name, *linked);
+                }
+            }
         }
-        found.extend(named.into_iter().map(|linked| (ServiceName::from(&linked.name), linked)));
-        found.retain(|name, _| !self.is_direct_destination(name));
-        found
+        // An item that names a service overrides the wildcards.
+        for linked in named {
+            services.insert(ServiceName::from(&linked.name), linked);
+        }
+
+        services.retain(|name, _| !self.is_direct_destination(name));
+        services
+    }
+
+    /// The ordinary services and the external destinations that have no mesh endpoint of their own.
+    fn services_outside_mesh(&self) -> Vec<ServiceName> {
+        let mut names = self.ordinary_services();
+        for defaults in self.documents::<ServiceDefaults>() {
+            if defaults.destination.is_some() {
+                names.push(ServiceName::from(&defaults.name));
+            }
+        }
+        names.retain(|name| self.own_mesh_instances(name).is_empty());
+        names
     }
 
     /// The instances of the terminating gateways that stand for a service. `is_in_mesh` says whether the service has mesh
     /// endpoints of its own.
     pub(super) fn terminating_gateways_to(&self, service: &ServiceName, is_in_mesh: bool) -> Vec<Instance> {
         let instances = self.links_to(service, is_in_mesh).into_iter().flat_map(|gateway| self.instances(&gateway));
-        instances.filter(|found| found.service.value.kind == ServiceKind::TerminatingGateway).collect()
+        instances.filter(|instance| instance.service.value.kind == ServiceKind::TerminatingGateway).collect()
     }
 
     /// Whether the config entry of a terminating gateway stands for a service.
@@ -111,20 +129,29 @@ impl StateView<'_> {
     #[must_use]
     pub fn is_direct_destination(&self, service: &ServiceName) -> bool {
         let defaults = self.document::<ServiceDefaults>(service.as_str());
-        defaults.and_then(|it| it.destination.as_ref()).is_some_and(|it| it.direct)
+        defaults.and_then(|defaults| defaults.destination.as_ref()).is_some_and(|destination| destination.direct)
     }
 
+    /// The names of the terminating gateways whose entries link a service.
     fn links_to(&self, service: &ServiceName, is_in_mesh: bool) -> Vec<ServiceName> {
-        let is_destination = || self.service_defaults(service.as_str()).is_some_and(|it| it.destination.is_some());
-        let links = |gateway: &&TerminatingGateway| {
-            namespace::closest(&gateway.services, |linked| &linked.name, service.as_str()).is_some_and(|linked| {
-                (*service == *linked.name || (!is_in_mesh && (self.is_ordinary(service) || is_destination())))
-                    && !self.is_direct_destination(service)
-            })
-        };
-        let entries = self.config_entries(Kind::TerminatingGateway);
-        let gateways = entries.iter().filter_map(|entry| entry.value.document::<TerminatingGateway>()).filter(links);
-        gateways.map(|gateway| ServiceName::from(&gateway.name)).collect()
+        let mut gateways = Vec::new();
+        for gateway in self.documents::<TerminatingGateway>() {
+            let Some(linked) = namespace::closest(&gateway.services, |linked| &linked.name, service.as_str()) else {
+                continue;
+            };
+
+            // A wildcard covers only known services that have no mesh endpoint of their own.
+            let is_named = *service == *linked.name;
+            let is_linked = is_named || (!is_in_mesh && (self.is_ordinary(service) || self.has_destination(service)));
+            if is_linked && !self.is_direct_destination(service) {
+                gateways.push(ServiceName::from(&gateway.name));
+            }
+        }
+        gateways
+    }
+
+    fn has_destination(&self, service: &ServiceName) -> bool {
+        self.document::<ServiceDefaults>(service.as_str()).is_some_and(|defaults| defaults.destination.is_some())
     }
 
     fn exposes(&self, listener: &IngressListener, service: &ServiceName) -> bool {

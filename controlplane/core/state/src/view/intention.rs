@@ -23,11 +23,16 @@ impl<'a> StateView<'a> {
     pub fn intentions_to(&self, destination: &ServiceName) -> Vec<Intention> {
         self.note(Topic::Intentions(destination.clone()));
         self.note(Topic::Intentions(WILDCARD.into()));
-        let mut found = Vec::new();
-        destination.with_wildcards().for_each(|name| found.extend(self.entry_intentions(name.as_str())));
-        found.extend(Vec::from_iter(found.iter().filter_map(Intention::implied)));
-        found.retain(|intention| intention.destination.covers(destination));
-        sorted(found)
+
+        let mut intentions = Vec::new();
+        for name in destination.with_wildcards() {
+            intentions.extend(self.entry_intentions(name.as_str()));
+        }
+        let implied: Vec<_> = intentions.iter().filter_map(Intention::implied).collect();
+        intentions.extend(implied);
+
+        intentions.retain(|intention| intention.destination.covers(destination));
+        sorted(intentions)
     }
 
     /// [`Self::intentions_to`] without the [implied](Intention::implied) ones.
@@ -40,10 +45,10 @@ impl<'a> StateView<'a> {
     /// the stored ones that have an effect.
     #[must_use]
     pub fn enforced_intentions_to(&self, destination: &ServiceName) -> Vec<Intention> {
-        let mut all = self.intentions_to(destination);
-        all.retain(|one| one.source_peer.is_empty() && one.is_enforced());
-        all.splice(..0, self.grants_to(destination));
-        all
+        let mut intentions = self.intentions_to(destination);
+        intentions.retain(|intention| intention.source_peer.is_empty() && intention.is_enforced());
+        intentions.splice(..0, self.grants_to(destination));
+        intentions
     }
 
     /// The grants to `destination` as intentions, those for all calls first, and of these the one that ends last. They need
@@ -54,37 +59,45 @@ impl<'a> StateView<'a> {
         let prefix = Grant::name_of(destination, "");
         let rows = self.state.config.range((Kind::Grant, prefix.clone())..);
         let rows = rows.take_while(|((kind, name), _)| *kind == Kind::Grant && name.starts_with(&prefix));
-        let mut grants: Vec<_> = rows
-            .filter_map(|(_, stored)| {
-                let grant = stored.value.document::<Grant>().filter(|grant| grant.to == *destination)?;
-                let jwt =
-                    self.entry_intentions(destination.as_str()).find(Intention::is_enforced).and_then(|one| one.jwt);
-                Some(Intention { jwt, ..grant.intention(stored.create_index, stored.modify_index) })
-            })
-            .collect();
-        grants
-            .sort_by_key(|one| (one.is_partial_grant(), std::cmp::Reverse(one.grant.as_ref().map(|grant| grant.end))));
+
+        let mut grants = Vec::new();
+        for (_, stored) in rows {
+            if let Some(grant) = stored.value.document::<Grant>()
+                && grant.to == *destination
+            {
+                let enforced = self.entry_intentions(destination.as_str()).find(Intention::is_enforced);
+                let jwt = enforced.and_then(|intention| intention.jwt);
+                grants.push(Intention { jwt, ..grant.intention(stored.create_index, stored.modify_index) });
+            }
+        }
+
+        grants.sort_by_key(|intention| {
+            let end = intention.grant.as_ref().map(|grant| grant.end);
+            (intention.is_partial_grant(), std::cmp::Reverse(end))
+        });
         grants
     }
 
     /// The intentions that apply to requests from `source`, including wildcard intentions.
     #[must_use]
     pub fn intentions_from(&self, source: &ServiceName) -> Vec<Intention> {
-        self.intentions_where(|one| one.peer.is_empty() && one.name.covers(source))
+        self.intentions_where(|stored| stored.peer.is_empty() && stored.name.covers(source))
     }
 
     /// The intentions whose sources `keep` selects.
     #[must_use]
     pub fn intentions_where(&self, keep: impl Fn(&Source) -> bool) -> Vec<Intention> {
         self.note(Topic::AllIntentions);
-        let mut found = Vec::new();
+        let mut selected = Vec::new();
         for (_, stored) in self.state.entries_of(Kind::ServiceIntentions) {
             let sources = stored.value.document::<ServiceIntentions>().map_or(&[][..], |entry| &entry.sources);
             if sources.iter().any(&keep) {
-                found.extend(listed(stored).zip(sources).filter(|(_, source)| keep(source)).map(|(one, _)| one));
+                selected.extend(
+                    listed(stored).zip(sources).filter(|(_, source)| keep(source)).map(|(intention, _)| intention),
+                );
             }
         }
-        sorted(found)
+        sorted(selected)
     }
 
     /// The intention with this source and destination.
@@ -97,7 +110,8 @@ impl<'a> StateView<'a> {
     #[must_use]
     pub fn intention_of_peer(&self, peer: &str, source: &ServiceName, destination: &ServiceName) -> Option<Intention> {
         self.note(Topic::Intentions(destination.clone()));
-        self.entry_intentions(destination.as_str()).find(|found| found.source == *source && found.source_peer == peer)
+        self.entry_intentions(destination.as_str())
+            .find(|intention| intention.source == *source && intention.source_peer == peer)
     }
 
     /// The default intention policy of the cluster; `None` until a leader has written it.
@@ -126,25 +140,28 @@ impl<'a> StateView<'a> {
         // The rise to that level touches this topic.
         self.note(Topic::Cut(WILDCARD.into()));
         self.note(Topic::DefaultPolicy);
-        let of = |name: ServiceName| {
-            let index = self.state.revocations.get(&name).copied();
+        if self.state.level < weft_model::feature::REVOCATIONS {
+            return None;
+        }
+
+        // The narrowest name with a row decides, but the answer depends on the topics of all names.
+        let mut index = None;
+        for name in service.with_wildcards().filter(|name| name.covers(service)) {
+            index = index.or(self.state.revocations.get(&name).copied());
             self.note(Topic::Intentions(name.watched_as()));
-            index
-        };
-        (self.state.level >= weft_model::feature::REVOCATIONS).then(|| {
-            service.with_wildcards().filter(|name| name.covers(service)).map(of).fold(None, Option::or).unwrap_or(0)
-        })
+        }
+        Some(index.unwrap_or(0))
     }
 
     /// The log index of the last cut of the connections to a service; 0 if there was none.
     #[must_use]
     pub fn last_cut(&self, service: &ServiceName) -> u64 {
-        let of = |name: ServiceName| {
-            let index = self.state.cuts.get(&name).copied().unwrap_or(0);
+        let mut index = 0;
+        for name in service.with_wildcards().filter(|name| name.covers(service)) {
+            index = index.max(self.state.cuts.get(&name).copied().unwrap_or(0));
             self.note(Topic::Cut(name.watched_as()));
-            index
-        };
-        service.with_wildcards().filter(|name| name.covers(service)).map(of).max().unwrap_or(0)
+        }
+        index
     }
 
     pub(crate) fn entry_intentions(&self, destination: &str) -> impl Iterator<Item = Intention> {
@@ -161,11 +178,20 @@ fn listed(stored: &Indexed<ConfigEntry>) -> impl Iterator<Item = Intention> {
 
 fn sorted(mut intentions: Vec<Intention>) -> Vec<Intention> {
     // An implied intention follows the stored ones with its source and destination.
-    let rank = |one: &Intention| {
-        if one.is_implied() { (precedence(&one.source, &one.destination), false) } else { (one.precedence, true) }
+    let rank = |intention: &Intention| {
+        if intention.is_implied() {
+            (precedence(&intention.source, &intention.destination), false)
+        } else {
+            (intention.precedence, true)
+        }
     };
-    intentions.sort_by_cached_key(|one| {
-        (std::cmp::Reverse(rank(one)), one.destination.clone(), one.source_peer.clone(), one.source.clone())
+    intentions.sort_by_cached_key(|intention| {
+        (
+            std::cmp::Reverse(rank(intention)),
+            intention.destination.clone(),
+            intention.source_peer.clone(),
+            intention.source.clone(),
+        )
     });
     intentions
 }

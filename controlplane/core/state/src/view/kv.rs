@@ -38,6 +38,7 @@ impl StateView<'_> {
         let mut names: Vec<Key> = Vec::new();
         let from =
             |first: &str| self.state.kv.entries.range::<_, Key>((Bound::Included(Key::from(first)), Bound::Unbounded));
+
         let mut entries = from(prefix);
         while let Some((key, _)) = entries.next().filter(|(key, _)| key.starts_with(prefix)) {
             let cut = if separator.is_empty() { None } else { key[prefix.len()..].find(separator) };
@@ -45,10 +46,12 @@ impl StateView<'_> {
                 names.push(Arc::clone(key));
                 continue;
             };
+
             let name = &key[..prefix.len() + cut + separator.len()];
             // Keys that are equal after the cut are adjacent, because keys are in byte order.
             if names.last().is_none_or(|last| **last != *name) {
                 names.push(name.into());
+                // Skip the other keys with this beginning.
                 entries = from(&format!("{name}{}", char::MAX));
             }
         }

@@ -110,16 +110,17 @@ impl<'a> StateView<'a> {
     pub fn reads(&self) -> Reads {
         let topics = self.topics.borrow().clone();
         let mut changed_at = 0;
-        let mut reported = 0;
+        let mut index = 0;
         for topic in &topics {
-            let (changed, report) = self.state.indexes_of(topic);
-            (changed_at, reported) = (changed_at.max(changed), reported.max(report));
+            let (topic_changed_at, topic_index) = self.state.indexes_of(topic);
+            changed_at = changed_at.max(topic_changed_at);
+            index = index.max(topic_index);
         }
-        let index = if reported > 0 {
-            reported
-        } else {
-            topics.iter().filter_map(table).map(|table| self.state.touched_at(&table)).max().unwrap_or(0)
-        };
+
+        // None of the objects has ever existed, so report the index of their tables.
+        if index == 0 {
+            index = topics.iter().filter_map(table).map(|table| self.state.touched_at(&table)).max().unwrap_or(0);
+        }
         Reads { topics, changed_at, index: index.max(1) }
     }
 }
@@ -133,6 +134,8 @@ fn table(topic: &Topic) -> Option<Topic> {
         Topic::Intentions(_) => Some(Topic::AllIntentions),
         Topic::NodeSessions(_) => Some(Topic::Sessions),
         Topic::Imported(origin, _) => Some(Topic::Imports(origin.clone())),
+
+        // These topics are whole tables, or need no table's index.
         Topic::Nodes
         | Topic::Services
         | Topic::Checks

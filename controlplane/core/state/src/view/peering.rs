@@ -82,11 +82,17 @@ impl StateView<'_> {
 
     /// The pairs of a service and a consumer in `exported-services` that `keep` selects.
     fn exports(&self, keep: impl Fn(&str, &str) -> bool) -> Vec<(String, String)> {
-        let entry = self.config_entry(Kind::ExportedServices, ENTRY);
-        let entry = entry.as_ref().and_then(|entry| entry.value.document::<ExportedServices>());
-        let services = entry.into_iter().flat_map(|entry| &entry.services);
-        let pairs = services.flat_map(|service| service.consumers.iter().map(|to| (&service.name, &to.peer)));
-        pairs.filter(|(name, peer)| keep(name, peer)).map(|(name, peer)| (name.clone(), peer.clone())).collect()
+        let Some(entry) = self.document::<ExportedServices>(ENTRY) else { return Vec::new() };
+
+        let mut exports = Vec::new();
+        for service in &entry.services {
+            for consumer in &service.consumers {
+                if keep(&service.name, &consumer.peer) {
+                    exports.push((service.name.clone(), consumer.peer.clone()));
+                }
+            }
+        }
+        exports
     }
 
     /// The instances of a service of a peer; with `connect`, its mesh endpoints.

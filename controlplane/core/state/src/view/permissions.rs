@@ -46,12 +46,12 @@ impl StateView<'_> {
         if let Command::Register(registration) = command {
             Some(CatalogPermissions::all(self.to_register(registration)))
         } else if let Command::Deregister { node, target } = command {
-            let own = match target {
+            let of_object = match target {
                 Target::Node => None,
                 Target::Service(id) => self.instance_permission(node, id),
                 Target::Check(id) => self.stored_check_permission(node, id),
             };
-            Some(self.to_deregister(node, own))
+            Some(self.to_deregister(node, of_object))
         } else if let Command::UpdateCheck { node, check, .. } = command {
             // Updating a health check that does not exist changes nothing, so it needs no permission.
             Some(CatalogPermissions::all(self.stored_check_permission(node, check)))
@@ -66,6 +66,7 @@ impl StateView<'_> {
     #[must_use]
     pub fn operation_permissions(&self, op: &TxnOp) -> CatalogPermissions {
         use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
+
         match op {
             TxnOp::Node { verb: Set | Cas { .. }, node } => {
                 CatalogPermissions::all(self.to_set_node(node).into_iter().chain(self.rename_permission(node)))
@@ -76,18 +77,21 @@ impl StateView<'_> {
             TxnOp::Check { verb: Set | Cas { .. }, check } => {
                 CatalogPermissions::all(self.to_set_check(&check.node, check))
             }
+
+            // A deletion is checked against the stored object, or against the given one if none is stored.
             TxnOp::Node { verb: Delete | DeleteCas { .. }, node } => self.to_deregister(&node.name, None),
             TxnOp::Service { verb: Delete | DeleteCas { .. }, node, service } => {
-                let own = self
+                let of_object = self
                     .instance_permission(node, &service.id)
                     .unwrap_or_else(|| service.permission(AccessLevel::Write));
-                self.to_deregister(node, Some(own))
+                self.to_deregister(node, Some(of_object))
             }
             TxnOp::Check { verb: Delete | DeleteCas { .. }, check } => {
                 let stored = self.stored_check_permission(&check.node, &check.id);
-                let own = stored.unwrap_or_else(|| self.check_permission(&check.node, &check.service_id));
-                self.to_deregister(&check.node, Some(own))
+                let of_object = stored.unwrap_or_else(|| self.check_permission(&check.node, &check.service_id));
+                self.to_deregister(&check.node, Some(of_object))
             }
+
             TxnOp::Node { verb: Get, .. }
             | TxnOp::Service { verb: Get, .. }
             | TxnOp::Check { verb: Get, .. }
@@ -100,15 +104,19 @@ impl StateView<'_> {
     fn to_register(&self, registration: &Registration) -> Vec<Permission> {
         let node = &registration.node.name;
         let mut required = Vec::new();
+
         // A registration of a service does not need `node:write` if the node stays as it is.
         let is_same = |known: &Node| *known == registration.node && known.name.as_str() == node.as_str();
         if self.node(node).is_none_or(|known| !registration.skip_node_update && !is_same(&known.value)) {
             required.extend(self.to_set_node(&registration.node));
         }
         required.extend(self.rename_permission(&registration.node));
+
         for service in &registration.services {
             required.extend(self.to_set_service(node, &service.service));
         }
+
+        // A check of an instance in this registration is covered by that instance's permission.
         for check in &registration.checks {
             let mut ids = registration.services.iter().map(|service| &service.service.id);
             if !check.service_id.is_empty() && ids.any(|id| *id == check.service_id) {
@@ -125,17 +133,21 @@ impl StateView<'_> {
         [node_write(&node.name), self.node_permission(&node.name)]
     }
 
+    /// The permissions to write an instance: for its service, for what it replaces, and for the traffic that it would
+    /// receive.
     fn to_set_service(&self, node: &NodeName, service: &Service) -> Vec<Permission> {
         let mut required = vec![service.permission(AccessLevel::Write)];
         required.extend(self.instance_permission(node, &service.id));
         required.extend(self.state.names_taken_by(node, service).iter().map(service_write));
+
         match service.kind {
             // Callers of a service connect to every sidecar that names it.
             ServiceKind::ConnectProxy => {
                 required.extend(service.proxy.iter().map(|proxy| service_write(&proxy.destination_service_name)));
                 // The key takes the place of the consent in the `mesh` entry.
-                let consent = Permission::Global(GlobalResource::Mesh, AccessLevel::Write);
-                required.extend(service.meta.contains_key(PERMISSIVE_META).then_some(consent));
+                if service.meta.contains_key(PERMISSIVE_META) {
+                    required.push(Permission::Global(GlobalResource::Mesh, AccessLevel::Write));
+                }
             }
             ServiceKind::MeshGateway if !self.is_mesh_gateway(&service.name) => required.push(NEW_MESH_GATEWAY),
             ServiceKind::Typical
@@ -148,14 +160,14 @@ impl StateView<'_> {
     }
 
     fn to_set_check(&self, node: &NodeName, check: &Check) -> Vec<Permission> {
-        let own = self.check_permission(node, &check.service_id);
-        std::iter::once(own).chain(self.stored_check_permission(node, &check.id)).collect()
+        let of_object = self.check_permission(node, &check.service_id);
+        std::iter::once(of_object).chain(self.stored_check_permission(node, &check.id)).collect()
     }
 
-    /// The permissions to remove what `own` guards, or else the node. `node:write` allows to remove anything from the node.
-    fn to_deregister(&self, node: &NodeName, own: Option<Permission>) -> CatalogPermissions {
+    /// The permissions to remove an object of a node, or else the node itself. `node:write` is enough for either.
+    fn to_deregister(&self, node: &NodeName, of_object: Option<Permission>) -> CatalogPermissions {
         let of_node = self.node_permission(node);
-        CatalogPermissions { required: vec![own.unwrap_or_else(|| of_node.clone())], sufficient: Some(of_node) }
+        CatalogPermissions { required: vec![of_object.unwrap_or_else(|| of_node.clone())], sufficient: Some(of_node) }
     }
 
     /// Whether a mesh gateway with this name is registered, was until its agent left, or belongs to a machine.
@@ -163,8 +175,11 @@ impl StateView<'_> {
     pub fn is_mesh_gateway(&self, name: &ServiceName) -> bool {
         self.note(Topic::Service(name.clone()));
         self.state.departed_gateways.contains(name)
-            || self.instances(name).iter().any(|found| found.service.value.kind == ServiceKind::MeshGateway)
-            || self.machines().values().any(|one| one.services.get(name.as_str()) == Some(&ServiceKind::MeshGateway))
+            || self.instances(name).iter().any(|instance| instance.service.value.kind == ServiceKind::MeshGateway)
+            || self
+                .machines()
+                .values()
+                .any(|machine| machine.services.get(name.as_str()) == Some(&ServiceKind::MeshGateway))
     }
 
     /// The ACL permission to write a node. The catalog ignores the case of node names and ACL rules do not, so the

@@ -23,32 +23,46 @@ impl<'a> StateView<'a> {
     /// Avoids conflicts between the ports assigned to sidecars and the upstream listeners on the node. A sidecar keeps
     /// its former port unless one of its own upstreams uses it now.
     pub fn settle_ports(&self, registration: &mut Registration) {
-        let node = registration.node.name.clone();
+        let node = &registration.node.name;
         for instance in &mut registration.services {
-            let Some((first, last)) = instance.port_range.filter(|_| instance.service.port == 0) else { continue };
-            let on = |port: u16| Service { port, ..instance.service.clone() };
-            let former = self.own_service(&node, &instance.service.id).map(|former| former.value.port);
-            let former = former.filter(|port| *port != 0);
-            if former.is_some_and(|port| listeners::clash(&on(port), &[]).is_none()) {
+            let Some((first, last)) = instance.port_range else { continue };
+            let sidecar = &mut instance.service;
+            if sidecar.port != 0 {
                 continue;
             }
-            let is_free = |port: &u16| {
-                let sidecar = on(*port);
-                let public = listeners::of_sidecar(&sidecar).into_iter().next();
-                let neighbours = self.users_of_port(&node, *port);
-                let mut listening = neighbours.flat_map(listeners::of_sidecar);
-                listeners::clash(&sidecar, &[]).is_none()
-                    && public.is_none_or(|public| !listening.any(|other| other.place.meets(&public.place)))
-            };
-            let Some(port) = self.state.unused_ports(&node, (first, last)).find(is_free) else { continue };
-            match former {
-                None => instance.port_range = Some((port, last)),
-                Some(_) => {
-                    instance.service.port = port;
-                    let tagged = instance.service.tagged_addresses.values_mut();
-                    tagged.filter(|address| address.port == 0).for_each(|address| address.port = port);
+
+            let former = self.own_service(node, &sidecar.id);
+            let former_port = former.map(|former| former.value.port).filter(|port| *port != 0);
+            if let Some(port) = former_port
+                && listeners::clash(&Service { port, ..sidecar.clone() }, &[]).is_none()
+            {
+                continue;
+            }
+
+            let mut unused_ports = self.state.unused_ports(node, (first, last));
+            let Some(port) = unused_ports.find(|port| self.can_listen(node, sidecar, *port)) else { continue };
+            if former_port.is_none() {
+                // Apply makes the final choice, so that concurrent registrations get different ports.
+                instance.port_range = Some((port, last));
+            } else {
+                // Apply would keep the previous port, so set the new one here.
+                sidecar.port = port;
+                for address in sidecar.tagged_addresses.values_mut().filter(|address| address.port == 0) {
+                    address.port = port;
                 }
             }
         }
+    }
+
+    /// Whether a sidecar's public listener on `port` would clash with neither its own listeners nor others on the node.
+    fn can_listen(&self, node: &NodeName, sidecar: &Service, port: u16) -> bool {
+        let sidecar = Service { port, ..sidecar.clone() };
+        let neighbours = self.users_of_port(node, port);
+        if listeners::clash(&sidecar, &[]).is_some() {
+            return false;
+        }
+
+        let Some(public) = listeners::of_sidecar(&sidecar).into_iter().next() else { return true };
+        !neighbours.flat_map(listeners::of_sidecar).any(|other| other.place.meets(&public.place))
     }
 }

@@ -59,6 +59,7 @@ impl StateView<'_> {
         if id_or_name.is_empty() {
             return Ok(None);
         }
+
         let by_id = parse_uuid(id_or_name).ok();
         if let Some(query) = by_id.and_then(|id| self.state.queries.get(&id)) {
             if query.value.is_template() {
@@ -66,6 +67,7 @@ impl StateView<'_> {
             }
             return Ok(Some(query.clone()));
         }
+
         let Some(query) = self.query_named(&folded(id_or_name)) else { return Ok(None) };
         if !query.value.is_template() {
             return Ok(Some(query.clone()));
@@ -89,15 +91,15 @@ impl StateView<'_> {
     /// selects mesh endpoints even if the query does not.
     #[must_use]
     pub fn query_instances(&self, query: &ServiceQuery, connect: bool) -> Vec<Instance> {
-        let mut found = if !query.peer.is_empty() {
+        let mut instances = if !query.peer.is_empty() {
             self.peer_instances(&query.peer, &query.service, connect || query.connect)
         } else if connect || query.connect {
             self.connect_instances(&query.service)
         } else {
             self.instances(&query.service)
         };
-        found.retain(|instance| instance.matches(query));
-        found
+        instances.retain(|instance| instance.matches(query));
+        instances
     }
 
     /// The node from which a prepared query measures distances. `near` is a node name, `_agent` for the agent's own
@@ -116,8 +118,8 @@ impl StateView<'_> {
     /// coordinates say.
     pub fn put_near_first(&self, node: &NodeName, instances: &mut [Instance]) {
         self.sort_by_distance(node, instances, |instance| &instance.node.value.name);
-        if let Some(own) = instances.iter().position(|instance| instance.node.value.name == *node) {
-            instances[..=own].rotate_right(1);
+        if let Some(position) = instances.iter().position(|instance| instance.node.value.name == *node) {
+            instances[..=position].rotate_right(1);
         }
     }
 }

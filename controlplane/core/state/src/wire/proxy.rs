@@ -130,7 +130,7 @@ impl<'a> From<&'a Upstream> for CatalogUpstream<'a> {
     fn from(upstream: &'a Upstream) -> Self {
         Self {
             destination_type: Some(upstream.destination_type)
-                .filter(|it| !upstream.untyped || *it != DestinationType::Service),
+                .filter(|kind| !upstream.untyped || *kind != DestinationType::Service),
             destination_namespace: &upstream.destination_namespace,
             destination_partition: &upstream.destination_partition,
             destination_peer: &upstream.destination_peer,

@@ -133,7 +133,7 @@ pub struct AgentService<'a> {
 impl<'a> From<&'a Service> for AgentService<'a> {
     fn from(service: &'a Service) -> Self {
         let is_proxy = service.kind != ServiceKind::Typical;
-        let proxy = service.proxy.as_ref().filter(|_| is_proxy);
+        let proxy = if is_proxy { service.proxy.as_ref() } else { None };
         Self {
             kind: service.kind.into(),
             id: Cow::Borrowed(&service.id),
