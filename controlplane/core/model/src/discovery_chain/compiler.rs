@@ -19,7 +19,7 @@ pub(super) struct Compiler<'a> {
     /// The protocol of the first service in the discovery chain. All services of a chain must have the same one.
     protocol: Option<String>,
     /// Whether the discovery chain has a router or splitter.
-    is_advanced: bool,
+    needs_http: bool,
     /// The number of nested splitters that are being compiled.
     depth: usize,
     pub(super) nodes: BTreeMap<String, Node>,
@@ -34,7 +34,7 @@ impl<'a> Compiler<'a> {
             entries,
             request,
             protocol: None,
-            is_advanced: false,
+            needs_http: false,
             depth: 0,
             nodes: BTreeMap::new(),
             targets: BTreeMap::new(),
@@ -42,15 +42,18 @@ impl<'a> Compiler<'a> {
         }
     }
 
+    /// Compiles the chain from its first node, which is the service's router, splitter or resolver, whichever exists
+    /// first. Then checks and simplifies the graph.
     pub(super) fn compile(mut self) -> Result<CompiledChain, ChainError> {
         let service = self.request.service.clone();
-        self.meet(&service)?;
+        self.check_protocol(&service)?;
         let start = match self.router(&service)? {
             Some(key) => key,
             None => self.splitter_or_resolver(&self.target_of(&service, ""))?,
         };
+
         let mut protocol = self.protocol.clone().unwrap_or_default();
-        if self.is_advanced && !Protocol::parse(&protocol).is_http() {
+        if self.needs_http && !Protocol::parse(&protocol).is_http() {
             return Err(ChainError::NotHttp { chain: service, protocol });
         }
         let wanted = &self.request.overrides.protocol;
@@ -58,14 +61,13 @@ impl<'a> Compiler<'a> {
             self.customized.push(format!("protocol={wanted}"));
             protocol.clone_from(wanted);
         }
-        graph::refuse_circles(&self.nodes, &start)?;
+
+        graph::refuse_cycles(&self.nodes, &start)?;
         graph::flatten(&mut self.nodes, &service)?;
         graph::drop_unused(&mut self.nodes, &mut self.targets, &start);
-        let resolver = self.nodes.get(&start).and_then(|node| node.resolver.as_ref());
-        let target =
-            resolver.filter(|resolver| resolver.default).and_then(|resolver| self.targets.get(&resolver.target));
+
         Ok(CompiledChain {
-            default: target.is_some_and(|target| target.service.as_str() == service),
+            default: self.is_default_chain(&start),
             namespace: namespace::split(&service).0.to_owned(),
             service_name: service,
             partition: PARTITION,
@@ -76,6 +78,13 @@ impl<'a> Compiler<'a> {
             nodes: self.nodes,
             targets: self.targets,
         })
+    }
+
+    /// Whether the chain is only an implicit resolver for the service itself, so that no entry has shaped it.
+    fn is_default_chain(&self, start: &str) -> bool {
+        let Some(resolver) = self.nodes.get(start).and_then(|node| node.resolver.as_ref()) else { return false };
+        let Some(target) = self.targets.get(&resolver.target) else { return false };
+        resolver.default && target.service.as_str() == self.request.service
     }
 
     /// Reads a part of an entry. A copy of a large entry for each target would take long.
@@ -93,7 +102,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// Checks that the service has the protocol of the discovery chain.
-    pub(super) fn meet(&mut self, service: &str) -> Result<(), ChainError> {
+    pub(super) fn check_protocol(&mut self, service: &str) -> Result<(), ChainError> {
         let protocol = protocol(self.entries, service);
         match &self.protocol {
             Some(known) if *known != protocol => Err(ChainError::MixedProtocols {
@@ -120,25 +129,31 @@ impl<'a> Compiler<'a> {
     /// Compiles the router of the service, and returns the key of the router's node in the discovery chain. `None` if
     /// the service has no router.
     fn router(&mut self, service: &str) -> Result<Option<String>, ChainError> {
-        let router = self.read(service, ServiceRouter::clone).filter(|_| self.routes_requests());
-        let Some(router) = router else { return Ok(None) };
-        self.is_advanced = true;
+        let Some(router) = self.read(service, ServiceRouter::clone) else { return Ok(None) };
+        if !self.routes_requests() {
+            return Ok(None);
+        }
+        self.needs_http = true;
+
         let mut node = Node::new(NodeKind::Router, qualified(service));
         for definition in router.routes.into_iter().chain([default_route(service)]) {
-            let (named, subset) = match &definition.destination {
+            let (destination, subset) = match &definition.destination {
                 Some(to) => (non_empty_or(&to.service, service), to.service_subset.as_str()),
                 None => (service, ""),
             };
-            let target = self.target_of(named, subset);
+
+            // A route that names a subset bypasses the splitter.
+            let target = self.target_of(destination, subset);
             let next_node =
                 if subset.is_empty() { self.splitter_or_resolver(&target)? } else { self.resolver(target)? };
+
             let mut mirror_nodes = Vec::new();
             for mirror in definition.destination.iter().flat_map(|to| &to.mirror) {
                 mirror_nodes.push(self.resolver(self.target_of(&mirror.service, &mirror.service_subset))?);
             }
             node.routes.push(CompiledRoute { definition, next_node, mirror_nodes });
         }
-        Ok(Some(self.keep(node)))
+        Ok(Some(self.add_node(node)))
     }
 
     fn splitter_or_resolver(&mut self, target: &Target) -> Result<String, ChainError> {
@@ -156,26 +171,32 @@ impl<'a> Compiler<'a> {
         if self.nodes.contains_key(&key) {
             return Ok(Some(key));
         }
-        let splitter = self.read(service, ServiceSplitter::clone).filter(|_| self.routes_requests());
-        let Some(splitter) = splitter else { return Ok(None) };
-        self.is_advanced = true;
+        let Some(splitter) = self.read(service, ServiceSplitter::clone) else { return Ok(None) };
+        if !self.routes_requests() {
+            return Ok(None);
+        }
+        self.needs_http = true;
         self.enter_splitter()?;
-        // Add the splitter's unfinished node first, so that a cycle ends the recursion. `graph::refuse_circles` reports
+
+        // Add the splitter's unfinished node first, so that a cycle ends the recursion. `graph::refuse_cycles` reports
         // it later.
-        self.keep(node.clone());
+        self.add_node(node.clone());
+
         node.sticky = splitter.sticky;
         for definition in splitter.splits {
-            let named = non_empty_or(&definition.service, service).to_owned();
-            let is_elsewhere = named != service && definition.service_subset.is_empty();
-            let split_again = if is_elsewhere { self.splitter(&named)? } else { None };
-            let next_node = match split_again {
+            // A split to another whole service continues with that service's splitter, if it has one.
+            let destination = non_empty_or(&definition.service, service).to_owned();
+            let is_elsewhere = destination != service && definition.service_subset.is_empty();
+            let nested_splitter = if is_elsewhere { self.splitter(&destination)? } else { None };
+            let next_node = match nested_splitter {
                 Some(key) => key,
-                None => self.resolver(self.target_of(&named, &definition.service_subset))?,
+                None => self.resolver(self.target_of(&destination, &definition.service_subset))?,
             };
             node.splits.push(CompiledSplit { weight: definition.weight, definition, next_node });
         }
+
         self.depth -= 1;
-        Ok(Some(self.keep(node)))
+        Ok(Some(self.add_node(node)))
     }
 
     fn enter_splitter(&mut self) -> Result<(), ChainError> {
@@ -192,7 +213,8 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    pub(super) fn keep(&mut self, node: Node) -> String {
+    /// Adds a node to the chain, and returns its key.
+    pub(super) fn add_node(&mut self, node: Node) -> String {
         let key = node.key();
         self.nodes.insert(key.clone(), node);
         key

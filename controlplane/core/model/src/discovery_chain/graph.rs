@@ -6,33 +6,35 @@ use super::{ChainError, CompiledSplit, CompiledTarget, Node, NodeKind, SHARES_MA
 use crate::config_entry::HeaderModifiers;
 
 /// Checks that the nodes of a discovery chain form no cycle.
-pub(super) fn refuse_circles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), ChainError> {
+pub(super) fn refuse_cycles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), ChainError> {
     let mut done = BTreeSet::new();
     walk(nodes, start, &mut Vec::new(), &mut done)
 }
 
+/// Searches depth-first from `key` for a node that is already on the current `path`.
 fn walk<'a>(
     nodes: &'a BTreeMap<String, Node>,
     key: &'a str,
-    way: &mut Vec<&'a str>,
+    path: &mut Vec<&'a str>,
     done: &mut BTreeSet<&'a str>,
 ) -> Result<(), ChainError> {
-    if let Some(first) = way.iter().position(|earlier| *earlier == key) {
-        let cycle = way[first..].iter().copied().chain([key]);
+    if let Some(first) = path.iter().position(|earlier| *earlier == key) {
+        let cycle = path[first..].iter().copied().chain([key]);
         return Err(ChainError::CircularReference { nodes: cycle.map(str::to_owned).collect() });
     }
     if !done.insert(key) {
         return Ok(());
     }
-    way.push(key);
+
+    path.push(key);
     for next in nodes.get(key).into_iter().flat_map(Node::next) {
         // Skip nodes of the discovery chain that were already checked, except those on the current path, which are
         // cycles.
-        if way.contains(&next) || !done.contains(next) {
-            walk(nodes, next, way, done)?;
+        if path.contains(&next) || !done.contains(next) {
+            walk(nodes, next, path, done)?;
         }
     }
-    way.pop();
+    path.pop();
     Ok(())
 }
 
@@ -52,33 +54,40 @@ pub(super) fn flatten(nodes: &mut BTreeMap<String, Node>, chain: &str) -> Result
     Ok(())
 }
 
+/// The splits of a splitter, with those of nested splitters in place of the splits that lead to them.
 fn shares(
     nodes: &BTreeMap<String, Node>,
     splits: &[CompiledSplit],
     chain: &str,
 ) -> Result<Vec<CompiledSplit>, ChainError> {
-    let mut all = Vec::new();
+    let mut flattened = Vec::new();
     for split in splits {
-        match nodes.get(&split.next_node).filter(|node| node.kind == NodeKind::Splitter) {
-            None => all.push(split.clone()),
-            Some(next) => {
-                let outer = &split.definition;
-                let weight = split.weight;
-                all.extend(shares(nodes, &next.splits, chain)?.into_iter().map(|mut inner| {
-                    inner.weight = scale(weight, inner.weight);
-                    let own = &mut inner.definition;
-                    let merged = HeaderModifiers::merged;
-                    own.request_headers = merged(outer.request_headers.as_ref(), own.request_headers.as_ref());
-                    own.response_headers = merged(outer.response_headers.as_ref(), own.response_headers.as_ref());
-                    inner
-                }));
+        if let Some(next) = nodes.get(&split.next_node)
+            && next.kind == NodeKind::Splitter
+        {
+            for inner in shares(nodes, &next.splits, chain)? {
+                flattened.push(nested(split, inner));
             }
+        } else {
+            flattened.push(split.clone());
         }
-        if all.len() > SHARES_MAX {
+
+        if flattened.len() > SHARES_MAX {
             return Err(ChainError::TooManySplits { chain: chain.to_owned() });
         }
     }
-    Ok(all)
+    Ok(flattened)
+}
+
+/// A split of a nested splitter, with the weight and the header changes that it gets from the `outer` split.
+fn nested(outer: &CompiledSplit, mut inner: CompiledSplit) -> CompiledSplit {
+    inner.weight = scale(outer.weight, inner.weight);
+
+    let outer = &outer.definition;
+    let split = &mut inner.definition;
+    split.request_headers = HeaderModifiers::merged(outer.request_headers.as_ref(), split.request_headers.as_ref());
+    split.response_headers = HeaderModifiers::merged(outer.response_headers.as_ref(), split.response_headers.as_ref());
+    inner
 }
 
 /// A percentage of a percentage, rounded to hundredths of a percent.
@@ -93,13 +102,14 @@ pub(super) fn drop_unused(
     start: &str,
 ) {
     let mut used = BTreeSet::new();
-    let mut ahead = vec![start.to_owned()];
-    while let Some(key) = ahead.pop() {
+    let mut pending = vec![start.to_owned()];
+    while let Some(key) = pending.pop() {
         if used.insert(key.clone()) {
-            ahead.extend(nodes.get(&key).into_iter().flat_map(Node::next).map(str::to_owned));
+            pending.extend(nodes.get(&key).into_iter().flat_map(Node::next).map(str::to_owned));
         }
     }
     nodes.retain(|key, _| used.contains(key));
+
     let resolvers = nodes.values().filter_map(|node| node.resolver.as_ref());
     let kept: BTreeSet<&String> = resolvers
         .flat_map(|resolver| {

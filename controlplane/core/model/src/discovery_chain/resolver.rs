@@ -25,37 +25,38 @@ impl Compiler<'_> {
         if self.nodes.contains_key(&key) {
             return Ok(key);
         }
+
+        let compiled_target = self.compiled_target(&target, resolver)?;
+        let mut compiled = CompiledResolver {
+            connect_timeout: compiled_target.connect_timeout,
+            default: resolver.is_none(),
+            request_timeout: Timeout::default(),
+            target: compiled_target.id.clone(),
+            failover: None,
+        };
+        self.targets.insert(compiled_target.id.clone(), compiled_target);
+
         let mut node = Node::new(NodeKind::Resolver, target.id());
-        let compiled = self.compiled_target(&target, resolver)?;
-        let connect_timeout = compiled.connect_timeout;
-        let id = compiled.id.clone();
-        self.targets.insert(id.clone(), compiled);
-        let by_locality = resolver.and_then(|resolver| resolver.prioritize_by_locality.as_ref());
-        node.is_local_first = match by_locality {
-            Some(own) => own.mode == LocalityMode::Failover,
+        node.is_local_first = match resolver.and_then(|resolver| resolver.prioritize_by_locality.as_ref()) {
+            Some(locality) => locality.mode == LocalityMode::Failover,
             None => self.read(PROXY_DEFAULTS_NAME, ProxyDefaults::is_local_first) == Some(true),
         };
-        let Some(resolver) = resolver else {
-            let plain = CompiledResolver {
-                connect_timeout,
-                default: true,
-                request_timeout: Timeout::default(),
-                target: id,
-                failover: None,
-            };
-            return Ok(self.keep(Node { resolver: Some(plain), ..node }));
-        };
-        let policy = resolver.failover.get(&target.subset).or_else(|| resolver.failover.get("*"));
-        let failover = policy.map(|policy| self.failover(&target, policy)).transpose()?;
-        node.load_balancer.clone_from(&resolver.load_balancer);
-        node.resolver = Some(CompiledResolver {
-            connect_timeout,
-            default: false,
-            request_timeout: resolver.request_timeout,
-            target: id,
-            failover: failover.filter(|targets| !targets.is_empty()).map(|targets| Failover { targets }),
-        });
-        Ok(self.keep(node))
+
+        if let Some(resolver) = resolver {
+            node.load_balancer.clone_from(&resolver.load_balancer);
+            compiled.request_timeout = resolver.request_timeout;
+
+            // The failover policy of the subset overrides the one for all subsets.
+            if let Some(policy) = resolver.failover.get(&target.subset).or_else(|| resolver.failover.get("*")) {
+                let targets = self.failover(&target, policy)?;
+                if !targets.is_empty() {
+                    compiled.failover = Some(Failover { targets });
+                }
+            }
+        }
+
+        node.resolver = Some(compiled);
+        Ok(self.add_node(node))
     }
 
     /// Follows redirects and default subsets. Returns the final target with its `service-resolver`.
@@ -64,24 +65,28 @@ impl Compiler<'_> {
         Ok((target.named_in(self.entries), resolver))
     }
 
-    /// Apply refuses entries with these errors, so all versions of weft must find the same ones.
+    /// Follows redirects and default subsets until the target no longer changes. Apply refuses entries with the errors
+    /// that this finds, so all versions of weft must find the same ones.
     fn follow_redirects(&mut self, from: Target) -> Result<(Target, Option<Arc<ConfigEntry>>), ChainError> {
         let mut target = from;
-        let mut history: Vec<String> = Vec::new();
+        let mut visited: Vec<String> = Vec::new();
         loop {
+            // This cluster's entries do not apply to the services of a peer.
             if !target.peer.is_empty() {
                 return Ok((target, None));
             }
-            self.meet(target.service.as_str())?;
+            self.check_protocol(target.service.as_str())?;
+
             let id = target.id();
-            let is_circle = history.contains(&id);
-            history.push(id);
-            if is_circle {
-                return Err(ChainError::CircularRedirect { targets: history });
+            let is_cycle = visited.contains(&id);
+            visited.push(id);
+            if is_cycle {
+                return Err(ChainError::CircularRedirect { targets: visited });
             }
-            if history.len() > STEPS_MAX {
+            if visited.len() > STEPS_MAX {
                 return Err(ChainError::TooManyRedirects { chain: self.request.service.clone() });
             }
+
             let entry = self.entries.entry(Kind::ServiceResolver, target.service.as_str());
             let Some(resolver) = entry.as_ref().and_then(|entry| entry.document::<ServiceResolver>()) else {
                 return if target.subset.is_empty() { Ok((target, None)) } else { Err(no_subset(&target)) };
@@ -93,6 +98,7 @@ impl Compiler<'_> {
                 peer: &to.peer,
             });
             let redirected = redirect.map(|redirect| target.changed(redirect)).filter(|to| *to != target);
+
             if let Some(to) = redirected {
                 self.refuse_external(&target, resolver)?;
                 target = to;
@@ -106,23 +112,28 @@ impl Compiler<'_> {
         }
     }
 
+    /// Completes a target with its connect timeout, server name, subset filter and mesh gateway mode.
     fn compiled_target(
         &mut self,
         target: &Target,
         resolver: Option<&ServiceResolver>,
     ) -> Result<CompiledTarget, ChainError> {
+        // The upstream's timeout overrides the resolver's.
         let written = resolver.map(|resolver| resolver.connect_timeout).filter(|timeout| !timeout.is_zero());
         let mut connect_timeout = written.unwrap_or(CONNECT_TIMEOUT);
-        let wanted = self.request.overrides.connect_timeout.map(GoDuration);
-        if let Some(wanted) = wanted.filter(|wanted| *wanted != connect_timeout) {
+        if let Some(wanted) = self.request.overrides.connect_timeout.map(GoDuration)
+            && wanted != connect_timeout
+        {
             connect_timeout = wanted;
             self.customize(format!("connect_timeout={}", wanted.0.as_nanos()));
         }
+
         let name = target.sni(&self.request.trust_domain);
         let external_sni = self.external_sni(target.service.as_str());
         if let Some(resolver) = resolver {
             self.refuse_external(target, resolver)?;
         }
+
         Ok(CompiledTarget {
             id: target.id(),
             service: target.service.clone(),
@@ -143,14 +154,19 @@ impl Compiler<'_> {
 
     /// The mesh gateway mode for a discovery chain's target, which is set only for other datacenters and peers.
     fn mesh_gateway(&mut self, target: &Target) -> MeshGateway {
-        let own = self.request.overrides.caller_datacenter.as_ref().unwrap_or(&self.request.datacenter);
-        if target.datacenter == *own && target.peer.is_empty() {
+        let caller_datacenter = self.request.overrides.caller_datacenter.as_ref().unwrap_or(&self.request.datacenter);
+        if target.datacenter == *caller_datacenter && target.peer.is_empty() {
             return MeshGateway::default();
         }
-        let own = self.read(target.service.as_str(), |own: &ServiceDefaults| own.mesh_gateway.clone());
-        let general = || self.read(PROXY_DEFAULTS_NAME, |all: &ProxyDefaults| all.mesh_gateway.clone());
-        let is_set = |gateway: &MeshGateway| !gateway.mode.is_empty();
-        let mut gateway = own.filter(is_set).or_else(|| general().filter(is_set)).unwrap_or_default();
+
+        // The upstream overrides the target's `service-defaults`, which override `proxy-defaults`.
+        let of_service = self.read(target.service.as_str(), |entry: &ServiceDefaults| entry.mesh_gateway.clone());
+        let mut gateway = of_service.unwrap_or_default();
+        if gateway.mode.is_empty() {
+            let of_mesh = self.read(PROXY_DEFAULTS_NAME, |entry: &ProxyDefaults| entry.mesh_gateway.clone());
+            gateway = of_mesh.unwrap_or_default();
+        }
+
         let wanted = &self.request.overrides.mesh_gateway_mode;
         if !wanted.is_empty() && *wanted != gateway.mode {
             gateway.mode.clone_from(wanted);
@@ -160,7 +176,7 @@ impl Compiler<'_> {
     }
 
     fn external_sni(&self, service: &str) -> Option<String> {
-        self.read(service, |own: &ServiceDefaults| own.external_sni.clone()).filter(|sni| !sni.is_empty())
+        self.read(service, |defaults: &ServiceDefaults| defaults.external_sni.clone()).filter(|sni| !sni.is_empty())
     }
 
     /// Refuses redirects, subsets and failover for services with `ExternalSNI`, as Consul does.
@@ -180,14 +196,15 @@ impl Compiler<'_> {
     /// Compiles the failover targets and returns their ids. The failover settings of these targets themselves do not
     /// apply.
     fn failover(&mut self, target: &Target, policy: &ResolverFailover) -> Result<Vec<String>, ChainError> {
-        let own = Change { service: &policy.service, subset: &policy.service_subset, ..Change::default() };
+        let base = Change { service: &policy.service, subset: &policy.service_subset, ..Change::default() };
         let changes: Vec<Change<'_>> = if !policy.targets.is_empty() {
             policy.targets.iter().map(named).collect()
         } else if policy.datacenters.is_empty() {
-            vec![own]
+            vec![base]
         } else {
-            policy.datacenters.iter().map(|datacenter| Change { datacenter, ..own }).collect()
+            policy.datacenters.iter().map(|datacenter| Change { datacenter, ..base }).collect()
         };
+
         let mut ids = Vec::new();
         for change in changes {
             let other = target.changed(change);
