@@ -46,22 +46,10 @@ impl<'a> Contents<'a> {
         for (written, value) in fields {
             let name = field_name(written, known);
             if name.is_none() {
-                if place.has_most_faults() {
-                    continue;
-                }
-                let folded = fold(written);
-                if let Some(reason) = enterprise_only(&folded, value)
-                    && place.flavor != Flavor::Body
-                {
-                    place.note_refused(written, reason);
-                    continue;
-                }
-                let hint = similar(&folded, known);
-                if place.flavor == Flavor::File || !is_ignored(&folded, value, hint.is_some()) {
-                    place.note_unknown(written, hint);
-                }
+                note_unmatched(written, value, known, place);
                 continue;
             }
+
             if let Some(earlier) = matched.iter().position(|earlier| earlier.name == name) {
                 matched.remove(earlier);
                 if !value.is_null() {
@@ -138,4 +126,24 @@ fn similar(folded: &str, known: &'static [&'static str]) -> Option<&'static str>
     let names: Vec<_> = known.iter().filter(|name| !INTERNAL.contains(*name)).map(|name| (fold(name), *name)).collect();
     let found = spelling_hint(folded, names.iter().map(|(folded, _)| folded.as_str()))?;
     names.iter().find(|(folded, _)| folded == found).map(|(_, name)| *name)
+}
+
+/// Reports a key that matches no field of a struct, unless this kind of document may have it.
+fn note_unmatched<'a>(key: &'a str, value: &Value, known: &'static [&'static str], place: &mut Place<'a>) {
+    if place.has_most_faults() {
+        return;
+    }
+
+    let folded = fold(key);
+    if let Some(reason) = enterprise_only(&folded, value)
+        && place.flavor != Flavor::Body
+    {
+        place.note_refused(key, reason);
+        return;
+    }
+
+    let hint = similar(&folded, known);
+    if place.flavor == Flavor::File || !is_ignored(&folded, value, hint.is_some()) {
+        place.note_unknown(key, hint);
+    }
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use weft_codec::{Error, Hint, Integer, Source, Token};
 
 use super::contents::Contents;
-use super::mismatch::{Found, Mismatch, What};
+use super::mismatch::{Cause, Found, Mismatch};
 use super::place::{Notes, Place};
 use super::{Flavor, weak};
 
@@ -57,7 +57,7 @@ impl<'a> Lenient<'a> {
         if !self.is_read {
             self.place.truncate(self.open.iter().rposition(|open| open.is_any).unwrap_or(0));
         }
-        self.place.misfit(What::Refused(error.to_string()))
+        self.place.mismatch(Cause::Refused(error.to_string()))
     }
 
     fn current(&self) -> &Value {
@@ -68,20 +68,20 @@ impl<'a> Lenient<'a> {
     /// config entries and files, because people write them.
     fn convert(&mut self, wanted: fn(&Value) -> Option<Value>) {
         if self.place.flavor != Flavor::Body
-            && let Some(meant) = wanted(self.current())
+            && let Some(converted) = wanted(self.current())
         {
-            self.place.note_meant(&meant);
-            self.converted = Some(meant);
+            self.place.note_converted(&converted);
+            self.converted = Some(converted);
         }
     }
 
-    fn refuse(&mut self, what: What) -> Error {
-        self.fault = Some(self.place.misfit(what));
+    fn refuse(&mut self, cause: Cause) -> Error {
+        self.fault = Some(self.place.mismatch(cause));
         Error::new(&"refused")
     }
 
     /// The fault of a value of a wrong type. `wanted` is the name of the expected type in Go.
-    fn wrong_type(&self, wanted: &'static str) -> What {
+    fn wrong_type(&self, wanted: &'static str) -> Cause {
         let kind = match self.current() {
             Value::Null => "null",
             Value::Bool(_) => "bool",
@@ -90,7 +90,7 @@ impl<'a> Lenient<'a> {
             Value::Array(_) => "array",
             Value::Object(_) => "object",
         };
-        What::Type { wanted, found: Found::new(kind, self.current(), wanted) }
+        Cause::Type { wanted, found: Found::new(kind, self.current(), wanted) }
     }
 
     fn mismatch(&mut self, wanted: &'static str) -> Error {
@@ -128,10 +128,11 @@ impl<'a> Lenient<'a> {
         // Accept floats without a fraction, such as `3.0`.
         let whole = value.as_f64().filter(|n| n.fract() == 0.0 && (0.0..9e15).contains(n)).map(|n| n as i128);
         let Some(number) = exact.or(whole) else { return Err(self.mismatch(name_in_go(integer))) };
+
         let (min, max) = integer.bounds();
         if self.place.flavor != Flavor::Body && !(min..=max).contains(&number) {
             let fault = format!("expected a number from {min} to {max}, found {value}");
-            return Err(self.refuse(What::Refused(fault)));
+            return Err(self.refuse(Cause::Refused(fault)));
         }
         Ok(u64::try_from(number).map_or(Token::Signed(number as i64), Token::Unsigned))
     }
@@ -153,7 +154,7 @@ impl<'a> Lenient<'a> {
             // In HCL, a list with a single block is decoded as the block itself.
             block @ Value::Object(_) => (std::slice::from_ref(block), None),
             single => {
-                let fault = self.place.misfit(self.wrong_type("[]"));
+                let fault = self.place.mismatch(self.wrong_type("[]"));
                 self.convert(weak::list);
                 let Some(Value::Array(items)) = &self.converted else { return Err(self.mismatch("[]")) };
                 (&std::slice::from_ref(single)[..items.len()], Some(fault))
@@ -178,7 +179,8 @@ impl<'a> Lenient<'a> {
         let variant = variants.iter().find(|variant| variant.eq_ignore_ascii_case(text)).copied();
         if variant.is_none() {
             let known: Vec<_> = variants.iter().filter(|v| !v.is_empty()).map(|v| format!("{v:?}")).collect();
-            self.fault = Some(self.place.misfit(What::Refused(format!("{text:?} is not one of {}", known.join(", ")))));
+            self.fault =
+                Some(self.place.mismatch(Cause::Refused(format!("{text:?} is not one of {}", known.join(", ")))));
         }
         self.name = Some(variant.unwrap_or(text));
         Ok(Token::Follows)
@@ -198,17 +200,21 @@ fn name_in_go(Integer { is_signed, bits }: Integer) -> &'static str {
 }
 
 impl Source for Lenient<'_> {
+    /// Returns the next token, as the kind of value that `hint` asks for. Fails if the document's value is of another
+    /// kind and cannot be converted.
     fn read(&mut self, hint: Hint<'_>) -> Result<Token<'_>, Error> {
+        // The pending name of a field or variant comes before its value.
         if matches!(hint, Hint::Enum(_)) && self.name.is_some() {
             return Ok(Token::Follows);
         }
         if let Some(name) = self.name.take() {
             return Ok(Token::Str(name));
         }
+
         self.is_read = true;
         match hint {
             Hint::Any(wanted) if self.is_duration_without_unit(wanted) => {
-                Err(self.refuse(What::Refused(format!("time: missing unit in duration {}", self.value))))
+                Err(self.refuse(Cause::Refused(format!("time: missing unit in duration {}", self.value))))
             }
             Hint::Any(_) | Hint::Bytes | Hint::Tuple => Ok(self.any()),
             Hint::Bool => {
@@ -235,6 +241,7 @@ impl Source for Lenient<'_> {
     fn advance(&mut self) -> Result<bool, Error> {
         (self.converted, self.fault, self.is_read) = (None, None, false);
         self.place.truncate(self.open.len().saturating_sub(1));
+
         let Some(next) = self.open.last_mut().and_then(|open| open.contents.next()) else { return Ok(false) };
         self.place.push(next.step);
         (self.name, self.value) = (next.name, next.value);

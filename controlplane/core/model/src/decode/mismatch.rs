@@ -14,11 +14,11 @@ pub(super) struct Mismatch {
     pub(super) steps: Vec<Step>,
     /// The path of the faulty value as a string: `checks[0].http`.
     pub(super) path: String,
-    pub(super) what: What,
+    pub(super) cause: Cause,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum Cause {
     /// An unknown key in the document, with the most similar known one.
     Unknown { spelling_hint: Option<&'static str> },
     /// A value of a wrong type. `wanted` is the name of the expected type in Go.
@@ -26,7 +26,7 @@ pub(super) enum What {
     /// An error from the Rust type into which the value is decoded, such as an invalid duration.
     Refused(String),
     /// A complete text of a decoding error, to which no path is added.
-    Said(String),
+    Verbatim(String),
 }
 
 /// A value of a wrong type.
@@ -62,25 +62,25 @@ impl Mismatch {
     /// The decoding error's text for API clients, as in Consul.
     pub(super) fn in_go(&self) -> String {
         let path = &self.path;
-        match &self.what {
-            What::Unknown { .. } => format!("invalid config key {}", self.unknown_in_go()),
-            What::Type { wanted, found } if path.is_empty() => {
+        match &self.cause {
+            Cause::Unknown { .. } => format!("invalid config key {}", self.unknown_in_go()),
+            Cause::Type { wanted, found } if path.is_empty() => {
                 format!("json: cannot unmarshal {} into Go value of type {wanted}", found.kind)
             }
-            What::Type { wanted, found } => {
+            Cause::Type { wanted, found } => {
                 format!("json: cannot unmarshal {} into Go struct field {path} of type {wanted}", found.kind)
             }
-            What::Refused(text) if path.is_empty() => text.clone(),
-            What::Refused(text) => format!("{path}: {text}"),
-            What::Said(text) => text.clone(),
+            Cause::Refused(text) if path.is_empty() => text.clone(),
+            Cause::Refused(text) => format!("{path}: {text}"),
+            Cause::Verbatim(text) => text.clone(),
         }
     }
 
     /// The unknown key in quotes, with a spelling hint.
     pub(super) fn unknown_in_go(&self) -> String {
-        match self.what {
-            What::Unknown { spelling_hint: Some(name) } => format!("{:?} (did you mean {name:?}?)", self.path),
-            What::Unknown { spelling_hint: None } | What::Type { .. } | What::Refused(_) | What::Said(_) => {
+        match self.cause {
+            Cause::Unknown { spelling_hint: Some(name) } => format!("{:?} (did you mean {name:?}?)", self.path),
+            Cause::Unknown { spelling_hint: None } | Cause::Type { .. } | Cause::Refused(_) | Cause::Verbatim(_) => {
                 format!("{:?}", self.path)
             }
         }
@@ -88,16 +88,16 @@ impl Mismatch {
 
     /// The decoding error's text for the author of a file, without the path.
     pub(super) fn in_plain_words(&self) -> String {
-        match &self.what {
-            What::Unknown { spelling_hint } => {
+        match &self.cause {
+            Cause::Unknown { spelling_hint } => {
                 unknown(spelling_hint.map(|name| spelled_like(&self.path, name)).as_deref())
             }
-            What::Type { wanted, found } => format!("expected {}, found {}", plain(wanted), found.shown),
-            What::Refused(text) => match text.strip_prefix("time: ") {
+            Cause::Type { wanted, found } => format!("expected {}, found {}", plain(wanted), found.shown),
+            Cause::Refused(text) => match text.strip_prefix("time: ") {
                 Some(fault) => format!("{fault}: write it like \"10s\" or \"200ms\""),
                 None => text.clone(),
             },
-            What::Said(text) => text.clone(),
+            Cause::Verbatim(text) => text.clone(),
         }
     }
 }
@@ -130,6 +130,7 @@ fn spelled_like(path: &str, name: &str) -> String {
     if written.starts_with(char::is_uppercase) {
         return name.to_owned();
     }
+
     let letters: Vec<char> = name.chars().collect();
     let mut spelled = String::new();
     for (at, letter) in letters.iter().enumerate() {

@@ -27,7 +27,7 @@ use crate::faults::{Fault, Faults};
 pub use certificates::other_than_pem;
 use lenient::Lenient;
 pub use mismatch::unknown as unknown_key;
-use mismatch::{Mismatch, What};
+use mismatch::{Cause, Mismatch};
 pub use partition::DefaultPartition;
 use place::Notes;
 pub use spelling_hint::spelling_hint;
@@ -50,7 +50,7 @@ pub enum Flavor {
 /// The decoding errors of a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecodeError {
-    misfits: Vec<Mismatch>,
+    mismatches: Vec<Mismatch>,
     flavor: Flavor,
 }
 
@@ -58,16 +58,16 @@ impl DecodeError {
     /// A decoding error with this text, to which no path is added.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
-        let said = Mismatch { steps: Vec::new(), path: String::new(), what: What::Said(text.into()) };
-        Self { misfits: vec![said], flavor: Flavor::Body }
+        let verbatim = Mismatch { steps: Vec::new(), path: String::new(), cause: Cause::Verbatim(text.into()) };
+        Self { mismatches: vec![verbatim], flavor: Flavor::Body }
     }
 
     /// All decoding errors for the author of the document, each with the path of its field.
     #[must_use]
     pub fn faults(&self) -> Faults {
         let mut faults = Faults::default();
-        for misfit in &self.misfits {
-            faults.add(misfit.path.as_str(), misfit.in_plain_words());
+        for mismatch in &self.mismatches {
+            faults.add(mismatch.path.as_str(), mismatch.in_plain_words());
         }
         faults
     }
@@ -75,24 +75,24 @@ impl DecodeError {
 
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unknown = |misfit: &&Mismatch| matches!(misfit.what, What::Unknown { .. });
-        match (self.flavor, self.misfits.as_slice()) {
+        let unknown = |mismatch: &&Mismatch| matches!(mismatch.cause, Cause::Unknown { .. });
+        match (self.flavor, self.mismatches.as_slice()) {
             (Flavor::File, _) => {
                 let lines: Vec<_> = self.faults().0.iter().map(Fault::in_file).collect();
                 f.write_str(&lines.join("; "))
             }
-            (Flavor::Body, all) => {
-                let keys: Vec<_> = all.iter().filter(unknown).map(Mismatch::unknown_in_go).collect();
-                match all.iter().find(|misfit| !unknown(misfit)) {
+            (Flavor::Body, mismatches) => {
+                let keys: Vec<_> = mismatches.iter().filter(unknown).map(Mismatch::unknown_in_go).collect();
+                match mismatches.iter().find(|mismatch| !unknown(mismatch)) {
                     Some(other) if keys.is_empty() => f.write_str(&other.in_go()),
                     _ => write!(f, "json: unknown field {}", keys.join(", ")),
                 }
             }
-            (Flavor::ConfigEntry, [one]) if !unknown(&one) => f.write_str(&one.in_go()),
-            (Flavor::ConfigEntry, all) => {
-                let noun = if all.len() == 1 { "error" } else { "errors" };
-                write!(f, "{} {noun} occurred:", all.len())?;
-                all.iter().try_for_each(|misfit| write!(f, "\n\t* {}", misfit.in_go()))?;
+            (Flavor::ConfigEntry, [only]) if !unknown(&only) => f.write_str(&only.in_go()),
+            (Flavor::ConfigEntry, mismatches) => {
+                let noun = if mismatches.len() == 1 { "error" } else { "errors" };
+                write!(f, "{} {noun} occurred:", mismatches.len())?;
+                mismatches.iter().try_for_each(|mismatch| write!(f, "\n\t* {}", mismatch.in_go()))?;
                 f.write_str("\n\n")
             }
         }
@@ -116,9 +116,9 @@ pub fn from_value<T: DeserializeOwned>(document: Value, flavor: Flavor) -> Resul
 /// All errors of the document.
 pub fn from_file<T: DeserializeOwned>(document: &mut Value) -> Result<T, DecodeError> {
     let (decoded, notes) = with_notes(document.clone(), Flavor::File)?;
-    for (steps, meant) in notes.meant {
+    for (steps, converted) in notes.converted {
         if let Some(value) = place::value_at(document, &steps) {
-            *value = meant;
+            *value = converted;
         }
     }
     Ok(decoded)
@@ -141,24 +141,31 @@ fn with_notes<T: DeserializeOwned>(document: Value, flavor: Flavor) -> Result<(T
 fn all_faults(mut document: Value, flavor: Flavor, decoder: &mut Decoder<'_>) -> Result<Notes, DecodeError> {
     /// The number of decoding errors after which the search for more stops.
     const FAULTS_MAX: usize = 32;
-    let mut found: Vec<Mismatch> = Vec::new();
+
+    let mut mismatches: Vec<Mismatch> = Vec::new();
     loop {
         let mut source = Lenient::new(&document, flavor);
         let fault = decoder(&mut source).err().map(|error| source.explain(&error));
         let notes = source.into_notes();
-        match fault {
-            None if found.is_empty() && notes.keys.is_empty() => return Ok(notes),
-            Some(fault) if flavor != Flavor::Body || notes.keys.is_empty() => {
-                let goes_on = flavor != Flavor::Body && place::clear(&mut document, &fault.steps);
-                found.push(fault);
-                if goes_on && found.len() < FAULTS_MAX {
-                    continue;
-                }
-            }
-            Some(_) | None => {}
+        if fault.is_none() && mismatches.is_empty() && notes.keys.is_empty() {
+            return Ok(notes);
         }
-        found.splice(0..0, notes.keys);
-        return Err(DecodeError { misfits: found, flavor });
+
+        // If a request body has unknown keys, only those are reported.
+        let is_body = flavor == Flavor::Body;
+        if let Some(fault) = fault
+            && (!is_body || notes.keys.is_empty())
+        {
+            let can_retry = !is_body && place::clear(&mut document, &fault.steps);
+            mismatches.push(fault);
+            if can_retry && mismatches.len() < FAULTS_MAX {
+                continue;
+            }
+        }
+
+        // The faulty keys come first.
+        mismatches.splice(0..0, notes.keys);
+        return Err(DecodeError { mismatches, flavor });
     }
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::mismatch::{Mismatch, What};
+use super::mismatch::{Cause, Mismatch};
 use super::{Flavor, fold};
 use crate::faults::DISPLAYED_MAX;
 
@@ -19,7 +19,7 @@ pub(super) struct Notes {
     /// Unknown keys in the document, and keys that occur in two spellings.
     pub(super) keys: Vec<Mismatch>,
     /// Values that were converted to the expected type, with their paths.
-    pub(super) meant: Vec<(Vec<Step>, Value)>,
+    pub(super) converted: Vec<(Vec<Step>, Value)>,
 }
 
 /// The path of a value in a document, with the findings so far and the kind of the document.
@@ -52,13 +52,13 @@ impl<'a> Place<'a> {
     }
 
     /// A decoding error of the value at this path.
-    pub(super) fn misfit(&self, what: What) -> Mismatch {
+    pub(super) fn mismatch(&self, cause: Cause) -> Mismatch {
         let written = |(depth, step): (usize, &Step<&str>)| match *step {
             Step::Field(name) if depth == 0 => name.to_owned(),
             Step::Field(name) => format!(".{name}"),
             Step::Item(position) => format!("[{position}]"),
         };
-        Mismatch { steps: self.steps(), path: self.path.iter().enumerate().map(written).collect(), what }
+        Mismatch { steps: self.steps(), path: self.path.iter().enumerate().map(written).collect(), cause }
     }
 
     /// Whether the document has so many faulty keys that an error would list no further one.
@@ -66,27 +66,27 @@ impl<'a> Place<'a> {
         self.notes.keys.len() >= DISPLAYED_MAX
     }
 
-    fn note_key(&mut self, key: &'a str, what: What) {
+    fn note_key(&mut self, key: &'a str, cause: Cause) {
         self.path.push(Step::Field(key));
-        self.notes.keys.push(self.misfit(what));
+        self.notes.keys.push(self.mismatch(cause));
         self.path.pop();
     }
 
     /// Notes an unknown key in the document.
     pub(super) fn note_unknown(&mut self, key: &'a str, spelling_hint: Option<&'static str>) {
-        self.note_key(key, What::Unknown { spelling_hint });
+        self.note_key(key, Cause::Unknown { spelling_hint });
     }
 
     /// Notes a key that is refused for a reason other than its spelling.
     pub(super) fn note_refused(&mut self, key: &'a str, reason: String) {
-        self.note_key(key, What::Refused(reason));
+        self.note_key(key, Cause::Refused(reason));
     }
 
     /// Notes a key that was set before in another spelling. The last one wins, as in Go. In a config entry it is
     /// an error: whoever reviews the entry could read `deny` where `allow` applies.
     pub(super) fn note_twice(&mut self, key: &'a str) {
         if self.flavor == Flavor::ConfigEntry && !self.has_most_faults() {
-            self.note_key(key, What::Refused("is set twice".to_owned()));
+            self.note_key(key, Cause::Refused("is set twice".to_owned()));
         }
     }
 
@@ -98,8 +98,8 @@ impl<'a> Place<'a> {
     }
 
     /// Notes that the value at this path was converted to `value`.
-    pub(super) fn note_meant(&mut self, value: &Value) {
-        self.notes.meant.push((self.steps(), value.clone()));
+    pub(super) fn note_converted(&mut self, value: &Value) {
+        self.notes.converted.push((self.steps(), value.clone()));
     }
 }
 

@@ -35,11 +35,14 @@ struct Probe<'a> {
 }
 
 impl Source for Probe<'_> {
+    /// Answers with the next step of the path while there is one. At its end, records what the type asks for.
     fn read(&mut self, hint: Hint<'_>) -> Result<Token<'_>, Error> {
         if let Some(key) = self.key.take() {
             return Ok(Token::Str(key));
         }
+
         let asked = match (hint, self.path.split_first()) {
+            // Descend into a container.
             (Hint::Option, _) => return Ok(Token::Follows),
             (Hint::List, Some((_, rest))) => {
                 self.path = rest;
@@ -49,6 +52,8 @@ impl Source for Probe<'_> {
                 (self.key, self.path) = (Some(*key), rest);
                 return Ok(Token::Map(None));
             }
+
+            // The path ends here.
             (Hint::List, None) => Asked::List,
             (Hint::Map, None) => Asked::Map,
             (Hint::Struct(_, fields), None) => Asked::Fields(fields),
@@ -63,6 +68,8 @@ impl Source for Probe<'_> {
             (Hint::String | Hint::Bytes, _) => Asked::Plain(json!({"type": "string"})),
             (Hint::Enum(variants), _) => Asked::Plain(json!({"type": "string", "enum": variants})),
         };
+
+        // Only an error stops the type from reading further.
         self.asked = Some(asked);
         Err(Error::new(&"noted"))
     }

@@ -8,15 +8,20 @@ pub fn whole_number(value: &Value) -> Option<Value> {
     let text = value.as_str()?.trim();
     let digits = text.strip_prefix('-').unwrap_or(text);
     let plain = digits == "0" || (digits.bytes().all(|digit| digit.is_ascii_digit()) && !digits.starts_with('0'));
-    let number = text.parse::<i64>().map(Value::from).or_else(|_| text.parse::<u64>().map(Value::from));
-    number.ok().filter(|_| plain)
+    if !plain {
+        return None;
+    }
+    text.parse::<i64>().map(Value::from).or_else(|_| text.parse::<u64>().map(Value::from)).ok()
 }
 
 /// Converts a string to a number.
 pub(super) fn number(value: &Value) -> Option<Value> {
     let text = value.as_str()?.trim();
     let plain = text.bytes().all(|letter| letter.is_ascii_digit() || b"-.".contains(&letter));
-    text.parse::<f64>().ok().filter(|_| plain).map(Value::from)
+    if !plain {
+        return None;
+    }
+    text.parse::<f64>().ok().map(Value::from)
 }
 
 /// Converts a string or number to a boolean, as Consul does.

@@ -33,6 +33,7 @@ pub fn check(config: &Map<String, Value>, place: Place) -> Vec<Problem> {
     of_cluster().filter_map(|row| problem(row, config, place)).collect()
 }
 
+/// What is wrong with one setting in a map: its place, its value, or two spellings of its key that disagree.
 fn problem(row: &dyn Row, config: &Map<String, Value>, place: Place) -> Option<Problem> {
     let about = row.about();
     let written = about.values_in(config);

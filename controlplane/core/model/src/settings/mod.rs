@@ -164,8 +164,8 @@ impl About {
         let usual = config.get(self.key);
         let others = config.iter().filter(|(key, _)| *key != self.key && is_same_setting(key, self.key));
 
-        let all = usual.into_iter().chain(others.map(|(_, value)| value));
-        all.filter(|value| !value.is_null() && *value != "").collect()
+        let values = usual.into_iter().chain(others.map(|(_, value)| value));
+        values.filter(|value| !value.is_null() && *value != "").collect()
     }
 }
 

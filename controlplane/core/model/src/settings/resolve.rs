@@ -71,7 +71,7 @@ impl Inputs {
 impl<T: SettingValue> Setting<T> {
     /// The value in force, and where it comes from.
     pub fn resolve(&self, inputs: &Inputs) -> Resolved<T> {
-        for layer in inputs.written.chunk_by(|one, next| one.0 == next.0) {
+        for layer in inputs.written.chunk_by(|(source, _), (next_source, _)| source == next_source) {
             let spellings: Vec<&Value> = layer.iter().map(|(_, value)| value).collect();
             if let Some(value) = self.choose(&spellings) {
                 return Resolved { value, source: layer[0].0 };
