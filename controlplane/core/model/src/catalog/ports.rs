@@ -41,40 +41,50 @@ pub fn settle(port: &mut u16, ports: &mut [ServicePort], numbered: bool, faults:
     if ports.is_empty() {
         return;
     }
-    if ports.len() > MOST {
-        faults.add("Ports", format!("cannot contain more than {MOST} ports, has {}", ports.len()));
-    }
-    let is_name = |name: &str| {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        name.len() <= 32 && name.starts_with(|first: char| first.is_ascii_alphanumeric()) && name.bytes().all(is_plain)
-    };
-    for (position, one) in ports.iter().enumerate() {
-        let before = &ports[..position];
-        let path = |field: &str| format!("Ports[{position}].{field}");
-        if !is_name(&one.name) {
-            let rule = "has to begin with a letter or digit and have at most 32 letters, digits, '-' and '_'";
-            faults.add(path("Name"), format!("{rule}, not {:?}", one.name));
-        } else if before.iter().any(|other| other.name.eq_ignore_ascii_case(&one.name)) {
-            faults.add(path("Name"), format!("{:?} is used twice", one.name));
-        }
-        if one.port == 0 && numbered {
-            faults.add(path("Port"), "must be between 1 and 65535");
-        } else if one.port != 0 && before.iter().any(|other| other.port == one.port) {
-            faults.add(path("Port"), format!("{} is used twice", one.port));
-        }
-        if one.default && before.iter().any(|other| other.default) {
-            faults.add(path("Default"), "only one port can be the default");
-        }
-    }
-    let position = ports.iter().position(|one| one.default).unwrap_or_default();
+    validate(ports, numbered, faults);
+
+    let position = ports.iter().position(|port| port.default).unwrap_or_default();
     let default = &mut ports[position];
     default.default = true;
+
     if *port == 0 {
         *port = default.port;
     } else if default.port == 0 {
         default.port = *port;
     } else if *port != default.port {
         faults.add("Port", format!("{port} differs from {}, the default one of Ports; leave out Port", default.port));
+    }
+}
+
+/// Checks that the ports have valid and distinct names and numbers, and that at most one is the default.
+fn validate(ports: &[ServicePort], numbered: bool, faults: &mut Faults) {
+    if ports.len() > MOST {
+        faults.add("Ports", format!("cannot contain more than {MOST} ports, has {}", ports.len()));
+    }
+
+    let is_name = |name: &str| {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        name.len() <= 32 && name.starts_with(|first: char| first.is_ascii_alphanumeric()) && name.bytes().all(is_plain)
+    };
+    for (position, port) in ports.iter().enumerate() {
+        let earlier = &ports[..position];
+        let path = |field: &str| format!("Ports[{position}].{field}");
+        if !is_name(&port.name) {
+            let rule = "has to begin with a letter or digit and have at most 32 letters, digits, '-' and '_'";
+            faults.add(path("Name"), format!("{rule}, not {:?}", port.name));
+        } else if earlier.iter().any(|other| other.name.eq_ignore_ascii_case(&port.name)) {
+            faults.add(path("Name"), format!("{:?} is used twice", port.name));
+        }
+
+        if port.port == 0 && numbered {
+            faults.add(path("Port"), "must be between 1 and 65535");
+        } else if port.port != 0 && earlier.iter().any(|other| other.port == port.port) {
+            faults.add(path("Port"), format!("{} is used twice", port.port));
+        }
+
+        if port.default && earlier.iter().any(|other| other.default) {
+            faults.add(path("Default"), "only one port can be the default");
+        }
     }
 }
 

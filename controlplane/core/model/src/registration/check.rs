@@ -78,23 +78,25 @@ impl CheckBody {
     /// # Errors
     /// Consul's error text.
     pub fn validate(&self) -> Result<(), CheckError> {
-        let polled = [&self.http, &self.tcp, &self.udp, &self.grpc, &self.h2ping, &self.os_service]
-            .iter()
-            .any(|target| !target.is_empty())
-            || !self.command().is_empty();
-        let alias = !self.alias_service.is_empty() || !self.alias_node.is_empty();
+        let targets = [&self.http, &self.tcp, &self.udp, &self.grpc, &self.h2ping, &self.os_service];
+        let is_polled = targets.iter().any(|target| !target.is_empty()) || !self.command().is_empty();
+        let is_alias = !self.alias_service.is_empty() || !self.alias_node.is_empty();
+
         if !self.status.is_empty() && CheckStatus::parse(&self.status.to_ascii_lowercase()).is_none() {
             return Err(CheckError::UnknownStatus);
         }
+
+        // The agent runs a polled check at an interval. Any other check but an alias needs a TTL.
         if !self.interval.is_zero() && !self.ttl.is_zero() {
             return Err(CheckError::IntervalWithTtl);
         }
-        if polled && self.interval.is_zero() {
+        if is_polled && self.interval.is_zero() {
             return Err(CheckError::MissingInterval);
         }
-        if !polled && !alias && self.ttl.is_zero() {
+        if !is_polled && !is_alias && self.ttl.is_zero() {
             return Err(CheckError::MissingTtl);
         }
+
         if self.output_max_size < 0 {
             return Err(CheckError::NegativeOutputSize);
         }
@@ -146,6 +148,37 @@ impl CheckBody {
         let script_args = self.command();
         let id =
             [self.check_id.as_str(), &self.id, fallback_id].into_iter().find(|id| !id.is_empty()).unwrap_or_default();
+
+        let definition = CheckDefinition {
+            http: self.http,
+            header: self.header,
+            method: self.method,
+            body: self.body,
+            tcp: self.tcp,
+            udp: self.udp,
+            grpc: self.grpc,
+            ttl: self.ttl,
+            interval: self.interval,
+            timeout: self.timeout,
+            deregister_critical_service_after: self.deregister_critical_service_after,
+            alias_service: self.alias_service.into(),
+            alias_node: self.alias_node.into(),
+            h2ping: self.h2ping,
+            h2ping_use_tls: self.h2ping_use_tls,
+            grpc_use_tls: self.grpc_use_tls,
+            tcp_use_tls: self.tcp_use_tls,
+            tls_server_name: self.tls_server_name,
+            tls_skip_verify: self.tls_skip_verify,
+            disable_redirects: self.disable_redirects,
+            script_args,
+            success_before_passing: count(self.success_before_passing),
+            failures_before_warning: count(self.failures_before_warning),
+            failures_before_critical: count(self.failures_before_critical),
+            output_max_size: count(self.output_max_size),
+            from_file: false,
+            ..CheckDefinition::default()
+        };
+
         Check {
             node: node.clone(),
             id: CheckId::from(id),
@@ -157,36 +190,7 @@ impl CheckBody {
             service_name: ServiceName::default(),
             service_tags: Vec::new(),
             kind,
-            definition: CheckDefinition {
-                http: self.http,
-                header: self.header,
-                method: self.method,
-                body: self.body,
-                tcp: self.tcp,
-                udp: self.udp,
-                grpc: self.grpc,
-                ttl: self.ttl,
-                interval: self.interval,
-                timeout: self.timeout,
-                deregister_critical_service_after: self.deregister_critical_service_after,
-                alias_service: self.alias_service.into(),
-                alias_node: self.alias_node.into(),
-                h2ping: self.h2ping,
-                h2ping_use_tls: self.h2ping_use_tls,
-                grpc_use_tls: self.grpc_use_tls,
-                tcp_use_tls: self.tcp_use_tls,
-                tls_server_name: self.tls_server_name,
-                tls_skip_verify: self.tls_skip_verify,
-                disable_redirects: self.disable_redirects,
-                script_args,
-                success_before_passing: count(self.success_before_passing),
-                failures_before_warning: count(self.failures_before_warning),
-                failures_before_critical: count(self.failures_before_critical),
-                output_max_size: count(self.output_max_size),
-                from_file: false,
-                ..CheckDefinition::default()
-            }
-            .into(),
+            definition: definition.into(),
             definition_public: false,
         }
     }

@@ -86,35 +86,29 @@ impl ServiceDefinition {
             faults.say_at("name", "Missing service name");
             return Err(faults);
         }
+
         let namespace = self.take_namespace(&mut faults);
         settle_ports(&mut self.port, &mut self.ports, true, &mut faults);
         let sidecar = sidecar::take(&mut self, node, &mut faults);
-        let ports_of_application = self.ports.clone();
-        let mut registration =
-            Registration { node: node.clone(), skip_node_update: true, keep_status: true, ..Registration::default() };
-        for (mut definition, parent) in
-            std::iter::once((self, None)).chain(sidecar.map(|(s, parent)| (s, Some(parent))))
-        {
-            let mut found = Faults::default();
-            definition.proxy.iter_mut().for_each(|proxy| proxy.move_to(&namespace, &mut found));
-            definition.validate(parent.is_some(), &mut found);
-            let has_all_ports = definition.port != 0 && definition.ports.iter().all(|port| port.port != 0);
-            let port_range = (parent.is_some() && !has_all_ports).then_some(ports);
-            registration.checks.extend(definition.build_checks(&node.name, &mut found));
-            faults.extend_from(if parent.is_some() { "connect.sidecar_service" } else { "" }, found);
-            let mut service = definition.into_service();
-            service.sidecar_of = parent;
-            service.move_to(&namespace, &mut faults);
-            // Consul has no check for address conflicts. Report them only if there are no other faults, so that those
-            // keep exactly Consul's text.
-            if let Some(clash) = listeners::clash(&service, &ports_of_application).filter(|_| faults.0.is_empty()) {
-                faults.list(clash.to_string());
-            }
-            registration.services.push(ServiceRegistration { service, replace_checks, port_range });
+
+        let mut builder = RegistrationBuilder {
+            registration: Registration {
+                node: node.clone(),
+                skip_node_update: true,
+                keep_status: true,
+                ..Registration::default()
+            },
+            faults,
+            namespace,
+            application_ports: self.ports.clone(),
+            sidecar_port_range: ports,
+            replace_checks,
+        };
+        builder.add(self, None);
+        if let Some((sidecar, parent)) = sidecar {
+            builder.add(sidecar, Some(parent));
         }
-        faults.into_result()?;
-        registration.checks.iter_mut().for_each(|check| check.move_to(&namespace));
-        Ok(registration)
+        builder.finish()
     }
 
     fn build_checks(&self, node: &NodeName, faults: &mut Faults) -> Vec<Check> {
@@ -137,8 +131,11 @@ impl ServiceDefinition {
         checks
     }
 
+    /// Converts the definition into an instance of the catalog, and fills in the defaults.
     fn into_service(self) -> Service {
         let id = self.local_id();
+
+        // An IP address is also the default for the LAN and WAN addresses of its family.
         let mut tagged_addresses = self.tagged_addresses;
         if let Ok(ip) = self.address.parse::<IpAddr>() {
             let family = if ip.is_ipv4() { "ipv4" } else { "ipv6" };
@@ -148,15 +145,21 @@ impl ServiceDefinition {
                     .or_insert_with(|| ServiceAddress { address: self.address.clone(), port: self.port });
             }
         }
+
         let mut meta = self.meta;
-        self.locality.into_iter().for_each(|locality| locality.write(&mut meta));
+        if let Some(locality) = self.locality {
+            locality.write(&mut meta);
+        }
+
         let mut proxy = self.proxy;
-        if let (ServiceKind::ConnectProxy, Some(proxy)) = (self.kind, proxy.as_mut())
+        if self.kind == ServiceKind::ConnectProxy
+            && let Some(proxy) = &mut proxy
             && proxy.local_service_address.is_empty()
             && proxy.local_service_port > 0
         {
             "127.0.0.1".clone_into(&mut proxy.local_service_address);
         }
+
         Service {
             kind: self.kind,
             id,
@@ -175,5 +178,59 @@ impl ServiceDefinition {
             native: self.connect.is_some_and(|connect| connect.native),
             sidecar_of: None,
         }
+    }
+}
+
+/// Collects a service and its sidecar in one registration, with the faults of both.
+struct RegistrationBuilder {
+    registration: Registration,
+    faults: Faults,
+    namespace: String,
+    application_ports: Vec<ServicePort>,
+    sidecar_port_range: (u16, u16),
+    replace_checks: bool,
+}
+
+impl RegistrationBuilder {
+    /// Validates a definition, and adds its instance and its checks. A sidecar has the ID of its service as `parent`.
+    fn add(&mut self, mut definition: ServiceDefinition, parent: Option<ServiceId>) {
+        let is_sidecar = parent.is_some();
+
+        let mut faults = Faults::default();
+        if let Some(proxy) = &mut definition.proxy {
+            proxy.move_to(&self.namespace, &mut faults);
+        }
+        definition.validate(is_sidecar, &mut faults);
+        self.registration.checks.extend(definition.build_checks(&self.registration.node.name, &mut faults));
+        self.faults.extend_from(if is_sidecar { "connect.sidecar_service" } else { "" }, faults);
+
+        // A sidecar gets its missing ports when the registration is applied.
+        let has_all_ports = definition.port != 0 && definition.ports.iter().all(|port| port.port != 0);
+        let port_range = (is_sidecar && !has_all_ports).then_some(self.sidecar_port_range);
+
+        let mut service = definition.into_service();
+        service.sidecar_of = parent;
+        service.move_to(&self.namespace, &mut self.faults);
+
+        // Consul has no check for address conflicts. Report them only if there are no other faults, so that those
+        // keep exactly Consul's text.
+        if self.faults.0.is_empty()
+            && let Some(clash) = listeners::clash(&service, &self.application_ports)
+        {
+            self.faults.list(clash.to_string());
+        }
+        self.registration.services.push(ServiceRegistration {
+            service,
+            replace_checks: self.replace_checks,
+            port_range,
+        });
+    }
+
+    fn finish(mut self) -> Result<Registration, Faults> {
+        self.faults.into_result()?;
+        for check in &mut self.registration.checks {
+            check.move_to(&self.namespace);
+        }
+        Ok(self.registration)
     }
 }

@@ -114,38 +114,51 @@ impl fmt::Display for Listener {
 /// yet or invalid are left out.
 #[must_use]
 pub fn of_sidecar(service: &Service) -> Vec<Listener> {
-    let Some(proxy) = service.proxy.as_deref().filter(|_| service.kind == ServiceKind::ConnectProxy) else {
+    if service.kind != ServiceKind::ConnectProxy {
         return Vec::new();
-    };
-    let public = public(service, proxy).map(|place| Listener { what: "the public listener".into(), place });
+    }
+    let Some(proxy) = service.proxy.as_deref() else { return Vec::new() };
+
+    let mut listeners = Vec::new();
+    if let Some(place) = public(service, proxy) {
+        listeners.push(Listener { what: "the public listener".into(), place });
+    }
+    for port in service.ports.iter().filter(|port| !port.default) {
+        if let Some(place) = Place::tcp(bind_address(service, proxy), port.port) {
+            listeners.push(Listener { what: format!("the public listener of port {}", port.name), place });
+        }
+    }
+
+    // Upstreams with server names share one listener for each address.
     let mut shared = BTreeSet::new();
-    let is_first = |upstream: &&Upstream| {
-        upstream.server_names().is_empty()
-            || shared.insert((upstream.bind_address().to_owned(), upstream.local_bind_port))
-    };
-    let upstreams = proxy.upstreams.iter().filter(is_first).filter_map(|upstream| {
-        let place = match upstream.local_bind_socket_path.as_str() {
-            "" => Place::tcp(upstream.bind_address(), upstream.local_bind_port)?,
-            path => Place::Socket(path.to_owned()),
-        };
-        Some(Listener { what: format!("upstream {}", upstream.destination_name), place })
-    });
-    let named = service.ports.iter().filter(|port| !port.default).filter_map(|port| {
-        let place = Place::tcp(bind_address(service, proxy), port.port)?;
-        Some(Listener { what: format!("the public listener of port {}", port.name), place })
-    });
-    let transparent = proxy.is_transparent().then(|| Listener {
-        what: "the listener for redirected connections".into(),
-        place: Place::Tcp { ip: Ipv4Addr::LOCALHOST.into(), port: transparent_port(proxy) },
-    });
-    public.into_iter().chain(named).chain(upstreams).chain(transparent).collect()
+    for upstream in &proxy.upstreams {
+        let needs_listener =
+            upstream.server_names().is_empty() || shared.insert((upstream.bind_address(), upstream.local_bind_port));
+        if needs_listener && let Some(place) = upstream_place(upstream) {
+            listeners.push(Listener { what: format!("upstream {}", upstream.destination_name), place });
+        }
+    }
+
+    if proxy.is_transparent() {
+        let place = Place::Tcp { ip: Ipv4Addr::LOCALHOST.into(), port: transparent_port(proxy) };
+        listeners.push(Listener { what: "the listener for redirected connections".into(), place });
+    }
+    listeners
+}
+
+fn upstream_place(upstream: &Upstream) -> Option<Place> {
+    match upstream.local_bind_socket_path.as_str() {
+        "" => Place::tcp(upstream.bind_address(), upstream.local_bind_port),
+        path => Some(Place::Socket(path.to_owned())),
+    }
 }
 
 /// The ports that the listeners of a sidecar proxy possibly use; 0 for a Unix domain socket.
 pub fn possible_ports(service: &Service) -> impl Iterator<Item = u16> {
     service.proxy.iter().flat_map(move |proxy| {
         let of_upstreams = proxy.upstreams.iter().map(|upstream| upstream.local_bind_port);
-        let mut sockets = proxy.upstreams.iter().map(|it| &it.local_bind_socket_path).chain([&service.socket_path]);
+        let mut sockets =
+            proxy.upstreams.iter().map(|upstream| &upstream.local_bind_socket_path).chain([&service.socket_path]);
         let socket = sockets.any(|path| !path.is_empty()).then_some(0);
         let transparent = proxy.is_transparent().then(|| transparent_port(proxy));
         service.port_numbers().chain(of_upstreams).chain(bind_port(proxy)).chain(transparent).chain(socket)
@@ -169,20 +182,21 @@ impl fmt::Display for Clash {
 /// The first address conflict between the listeners of a sidecar proxy and its application, which also has these ports.
 #[must_use]
 pub fn clash(service: &Service, named: &[ServicePort]) -> Option<Clash> {
-    let mut known: Vec<Listener> = Vec::new();
     let listeners = of_sidecar(service);
-    if !listeners.is_empty() {
-        let application = service.proxy.as_deref().and_then(application);
-        let at_port = |listener: &Listener, port: &ServicePort| Listener {
-            what: format!("port {} of {}", port.name, listener.what),
-            place: listener.place.with_port(port.port),
-        };
-        let named = named.iter().filter(|port| !port.default && port.port != 0);
-        known.extend(application.iter().flat_map(|one| named.clone().map(|port| at_port(one, port))));
-        known.extend(application);
+    if listeners.is_empty() {
+        return None;
     }
+
     let mut by_place = ByPlace::default();
-    known.into_iter().for_each(|listener| by_place.insert(listener.place.clone(), listener));
+    if let Some(application) = service.proxy.as_deref().and_then(application) {
+        for port in named.iter().filter(|port| !port.default && port.port != 0) {
+            let what = format!("port {} of {}", port.name, application.what);
+            let place = application.place.with_port(port.port);
+            by_place.insert(place.clone(), Listener { what, place });
+        }
+        by_place.insert(application.place.clone(), application);
+    }
+
     for listener in listeners {
         let earlier = by_place.meeting(&listener.place).next().cloned();
         if let Some(earlier) = earlier {

@@ -23,10 +23,14 @@ impl ServiceDefinition {
             faults.say_at("namespace", format!("Invalid Namespace: {reason}"));
             return String::new();
         }
+
         let sidecar = self.connect.as_ref().and_then(|connect| connect.sidecar_service.as_ref());
-        if sidecar.is_some_and(|it| !it.namespace.is_empty() && join(&it.namespace, "*") != join(&own, "*")) {
+        if sidecar
+            .is_some_and(|sidecar| !sidecar.namespace.is_empty() && join(&sidecar.namespace, "*") != join(&own, "*"))
+        {
             faults.list("A SidecarService must be in the Namespace of its service");
         }
+
         if !namespace::is_default(&own) {
             let local = |text: &str| namespace::split(&join(&own, text)).1.to_owned();
             (self.name, self.id) = (local(self.name.as_str()).into(), local(&self.id));
@@ -46,6 +50,7 @@ impl Service {
         for id in std::iter::once(&mut self.id).chain(&mut self.sidecar_of) {
             *id = join(namespace, id.as_str()).into();
         }
+
         let mut names = std::iter::once(&self.name).chain(self.mesh_destination()).map(|name| name.local());
         if let Some(name) = names.find(|name| name.contains(['/', '*'])) {
             faults
@@ -75,7 +80,10 @@ impl Proxy {
     pub fn move_to(&mut self, own: &str, faults: &mut Faults) {
         self.destination_service_name = join(own, self.destination_service_name.as_str()).into();
         self.destination_service_id = join(own, self.destination_service_id.as_str()).into();
-        for upstream in self.upstreams.iter_mut().filter(|it| it.destination_type == DestinationType::Service) {
+
+        for upstream in
+            self.upstreams.iter_mut().filter(|upstream| upstream.destination_type == DestinationType::Service)
+        {
             let given = &mut upstream.destination_namespace;
             if let Err(reason) = namespace::check(given) {
                 faults.list(format!("Invalid upstream DestinationNamespace: {reason}"));
@@ -87,8 +95,11 @@ impl Proxy {
                 namespace::DEFAULT.clone_into(given);
             }
         }
+
         for extension in &mut self.envoy_extensions {
-            qualify_extension(extension, own).unwrap_or_else(|reason| faults.list(format!("EnvoyExtensions.{reason}")));
+            if let Err(reason) = qualify_extension(extension, own) {
+                faults.list(format!("EnvoyExtensions.{reason}"));
+            }
         }
     }
 }

@@ -31,6 +31,7 @@ pub(super) fn take(
     if sidecar.connect.as_ref().is_some_and(|connect| connect.sidecar_service.is_some()) {
         faults.list("A SidecarService cannot have a nested SidecarService");
     }
+
     let parent_id = parent.local_id();
     sidecar.id = sidecar_id(&parent_id).as_str().to_owned();
     sidecar.kind = ServiceKind::ConnectProxy;
@@ -39,12 +40,15 @@ pub(super) fn take(
     }
     inherit(&mut sidecar, parent);
     fill_ports(&mut sidecar, parent, faults);
+
     let proxy = sidecar.proxy.get_or_insert_with(Proxy::default);
     fill_proxy(proxy, parent, &parent_id);
-    // Callers use the address of the node.
+
+    // Callers reach a sidecar without an address at that of its node, so it must listen on IPv6 if the node does.
     if sidecar.address.is_empty() && node.address.parse::<Ipv6Addr>().is_ok() {
         proxy.config.entry(ConfigKey::ListenIpv6.as_str()).or_insert(true.into());
     }
+
     if sidecar.check.is_none() && sidecar.checks.is_empty() {
         sidecar.checks = default_checks(&sidecar, &parent_id);
     }

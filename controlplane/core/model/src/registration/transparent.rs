@@ -21,15 +21,21 @@ const PORT: &str = "outbound_listener_port";
 /// The number of ports from 15001 on among which each sidecar gets one for redirected connections.
 const PORTS: u16 = 999;
 
-/// Gives a sidecar the settings that it lacks. `is_used` tells whether another service of the node has a port.
+/// Makes a sidecar transparent, unless its mode is `direct`, and gives it the settings that it lacks for that.
+/// `is_used` tells whether another service of the node has a port.
 pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16) -> bool) {
     let is_new = sidecar.kind == ServiceKind::ConnectProxy && !sidecar.meta.contains_key(DEFAULTS_META);
-    let Some(proxy) = sidecar.proxy.as_mut().filter(|proxy| is_new && proxy.mode != ProxyMode::Direct) else { return };
+    let Some(proxy) = sidecar.proxy.as_mut() else { return };
+    if !is_new || proxy.mode == ProxyMode::Direct {
+        return;
+    }
+
     let mut added = Vec::new();
     if !proxy.is_transparent() {
         proxy.mode = ProxyMode::Transparent;
         added.push(MODE);
     }
+
     let settings = proxy.transparent_proxy.get_or_insert_default();
     if settings.outbound_listener_port == 0 {
         // The ID chooses the port, so that it stays the same, and concurrent registrations get different ones.
@@ -38,36 +44,45 @@ pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16)
         settings.outbound_listener_port = ports.find(|port| !is_used(*port)).unwrap_or_default();
         added.push(PORT);
     }
-    let keys = [
+
+    let defaults = [
         (CALLER_ADDRESS.about.key, CallerAddress::Original.to_json()),
         (DIRECT_CALLS.about.key, DirectCalls::On.to_json()),
         (ConfigKey::ListenIpv6.as_str(), has_ipv6.into()),
         (TRANSPARENT_NETWORKS.about.key, Networks::Narrow.to_json()),
         (BIND_ADDRESS, "0.0.0.0".into()),
     ];
-    for (key, value) in keys {
+    for (key, value) in defaults {
         if !proxy.config.keys().any(|written| is_same_setting(written, key)) {
             proxy.config.insert(key.to_owned(), value);
             added.push(key);
         }
     }
+
+    // Record what was added, so that `remove_defaults` leaves the user's own settings alone.
     sidecar.meta.insert(DEFAULTS_META.to_owned(), added.join(","));
 }
 
 /// Whether a sidecar has a setting from [`add_defaults`].
 #[must_use]
 pub fn has_default(sidecar: &Service, key: &str) -> bool {
-    sidecar.meta.get(DEFAULTS_META).is_some_and(|added| added.split(',').any(|one| one == key))
+    sidecar.meta.get(DEFAULTS_META).is_some_and(|added| added.split(',').any(|added_key| added_key == key))
 }
 
 /// Takes the settings of [`add_defaults`] back.
 pub fn remove_defaults(sidecar: &mut Service) {
-    let (Some(added), Some(proxy)) = (sidecar.meta.remove(DEFAULTS_META), sidecar.proxy.as_mut()) else { return };
+    let Some(added) = sidecar.meta.remove(DEFAULTS_META) else { return };
+    let Some(proxy) = &mut sidecar.proxy else { return };
     sidecar.meta.remove(RULES_META);
+
     for key in added.split(',') {
         match key {
             MODE => proxy.mode = ProxyMode::Default,
-            PORT => proxy.transparent_proxy.iter_mut().for_each(|settings| settings.outbound_listener_port = 0),
+            PORT => {
+                if let Some(settings) = &mut proxy.transparent_proxy {
+                    settings.outbound_listener_port = 0;
+                }
+            }
             key => drop(proxy.config.shift_remove(key)),
         }
     }

@@ -24,6 +24,7 @@ impl ServiceDefinition {
             faults.say(format!("Invalid Partition: only \"default\" is supported, not {:?}", self.partition));
         }
         validate_meta(&self.meta, self.kind, faults);
+
         if self.kind == ServiceKind::ConnectProxy {
             self.validate_proxy(is_sidecar, faults);
         } else if let Some(proxy) = &self.proxy
@@ -37,6 +38,7 @@ impl ServiceDefinition {
         }
     }
 
+    /// Checks the definition of a Connect proxy: its destination, its port and its upstreams.
     fn validate_proxy(&self, is_sidecar: bool, faults: &mut Faults) {
         let none = Proxy::default();
         let proxy = self.proxy.as_ref().unwrap_or(&none);
@@ -49,18 +51,20 @@ impl ServiceDefinition {
                 "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services",
             );
         }
+
         if self.port == 0 && self.socket_path.is_empty() && !is_sidecar {
             faults.list_at("port", "Port must be set for a Connect proxy");
         }
         if self.connect.as_ref().is_some_and(|connect| connect.native) {
             faults.list("A Proxy cannot also be Connect Native, only typical services");
         }
+
         let mut earlier = EarlierUpstreams::default();
         for (position, upstream) in proxy.upstreams.iter().enumerate() {
-            let mut found = Faults::default();
-            validate_upstream(upstream, proxy, &mut found);
-            validate_unique(upstream, &mut earlier, &mut found);
-            faults.extend_from(&format!("proxy.upstreams[{position}]"), found);
+            let mut upstream_faults = Faults::default();
+            validate_upstream(upstream, proxy, &mut upstream_faults);
+            validate_unique(upstream, &mut earlier, &mut upstream_faults);
+            faults.extend_from(&format!("proxy.upstreams[{position}]"), upstream_faults);
         }
     }
 }
@@ -87,12 +91,16 @@ fn validate_upstream(upstream: &Upstream, proxy: &Proxy, faults: &mut Faults) {
     if upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() && !proxy.is_transparent() {
         faults.list_at("local_bind_port", "upstream local bind port cannot be zero");
     }
-    let is_host = |name: &str| {
-        let label = |label: &str| {
-            !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-        };
-        name.strip_prefix("*.").unwrap_or(name).split('.').all(label)
-    };
+    validate_server_names(upstream, faults);
+
+    let bind = upstream.bind_address();
+    if bind.parse::<IpAddr>().is_err() {
+        faults.list_at("local_bind_address", format!("upstream local bind address {bind:?} is not an IP address"));
+    }
+}
+
+/// Checks the host names by which the upstreams that share a TCP listener are told apart.
+fn validate_server_names(upstream: &Upstream, faults: &mut Faults) {
     if let Some(names) = ConfigKey::ServerNames.get(&upstream.config) {
         if !names.as_array().is_some_and(|names| names.iter().all(Value::is_string)) {
             faults.list_at("config.server_names", "expected a list of host names");
@@ -104,18 +112,29 @@ fn validate_upstream(upstream: &Upstream, proxy: &Proxy, faults: &mut Faults) {
     if let Some(name) = upstream.server_names().iter().find(|name| !is_host(name)) {
         faults.list_at("config.server_names", format!("{name:?} is no host name, such as a.test or *.a.test"));
     }
-    let bind = upstream.bind_address();
-    if bind.parse::<IpAddr>().is_err() {
-        faults.list_at("local_bind_address", format!("upstream local bind address {bind:?} is not an IP address"));
-    }
+}
+
+/// Whether a text is a host name, which may begin with `*.`.
+fn is_host(name: &str) -> bool {
+    let label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    name.strip_prefix("*.").unwrap_or(name).split('.').all(label)
 }
 
 /// The addresses and destinations of the upstreams that have been checked.
 #[derive(Default)]
 struct EarlierUpstreams<'a> {
-    /// For each address: whether an upstream there has no server names, and the server names of the others.
-    places: BTreeMap<(&'a str, u16), (bool, BTreeSet<String>)>,
+    places: BTreeMap<(&'a str, u16), AddressUse>,
     destinations: BTreeSet<(&'a ServiceName, String, &'a Datacenter, &'a str)>,
+}
+
+/// How earlier upstreams use one address. Upstreams can share an address if they have different server names.
+#[derive(Default)]
+struct AddressUse {
+    /// Whether an upstream without server names has the address.
+    is_exclusive: bool,
+    server_names: BTreeSet<String>,
 }
 
 /// Checks that no earlier upstream of the proxy has the same address or the same destination.
@@ -123,12 +142,13 @@ fn validate_unique<'a>(upstream: &'a Upstream, earlier: &mut EarlierUpstreams<'a
     let bind = upstream.bind_address();
     let port = upstream.local_bind_port;
     let names = upstream.server_names();
-    // Upstreams with server names share a listener.
-    let (is_exclusive, others) = earlier.places.entry((bind, port)).or_default();
-    let repeated = names.intersection(others).next().map(|name| format!(" with the server name {name:?}"));
-    let clashes = *is_exclusive || (names.is_empty() && !others.is_empty()) || repeated.is_some();
-    *is_exclusive |= names.is_empty();
-    others.extend(names);
+
+    let used = earlier.places.entry((bind, port)).or_default();
+    let repeated = names.intersection(&used.server_names).next().map(|name| format!(" with the server name {name:?}"));
+    let clashes = used.is_exclusive || (names.is_empty() && !used.server_names.is_empty()) || repeated.is_some();
+    used.is_exclusive |= names.is_empty();
+    used.server_names.extend(names);
+
     if port != 0 && clashes {
         let place = format!("{bind}:{port}");
         let name = repeated.unwrap_or_default();
@@ -136,13 +156,10 @@ fn validate_unique<'a>(upstream: &'a Upstream, earlier: &mut EarlierUpstreams<'a
             "upstreams cannot contain duplicates by local bind address and port; {place:?} is specified twice{name}"
         ));
     }
-    let port = upstream.destination_port.to_ascii_lowercase();
-    if !earlier.destinations.insert((
-        &upstream.destination_name,
-        port,
-        &upstream.datacenter,
-        &upstream.destination_peer,
-    )) {
+
+    let port_name = upstream.destination_port.to_ascii_lowercase();
+    let destination = (&upstream.destination_name, port_name, &upstream.datacenter, upstream.destination_peer.as_str());
+    if !earlier.destinations.insert(destination) {
         faults.list(format!(
             "upstreams cannot contain duplicates of [type=\"service\", name={:?}, namespace=\"\", datacenter={:?}]",
             upstream.destination_name.as_str(),
@@ -156,6 +173,7 @@ fn validate_meta(meta: &Meta, kind: ServiceKind, faults: &mut Faults) {
     if meta.len() > 64 {
         faults.say("Invalid Service Meta: Node metadata cannot contain more than 64 key/value pairs");
     }
+
     let plain = |key: &str| key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_');
     let is_own = |key: &str| kind == ServiceKind::MeshGateway && key == EXPOSES_SERVERS_META;
     for (key, value) in meta {
