@@ -9,6 +9,7 @@ use crate::catalog::setting;
 use crate::decode::{self, Flavor};
 use crate::faults::Faults;
 use crate::names::WILDCARD;
+use crate::string_enum::string_enum;
 use crate::time::GoDuration;
 
 use super::ext_authz::{ExtAuthzArguments, ExtAuthzConfig};
@@ -109,6 +110,30 @@ pub struct ExternalProcessor {
     pub fails_open: bool,
 }
 
+string_enum! {
+    /// The kind of proxy that runs an extension.
+    pub(super) enum ProxyType {
+        ConnectProxy = "connect-proxy",
+        ApiGateway = "api-gateway",
+    }
+}
+
+string_enum! {
+    /// Whether an extension applies to the calls that a proxy receives, or to those that it makes.
+    pub(super) enum Direction {
+        Inbound = "inbound",
+        Outbound = "outbound",
+    }
+}
+
+string_enum! {
+    /// Whether a Wasm plugin filters requests or connections.
+    enum WasmProtocol {
+        Http = "http",
+        Tcp = "tcp",
+    }
+}
+
 /// An item as users write it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -124,7 +149,7 @@ struct Item {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct OverrideArguments {
-    proxy_type: String,
+    proxy_type: ProxyType,
     #[serde(rename = "Debug")]
     _debug: bool,
     patches: Vec<Patch>,
@@ -134,8 +159,8 @@ struct OverrideArguments {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct LuaArguments {
-    proxy_type: String,
-    listener: String,
+    proxy_type: ProxyType,
+    listener: Direction,
     script: String,
 }
 
@@ -143,9 +168,9 @@ struct LuaArguments {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct WasmArguments {
-    proxy_type: String,
-    listener_type: String,
-    protocol: String,
+    proxy_type: ProxyType,
+    listener_type: Direction,
+    protocol: WasmProtocol,
     plugin_config: WasmPlugin,
 }
 
@@ -153,8 +178,8 @@ struct WasmArguments {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct ExtProcArguments {
-    proxy_type: String,
-    listener: String,
+    proxy_type: ProxyType,
+    listener: Direction,
     service: String,
     timeout: GoDuration,
     fail_open: bool,
@@ -164,8 +189,8 @@ struct ExtProcArguments {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct AccessLogArguments {
-    proxy_type: String,
-    listener_type: String,
+    proxy_type: ProxyType,
+    listener_type: Direction,
     config: OtelAccessLog,
 }
 
@@ -177,80 +202,40 @@ impl EnvoyExtension {
     pub fn read(item: &Value) -> Result<Self, Faults> {
         let must_run = Self::must_run(item);
         let item: Item = decode::from_value(item.clone(), Flavor::ConfigEntry).map_err(|error| error.faults())?;
+
         let mut faults = Faults::default();
-        let (proxy_type, (field, listener), settings) = match item.name.as_str() {
-            LUA => {
-                let LuaArguments { proxy_type, listener, script } = arguments(item.arguments)?;
-                if script.trim().is_empty() {
-                    faults.add("Arguments.Script", "must be a Lua script");
-                }
-                (proxy_type, ("Listener", listener), Some(ExtensionSettings::Lua(script)))
-            }
-            WASM => {
-                let WasmArguments { proxy_type, listener_type, protocol, plugin_config } = arguments(item.arguments)?;
-                if protocol != "http" && protocol != "tcp" {
-                    faults.add("Arguments.Protocol", "must be \"http\" or \"tcp\"");
-                }
-                plugin_config.vm_config.validate(&mut faults);
-                let settings = if protocol == "tcp" { ExtensionSettings::TcpWasm } else { ExtensionSettings::Wasm };
-                (proxy_type, ("ListenerType", listener_type), Some(settings(plugin_config)))
-            }
-            EXT_PROC => {
-                let ExtProcArguments { proxy_type, listener, service, timeout, fail_open: fails_open } =
-                    arguments(item.arguments)?;
-                if service.is_empty() || service.contains(WILDCARD) {
-                    faults.add("Arguments.Service", "must be the name of a service");
-                }
-                let processor = ExternalProcessor { service, timeout, fails_open };
-                (proxy_type, ("Listener", listener), Some(ExtensionSettings::ExtProc(processor)))
-            }
-            EXT_AUTHZ => {
-                let read: ExtAuthzArguments = arguments(item.arguments)?;
-                read.validate(&mut faults);
-                let settings = ExtensionSettings::ExtAuthz(read.config.into());
-                (read.proxy_type, ("ListenerType", read.listener_type), Some(settings))
-            }
-            OTEL_ACCESS_LOG => {
-                let AccessLogArguments { proxy_type, listener_type, config } = arguments(item.arguments)?;
-                config.validate(&mut faults);
-                (proxy_type, ("ListenerType", listener_type), Some(ExtensionSettings::AccessLog(config.into())))
-            }
-            PROPERTY_OVERRIDE => {
-                let OverrideArguments { proxy_type, patches, .. } = arguments(item.arguments)?;
-                if patches.is_empty() {
-                    faults.add("Arguments.Patches", "must contain at least one patch");
-                }
-                let place = |position| format!("Arguments.Patches[{position}]");
-                let patches = patches.into_iter().enumerate();
-                let patches = patches
-                    .filter_map(|(position, patch)| patch.read(&place(position), item.required, &mut faults))
-                    .collect();
-                (proxy_type, ("", String::new()), Some(ExtensionSettings::Override(patches)))
-            }
-            name if WITHOUT_EFFECT.contains(&name) => Default::default(),
+        let Checked { proxy_type, direction, settings } = match item.name.as_str() {
+            LUA => check_lua(arguments(item.arguments)?, &mut faults),
+            WASM => check_wasm(arguments(item.arguments)?, &mut faults),
+            EXT_PROC => check_ext_proc(arguments(item.arguments)?, &mut faults),
+            EXT_AUTHZ => check_ext_authz(arguments(item.arguments)?, &mut faults),
+            OTEL_ACCESS_LOG => check_access_log(arguments(item.arguments)?, &mut faults),
+            PROPERTY_OVERRIDE => check_override(arguments(item.arguments)?, item.required, &mut faults),
+            name if WITHOUT_EFFECT.contains(&name) => Checked::default(),
             name => {
-                faults.add(
-                    "Name",
-                    format!(
-                        "{name:?} is unknown; the extensions are {EXT_AUTHZ}, {LUA}, {WASM}, {EXT_PROC}, \
-                         {OTEL_ACCESS_LOG} and {PROPERTY_OVERRIDE}"
-                    ),
+                let message = format!(
+                    "{name:?} is unknown; the extensions are {EXT_AUTHZ}, {LUA}, {WASM}, {EXT_PROC}, \
+                     {OTEL_ACCESS_LOG} and {PROPERTY_OVERRIDE}"
                 );
-                Default::default()
+                faults.add("Name", message);
+                Checked::default()
             }
         };
-        if !["", "connect-proxy", "api-gateway"].contains(&proxy_type.as_str()) {
+
+        if proxy_type.is_unknown() {
             faults.add("Arguments.ProxyType", "must be \"connect-proxy\" or \"api-gateway\"");
         }
-        if !["", "inbound", "outbound"].contains(&listener.as_str()) {
+        if direction.is_unknown() {
+            let field = if matches!(item.name.as_str(), LUA | EXT_PROC) { "Listener" } else { "ListenerType" };
             faults.add(format!("Arguments.{field}"), "must be \"inbound\" or \"outbound\"");
         }
         faults.into_result()?;
+
         Ok(Self {
             name: item.name,
             is_required: item.required,
-            is_outbound: listener == "outbound",
-            is_for_api_gateways: proxy_type == "api-gateway",
+            is_outbound: direction == Direction::Outbound,
+            is_for_api_gateways: proxy_type == ProxyType::ApiGateway,
             names_versions: !item.consul_version.is_empty() || !item.envoy_version.is_empty(),
             is_for_other_versions: !must_run
                 && super::version_constraint::exclude_all(&item.consul_version, &item.envoy_version),
@@ -308,6 +293,73 @@ pub(super) fn validate(extensions: &[Value], faults: &mut Faults) {
             faults.extend_from(&format!("EnvoyExtensions[{position}]"), inner);
         }
     }
+}
+
+/// The arguments of any extension, after the checks that are specific to it.
+#[derive(Default)]
+struct Checked {
+    proxy_type: ProxyType,
+    direction: Direction,
+    settings: Option<ExtensionSettings>,
+}
+
+fn check_lua(arguments: LuaArguments, faults: &mut Faults) -> Checked {
+    let LuaArguments { proxy_type, listener, script } = arguments;
+    if script.trim().is_empty() {
+        faults.add("Arguments.Script", "must be a Lua script");
+    }
+    Checked { proxy_type, direction: listener, settings: Some(ExtensionSettings::Lua(script)) }
+}
+
+fn check_wasm(arguments: WasmArguments, faults: &mut Faults) -> Checked {
+    let WasmArguments { proxy_type, listener_type, protocol, plugin_config } = arguments;
+    if !matches!(protocol, WasmProtocol::Http | WasmProtocol::Tcp) {
+        faults.add("Arguments.Protocol", "must be \"http\" or \"tcp\"");
+    }
+    plugin_config.vm_config.validate(faults);
+
+    let settings = if protocol == WasmProtocol::Tcp {
+        ExtensionSettings::TcpWasm(plugin_config)
+    } else {
+        ExtensionSettings::Wasm(plugin_config)
+    };
+    Checked { proxy_type, direction: listener_type, settings: Some(settings) }
+}
+
+fn check_ext_proc(arguments: ExtProcArguments, faults: &mut Faults) -> Checked {
+    let ExtProcArguments { proxy_type, listener, service, timeout, fail_open } = arguments;
+    if service.is_empty() || service.contains(WILDCARD) {
+        faults.add("Arguments.Service", "must be the name of a service");
+    }
+
+    let processor = ExternalProcessor { service, timeout, fails_open: fail_open };
+    Checked { proxy_type, direction: listener, settings: Some(ExtensionSettings::ExtProc(processor)) }
+}
+
+fn check_ext_authz(arguments: ExtAuthzArguments, faults: &mut Faults) -> Checked {
+    arguments.validate(faults);
+    let settings = ExtensionSettings::ExtAuthz(arguments.config.into());
+    Checked { proxy_type: arguments.proxy_type, direction: arguments.listener_type, settings: Some(settings) }
+}
+
+fn check_access_log(arguments: AccessLogArguments, faults: &mut Faults) -> Checked {
+    let AccessLogArguments { proxy_type, listener_type, config } = arguments;
+    config.validate(faults);
+    Checked { proxy_type, direction: listener_type, settings: Some(ExtensionSettings::AccessLog(config.into())) }
+}
+
+fn check_override(arguments: OverrideArguments, is_required: bool, faults: &mut Faults) -> Checked {
+    let OverrideArguments { proxy_type, patches, .. } = arguments;
+    if patches.is_empty() {
+        faults.add("Arguments.Patches", "must contain at least one patch");
+    }
+
+    let mut valid = Vec::new();
+    for (position, patch) in patches.into_iter().enumerate() {
+        valid.extend(patch.read(&format!("Arguments.Patches[{position}]"), is_required, faults));
+    }
+    // Each patch has a direction of its own.
+    Checked { proxy_type, direction: Direction::Unset, settings: Some(ExtensionSettings::Override(valid)) }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use super::envoy_extension::{Direction, ProxyType};
 use super::extension_target::{ExtensionGrpcService, ExtensionHeader, ExtensionTarget};
 use super::header_edits::header_fault;
 use super::shared::validate_proxy_regex;
@@ -26,8 +27,8 @@ const STATUSES: [(u16, u16); 11] = [
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExtAuthzArguments {
-    pub(super) proxy_type: String,
-    pub(super) listener_type: String,
+    pub(super) proxy_type: ProxyType,
+    pub(super) listener_type: Direction,
     insert_options: InsertOptions,
     pub(super) config: ExtAuthzConfig,
 }
@@ -118,7 +119,7 @@ impl ExtAuthzArguments {
             let reason = "must leave the filter after the intentions and before the router: remove it";
             faults.add("Arguments.InsertOptions", reason);
         }
-        if self.config.clear_route_cache && self.listener_type == "outbound" {
+        if self.config.clear_route_cache && self.listener_type == Direction::Outbound {
             faults.add("Arguments.Config.ClearRouteCache", "is not supported for outbound listeners");
         }
         self.config.validate(faults);
@@ -149,17 +150,20 @@ impl ExtAuthzConfig {
     fn validate(&self, faults: &mut Faults) {
         const CONFIG: &str = "Arguments.Config";
         let place = format!("{CONFIG}.{}", if self.grpc_service.is_some() { "GrpcService" } else { "HttpService" });
-        let before = faults.0.len();
+        let faults_before = faults.0.len();
         match (&self.grpc_service, &self.http_service) {
             (Some(service), None) => service.validate(&place, faults),
             (None, Some(service)) => service.validate(&place, faults),
             _ => faults.add(CONFIG, "must have either GrpcService or HttpService"),
         }
+
+        // Where the target is matters only if the service is otherwise valid.
         let is_remote = |target: &ExtensionTarget| !target.uri.is_empty() && target.loopback().is_none();
-        if faults.0.len() == before && self.target().is_some_and(is_remote) {
+        if faults.0.len() == faults_before && self.target().is_some_and(is_remote) {
             let reason = "must be on localhost, because the proxy calls it without TLS: use Target.Service for others";
             faults.add(format!("{place}.Target.URI"), reason);
         }
+
         let is_known = |status: &u16| STATUSES.iter().any(|(first, last)| (first..=last).contains(&status));
         if let Some(status) = self.status_on_error.filter(|status| !is_known(status)) {
             faults.add(format!("{CONFIG}.StatusOnError"), format!("must be a standard HTTP status, not {status}"));
@@ -176,11 +180,13 @@ impl ExtAuthzConfig {
 impl ExtAuthzHttpService {
     fn validate(&self, place: &str, faults: &mut Faults) {
         self.target.validate(place, faults);
+
         let prefix = &self.path_prefix;
         let is_path = prefix.starts_with('/') && prefix.bytes().all(|byte| byte.is_ascii_graphic());
         if !prefix.is_empty() && !is_path {
             faults.add(format!("{place}.PathPrefix"), "must begin with '/' and be in ASCII, without blanks");
         }
+
         let request = &self.authorization_request;
         let response = &self.authorization_response;
         for (position, ExtensionHeader { key, value }) in request.headers_to_add.iter().enumerate() {
@@ -189,16 +195,18 @@ impl ExtAuthzHttpService {
                 faults.add(field, format!("is invalid: {reason}"));
             }
         }
-        for (field, matches) in [
+
+        let header_lists = [
             ("AuthorizationRequest.AllowedHeaders", &request.allowed_headers),
             ("AuthorizationResponse.AllowedUpstreamHeaders", &response.allowed_upstream_headers),
             ("AuthorizationResponse.AllowedUpstreamHeadersToAppend", &response.allowed_upstream_headers_to_append),
             ("AuthorizationResponse.AllowedClientHeaders", &response.allowed_client_headers),
             ("AuthorizationResponse.AllowedClientHeadersOnSuccess", &response.allowed_client_headers_on_success),
             ("AuthorizationResponse.DynamicMetadataFromHeaders", &response.dynamic_metadata_from_headers),
-        ] {
-            for (position, one) in matches.iter().enumerate() {
-                one.validate(&format!("{place}.{field}[{position}]"), faults);
+        ];
+        for (field, matches) in header_lists {
+            for (position, name_match) in matches.iter().enumerate() {
+                name_match.validate(&format!("{place}.{field}[{position}]"), faults);
             }
         }
     }

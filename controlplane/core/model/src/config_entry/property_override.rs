@@ -3,7 +3,9 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::envoy_extension::Direction;
 use crate::faults::Faults;
+use crate::string_enum::string_enum;
 
 /// The fields on which identities and intentions depend, and those that name a resource.
 const PROTECTED: [&str; 6] =
@@ -36,12 +38,20 @@ pub enum PatchedResource {
     Route,
 }
 
+string_enum! {
+    /// Whether a patch sets a field or clears it.
+    enum PatchOp {
+        Add = "add",
+        Remove = "remove",
+    }
+}
+
 /// An item of `Patches` as users write it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Patch {
     resource_filter: ResourceFilter,
-    op: String,
+    op: PatchOp,
     path: String,
     value: Value,
 }
@@ -50,7 +60,7 @@ pub(super) struct Patch {
 #[serde(rename_all = "PascalCase", default)]
 struct ResourceFilter {
     resource_type: String,
-    traffic_direction: String,
+    traffic_direction: Direction,
     services: Vec<ServiceFilter>,
 }
 
@@ -63,12 +73,14 @@ struct ServiceFilter {
 impl Patch {
     /// Checks the patch at `place`; `None`: it has errors, which are added to `faults`.
     pub(super) fn read(self, place: &str, is_required: bool, faults: &mut Faults) -> Option<PropertyPatch> {
-        let before = faults.0.len();
-        let mut check = |field: &str, is_valid: bool, message: &str| {
+        let faults_before = faults.0.len();
+        let mut require = |field: &str, is_valid: bool, message: &str| {
             if !is_valid {
                 faults.add(format!("{place}.{field}"), message);
             }
         };
+
+        // The Envoy resources that the patch selects.
         let ResourceFilter { resource_type, traffic_direction, services } = self.resource_filter;
         let resource = match resource_type.as_str() {
             "cluster" => Some(PatchedResource::Cluster),
@@ -76,32 +88,36 @@ impl Patch {
             "route" => Some(PatchedResource::Route),
             _ => None,
         };
-        check("ResourceFilter.ResourceType", resource.is_some(), "must be \"cluster\", \"listener\" or \"route\"");
-        let is_outbound = traffic_direction == "outbound";
-        let is_known = is_outbound || traffic_direction == "inbound";
-        check("ResourceFilter.TrafficDirection", is_known, "must be \"inbound\" or \"outbound\"");
+        require("ResourceFilter.ResourceType", resource.is_some(), "must be \"cluster\", \"listener\" or \"route\"");
+        let is_outbound = traffic_direction == Direction::Outbound;
+        let is_known = is_outbound || traffic_direction == Direction::Inbound;
+        require("ResourceFilter.TrafficDirection", is_known, "must be \"inbound\" or \"outbound\"");
         let is_for_upstreams = is_outbound || services.is_empty();
-        check("ResourceFilter.Services", is_for_upstreams, "is only for the traffic direction \"outbound\"");
-        check("Op", ["add", "remove"].contains(&self.op.as_str()), "must be \"add\" or \"remove\"");
-        let has_value = self.op != "add" || !self.value.is_null();
-        check("Value", has_value, "is required");
+        require("ResourceFilter.Services", is_for_upstreams, "is only for the traffic direction \"outbound\"");
+
+        require("Op", matches!(self.op, PatchOp::Add | PatchOp::Remove), "must be \"add\" or \"remove\"");
+        let has_value = self.op != PatchOp::Add || !self.value.is_null();
+        require("Value", has_value, "is required");
+
+        // The field that it changes.
         let path: Vec<String> = self.path.split('/').skip(1).map(str::to_owned).collect();
         let is_path = self.path.starts_with('/') && path.len() <= PATH_MAX && path.iter().all(|name| !name.is_empty());
-        check(
+        require(
             "Path",
             is_path,
             "must be the path of a field with at most 16 names, such as \"/outlier_detection/interval\"",
         );
         let is_protected = path.first().is_some_and(|first| PROTECTED.contains(&first.as_str()));
-        check("Path", !is_protected, "cannot be changed: identities or intentions depend on this field");
+        require("Path", !is_protected, "cannot be changed: identities or intentions depend on this field");
+
         let patch = PropertyPatch {
             resource: resource?,
             is_outbound,
             services: services.into_iter().map(|service| service.name).collect(),
             path,
-            value: (self.op == "add").then(|| self.value.to_string()),
+            value: (self.op == PatchOp::Add).then(|| self.value.to_string()),
             is_required,
         };
-        (faults.0.len() == before).then_some(patch)
+        (faults.0.len() == faults_before).then_some(patch)
     }
 }
