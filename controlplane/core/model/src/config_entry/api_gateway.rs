@@ -116,6 +116,7 @@ impl Entry for ApiGateway {
         if self.listeners.is_empty() {
             faults.say("api gateway must have at least one listener");
         }
+
         let mut backends = BTreeSet::new();
         for (position, backend) in self.tls_backends.iter().enumerate() {
             let place = format!("TLSBackends[{position}]");
@@ -124,16 +125,19 @@ impl Entry for ApiGateway {
                 faults.add(format!("{place}.Name"), format!("{:?} is the name of an earlier backend", backend.name));
             }
         }
+
         for (position, listener) in self.listeners.iter().enumerate() {
             listener.validate(&format!("Listeners[{position}]"), faults);
             for earlier in &self.listeners[..position] {
                 if earlier.name == listener.name {
                     faults.say(format!("multiple listeners with the name, {:?}", listener.name));
                 }
-                let alike = earlier.protocol == listener.protocol
+
+                // Listeners that accept the same connections become one, so their settings must agree.
+                let can_merge = earlier.protocol == listener.protocol
                     && earlier.hostname == listener.hostname
                     && earlier.tls.client_ca_certificates == listener.tls.client_ca_certificates;
-                if earlier.connections() == listener.connections() && !alike {
+                if earlier.connections() == listener.connections() && !can_merge {
                     faults.say(format!(
                         "listeners {:?} and {:?} cannot be merged: with another Protocol, Hostname or \
                          TLS.ClientCACertificates on the same port, each needs its own TLS.ServerName",
@@ -153,10 +157,11 @@ impl ApiGatewayListener {
     }
 
     fn validate(&self, place: &str, faults: &mut Faults) {
-        let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        if self.name.is_empty() || self.name.len() > 63 || !self.name.bytes().all(fits) {
+        let is_name_byte = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+        if self.name.is_empty() || self.name.len() > 63 || !self.name.bytes().all(is_name_byte) {
             faults.say(format!("listener name {:?} must be only lower case letters, digits and '-'", self.name));
         }
+
         if !matches!(self.protocol.as_str(), "http" | "tcp") {
             faults.say(format!("unsupported listener protocol {:?}, must be one of 'tcp', or 'http'", self.protocol));
         }
@@ -166,6 +171,7 @@ impl ApiGatewayListener {
         if self.port == 0 {
             faults.say("listener port 0 not in the range 1-65535");
         }
+
         let labels = self.hostname.strip_prefix("*.").unwrap_or(&self.hostname);
         if self.hostname != "*" && labels.contains('*') {
             faults.say(format!(
@@ -173,6 +179,13 @@ impl ApiGatewayListener {
                 self.hostname
             ));
         }
+
+        self.validate_certificates(place, faults);
+        validate_header_size(&format!("{place}.MaxRequestHeadersKB"), self.max_request_headers_kb, faults);
+        self.validate_tls(place, faults);
+    }
+
+    fn validate_certificates(&self, place: &str, faults: &mut Faults) {
         for (at, certificate) in self.tls.certificates.iter().enumerate() {
             let place = format!("{place}.TLS.Certificates[{at}]");
             if !CERTIFICATES.contains(&certificate.kind.as_str()) {
@@ -182,7 +195,10 @@ impl ApiGatewayListener {
                 faults.say("certificate reference must have a name");
             }
         }
-        validate_header_size(&format!("{place}.MaxRequestHeadersKB"), self.max_request_headers_kb, faults);
+    }
+
+    /// Checks the server name, the client CAs and the versions of the listener's TLS settings.
+    fn validate_tls(&self, place: &str, faults: &mut Faults) {
         let tls = &self.tls;
         if !tls.server_name.is_empty() && !is_host_pattern(&tls.server_name) {
             let why = format!("must be a host name, a domain after \"*.\", or \"*\", not {:?}", tls.server_name);
@@ -192,6 +208,7 @@ impl ApiGatewayListener {
             faults
                 .add(format!("{place}.TLS.ServerName"), "needs Certificates, or the protocol tcp to pass TLS through");
         }
+
         if !tls.client_ca_certificates.is_empty() {
             let place = format!("{place}.TLS.ClientCACertificates");
             validate_authorities(&place, &tls.client_ca_certificates, faults);
@@ -199,6 +216,7 @@ impl ApiGatewayListener {
                 faults.add(place, "needs Certificates");
             }
         }
+
         validate_tls_versions(&format!("{place}.TLS"), &tls.min_version, &tls.max_version, &tls.cipher_suites, faults);
     }
 }

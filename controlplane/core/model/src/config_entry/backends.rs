@@ -102,10 +102,12 @@ pub(super) fn validate_ports(ports: &[VirtualPort], faults: &mut Faults) {
     }
 }
 
+/// Checks a list of backends: its length, that no two select the same instances, and the fields of each.
 pub(super) fn validate(place: &str, backends: &[Backend], faults: &mut Faults) {
     if backends.len() > BACKENDS_MAX {
         faults.add(place, format!("cannot contain more than {BACKENDS_MAX} backends, has {}", backends.len()));
     }
+
     let mut seen = std::collections::BTreeSet::new();
     for (position, backend) in backends.iter().enumerate() {
         let Backend { service, service_subset, port, port_name, tags, datacenter, .. } = backend;
@@ -115,6 +117,7 @@ pub(super) fn validate(place: &str, backends: &[Backend], faults: &mut Faults) {
                 "has the service, port and tags of an earlier backend: join the two",
             );
         }
+
         let path = |field: &str| format!("{place}[{position}].{field}");
         if !matches!(backend.start_at.as_str(), "" | Backend::ROUTER | Backend::SPLITTER) {
             faults.add(path("StartAt"), format!("must be router, splitter or empty, not {:?}", backend.start_at));
@@ -122,7 +125,7 @@ pub(super) fn validate(place: &str, backends: &[Backend], faults: &mut Faults) {
         if backend.service.is_empty() && !backend.endpoints.is_empty() && backend.port == 0 {
             faults.add(path("Port"), "is required for Endpoints without a Service");
         }
-        if let Some(wrong) = backend.endpoints.iter().find(|it| it.address.parse::<IpAddr>().is_err()) {
+        if let Some(wrong) = backend.endpoints.iter().find(|endpoint| endpoint.address.parse::<IpAddr>().is_err()) {
             faults.add(path("Endpoints"), format!("Address must be an IP address, not {:?}", wrong.address));
         }
     }

@@ -127,7 +127,11 @@ impl Entry for Grant {
         if let Ok(end) = self.until.parse::<jiff::Timestamp>() {
             self.until = format!("{end:.0}");
         }
-        for method in self.permissions.iter_mut().filter_map(|one| one.http.as_mut()).flat_map(|http| &mut http.methods)
+        for method in self
+            .permissions
+            .iter_mut()
+            .filter_map(|permission| permission.http.as_mut())
+            .flat_map(|http| &mut http.methods)
         {
             method.make_ascii_uppercase();
         }
@@ -138,12 +142,14 @@ impl Entry for Grant {
     }
 
     fn validate(&self, faults: &mut Faults) {
+        // The stored name is the destination followed by the ID that the user has chosen.
         let id = self.name.strip_prefix(&Self::name_of(&self.to, "")).unwrap_or_default();
         if !(1..=128).contains(&id.len())
             || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
         {
             faults.add("Name", format!("must have 1 to 128 letters, digits, '-' or '_', not {id:?}"));
         }
+
         if self.from.is_empty() || self.from.has_partial_wildcard() {
             faults.add("From", "must be the name of a service, or '*'");
         }
@@ -156,6 +162,8 @@ impl Entry for Grant {
         if self.reason.len() > REASON_BYTES_MAX || self.reason.contains(char::is_control) {
             faults.add("Reason", format!("must be one line of at most {REASON_BYTES_MAX} bytes"));
         }
+
+        // The permissions of an oversized grant are not checked one by one.
         let bytes = weft_codec::json::to_vec(&(&self.from, &self.to, &self.permissions)).map_or(0, |json| json.len());
         if self.permissions.len() > PERMISSIONS_MAX || bytes > BYTES_MAX {
             let limit =
@@ -177,7 +185,11 @@ fn validate_permission(permission: &Permission, place: &str, faults: &mut Faults
         return faults.add(format!("{place}.Action"), "must be 'allow': a grant denies nothing");
     }
     permission.validate(place, faults);
-    let Some(http) = permission.http.as_ref().filter(|_| faults.0.is_empty()) else { return };
+    if !faults.0.is_empty() {
+        return;
+    }
+
+    let Some(http) = &permission.http else { return };
     http.validate(&format!("{place}.HTTP"), faults);
     let patterns = http.header.iter().map(|header| &header.regex).chain([&http.path_regex]);
     for pattern in patterns.filter(|pattern| re2::translate(pattern).is_none()) {

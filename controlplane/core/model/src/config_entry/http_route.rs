@@ -239,6 +239,7 @@ impl HttpRouteMatch {
         if !METHODS.contains(&self.method.as_str()) {
             faults.say(format!("{place} contains an invalid method {:?}", self.method));
         }
+
         let path = &self.path;
         if !PATHS.contains(&path.kind.as_str()) {
             faults.say(format!("{place}, Path: Match {}", not_one_of(&path.kind, &PATHS)));
@@ -248,14 +249,16 @@ impl HttpRouteMatch {
         } else if !path.value.starts_with('/') {
             faults.say(format!("{place}, Path: {} value doesn't start with '/': {:?}", path.kind, path.value));
         }
-        for (what, list, known) in [("Headers", &self.headers, &HEADERS[..]), ("Query", &self.query, &QUERIES[..])] {
+
+        let named_matches = [("Headers", &self.headers, &HEADERS[..]), ("Query", &self.query, &QUERIES[..])];
+        for (field, list, known_kinds) in named_matches {
             for (position, named) in list.iter().enumerate() {
-                let place = format!("{place}, {what}[{position}]");
+                let place = format!("{place}, {field}[{position}]");
                 if named.name.is_empty() {
                     faults.say(format!("{place}, missing required Name field"));
                 }
-                if !known.contains(&named.kind.as_str()) {
-                    faults.say(format!("{place}: Match {}", not_one_of(&named.kind, known)));
+                if !known_kinds.contains(&named.kind.as_str()) {
+                    faults.say(format!("{place}: Match {}", not_one_of(&named.kind, known_kinds)));
                 }
                 if named.kind == "regex" {
                     validate_regex(&format!("{place}: Value"), &named.value, faults);

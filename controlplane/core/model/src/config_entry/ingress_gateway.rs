@@ -158,6 +158,7 @@ impl IngressListener {
         namespace::closest(&self.services, |service| &service.name, name)
     }
 
+    /// Checks the listener's protocol and services. `tls` says whether the listener terminates TLS.
     fn validate(&self, tls: bool, faults: &mut Faults) {
         let port = self.port;
         let protocol = self.protocol.as_str();
@@ -166,6 +167,7 @@ impl IngressListener {
                 "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
             ));
         }
+
         if self.services.is_empty() {
             faults.say(format!("No service declared for listener with port {port}"));
         }
@@ -174,6 +176,7 @@ impl IngressListener {
                 "Multiple services per listener are only supported for L7 protocols, 'http', 'http2', and 'grpc' (listener on port {port})"
             ));
         }
+
         let mut names = BTreeSet::new();
         for service in &self.services {
             if !names.insert(&service.name) {
@@ -184,6 +187,7 @@ impl IngressListener {
             }
             service.validate(self, tls, faults);
         }
+
         let mut hosts: Vec<&String> = self.services.iter().flat_map(|service| service.hosts.iter().flatten()).collect();
         hosts.sort_unstable();
         if hosts.windows(2).any(|pair| pair[0] == pair[1]) {
@@ -193,9 +197,11 @@ impl IngressListener {
 }
 
 impl IngressService {
+    /// Checks that the service's name and hosts fit its listener. `tls` says whether the listener terminates TLS.
     fn validate(&self, listener: &IngressListener, tls: bool, faults: &mut Faults) {
         let on = format!("(listener on port {})", listener.port);
         let hosts: Vec<&String> = self.hosts.iter().flatten().collect();
+
         if self.name.is_empty() {
             faults.say(format!("Service name cannot be blank {on}"));
         }
@@ -205,6 +211,7 @@ impl IngressService {
         if namespace::is_wildcard(&self.name) && !hosts.is_empty() {
             faults.say(format!("Associating hosts to a wildcard service is not supported {on}"));
         }
+
         if listener.protocol == "tcp" && !hosts.is_empty() {
             faults.say(format!("Associating hosts to a service is not supported for the tcp protocol {on}"));
         }

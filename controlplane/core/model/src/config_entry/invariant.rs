@@ -122,6 +122,7 @@ impl Assertion<'_> {
         if !except.is_empty() && !from.is_wildcard() && self.mode != AssertionMode::NeverThrough {
             faults.add(format!("{place}.Except"), "has no effect unless From is '*', or Through is set for Never");
         }
+
         let http = self.calls.http();
         http.validate(place, faults);
         for pattern in http.header.iter().map(|header| &header.regex).chain([&http.path_regex]) {
@@ -129,6 +130,7 @@ impl Assertion<'_> {
                 faults.add(place, format!("has the regular expression {pattern:?}, which proxies do not support"));
             }
         }
+
         if let Some(jwt) = &self.calls.jwt {
             jwt.validate(&format!("{place}.JWT"), faults);
         }
@@ -158,6 +160,7 @@ impl Entry for Invariant {
         if !(1..=128).contains(&local.len()) || !local.bytes().all(is_plain) {
             faults.add("Name", "must have 1 to 128 letters, digits, '-', '_' or '.'");
         }
+
         let count = self.never.len() + self.always.len();
         if !(1..=ASSERTIONS_MAX).contains(&count) {
             return faults.say(format!("Never and Always must have 1 to {ASSERTIONS_MAX} items together, not {count}"));
@@ -168,17 +171,24 @@ impl Entry for Invariant {
         if self.through && self.never.is_empty() {
             faults.add("Through", "has no effect without Never");
         }
+
+        // The assertions of `Never` come first, and then those of `Always`.
         for (position, assertion) in self.assertions().enumerate() {
             let place = match position.checked_sub(self.never.len()) {
                 None => format!("Never[{position}]"),
                 Some(position) => format!("Always[{position}]"),
             };
             assertion.validate(&place, faults);
-            if let Some(own) = self.namespace().filter(|own| assertion.calls.to.namespace() != *own) {
-                faults
-                    .add(format!("{place}.To"), format!("must be the full name of a service in {own}, as {own}/NAME"));
+
+            // The invariant of a namespace can only protect that namespace's services.
+            if let Some(namespace) = self.namespace()
+                && assertion.calls.to.namespace() != namespace
+            {
+                let message = format!("must be the full name of a service in {namespace}, as {namespace}/NAME");
+                faults.add(format!("{place}.To"), message);
             }
         }
+
         if self.through && self.namespace().is_some() {
             faults.add("Through", "depends on all namespaces, so the Name of such an invariant cannot have one");
         }

@@ -271,11 +271,13 @@ impl RemoteKeySet {
         } else if !(self.uri.starts_with("https://") || self.uri.starts_with("http://")) {
             faults.say(format!("Remote JWKS URI is invalid: {:?}", self.uri));
         }
+
         let Some(cluster) = &self.jwks_cluster else { return };
         if !DISCOVERY.contains(&cluster.discovery_type.as_str()) {
             faults
                 .add("JSONWebKeySet.Remote.JWKSCluster.DiscoveryType", not_one_of(&cluster.discovery_type, &DISCOVERY));
         }
+
         let Some(tls) = &cluster.tls_certificates else { return };
         if tls.ca_certificate_provider_instance.is_some() == tls.trusted_ca.is_some() {
             faults.say(
@@ -283,9 +285,9 @@ impl RemoteKeySet {
             );
         }
         if let Some(trusted) = &tls.trusted_ca {
-            let ways =
+            let sources =
                 [&trusted.filename, &trusted.environment_variable, &trusted.inline_string, &trusted.inline_bytes];
-            if ways.iter().filter(|way| !way.is_empty()).count() != 1 {
+            if sources.iter().filter(|source| !source.is_empty()).count() != 1 {
                 faults.say("must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' TrustedCA");
             }
         }

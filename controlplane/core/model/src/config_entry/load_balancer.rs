@@ -117,6 +117,8 @@ impl LoadBalancer {
         if policy.is_unknown() {
             faults.say(format!("Bad LoadBalancer policy: {}", not_one_of(policy.as_str(), LoadBalancerPolicy::NAMES)));
         }
+
+        // Each block of settings belongs to certain policies.
         if *policy != LoadBalancerPolicy::RingHash && self.ring_hash_config.is_some() {
             faults.say(format!("Bad LoadBalancer configuration. RingHashConfig specified for incompatible load balancing policy {policy:?}"));
         }
@@ -130,68 +132,80 @@ impl LoadBalancer {
                 "Bad LoadBalancer configuration: HashPolicies specified for non-hash-based Policy: {policy:?}"
             ));
         }
-        if let Some(ring) = &self.ring_hash_config
-            && ring.maximum_ring_size > 0
-            && ring.minimum_ring_size > ring.maximum_ring_size
-        {
-            faults.add("LoadBalancer.RingHashConfig", "MinimumRingSize is above MaximumRingSize");
-        }
+
         if let Some(ring) = &self.ring_hash_config {
-            for (field, size) in
-                [("MinimumRingSize", ring.minimum_ring_size), ("MaximumRingSize", ring.maximum_ring_size)]
-            {
-                if size > RING_MAX {
-                    faults.add(format!("LoadBalancer.RingHashConfig.{field}"), format!("is above {RING_MAX}: {size}"));
-                }
-            }
+            ring.validate(faults);
         }
         for (position, hashed) in self.hash_policies.iter().enumerate() {
             hashed.validate(&format!("Bad LoadBalancer HashPolicy[{position}]: "), faults);
         }
         if let Some(slow_start) = &self.slow_start {
-            if !matches!(
-                policy,
-                LoadBalancerPolicy::Unset | LoadBalancerPolicy::LeastRequest | LoadBalancerPolicy::RoundRobin
-            ) {
-                faults.add(
-                    "LoadBalancer.SlowStart",
-                    format!("has no effect with Policy {policy:?}, only with \"least_request\" and \"round_robin\""),
-                );
-            }
-            if slow_start.window.is_zero() {
-                faults.add("LoadBalancer.SlowStart.Window", "must be above 0");
-            }
-            validate_percent("LoadBalancer.SlowStart.MinPercent", slow_start.min_percent, faults);
+            slow_start.validate(policy, faults);
         }
         validate_percent("LoadBalancer.PanicThreshold", self.panic_threshold.map(f64::from), faults);
     }
 }
 
+impl RingHash {
+    fn validate(&self, faults: &mut Faults) {
+        if self.maximum_ring_size > 0 && self.minimum_ring_size > self.maximum_ring_size {
+            faults.add("LoadBalancer.RingHashConfig", "MinimumRingSize is above MaximumRingSize");
+        }
+        for (field, size) in [("MinimumRingSize", self.minimum_ring_size), ("MaximumRingSize", self.maximum_ring_size)]
+        {
+            if size > RING_MAX {
+                faults.add(format!("LoadBalancer.RingHashConfig.{field}"), format!("is above {RING_MAX}: {size}"));
+            }
+        }
+    }
+}
+
+impl SlowStart {
+    fn validate(&self, policy: &LoadBalancerPolicy, faults: &mut Faults) {
+        if !matches!(
+            policy,
+            LoadBalancerPolicy::Unset | LoadBalancerPolicy::LeastRequest | LoadBalancerPolicy::RoundRobin
+        ) {
+            faults.add(
+                "LoadBalancer.SlowStart",
+                format!("has no effect with Policy {policy:?}, only with \"least_request\" and \"round_robin\""),
+            );
+        }
+        if self.window.is_zero() {
+            faults.add("LoadBalancer.SlowStart.Window", "must be above 0");
+        }
+        validate_percent("LoadBalancer.SlowStart.MinPercent", self.min_percent, faults);
+    }
+}
+
 impl HashPolicy {
-    fn validate(&self, begin: &str, faults: &mut Faults) {
+    /// Checks that the policy hashes either the source address or one named field. Messages begin with `prefix`.
+    fn validate(&self, prefix: &str, faults: &mut Faults) {
         let field = &self.field;
         if self.field_value.chars().any(char::is_control) {
-            faults.say(format!("{begin}FieldValue cannot contain line breaks and other control characters"));
+            faults.say(format!("{prefix}FieldValue cannot contain line breaks and other control characters"));
         }
         if field.is_unknown() {
-            faults.say(format!("{begin}{}", not_one_of(field.as_str(), HashField::NAMES)));
+            faults.say(format!("{prefix}{}", not_one_of(field.as_str(), HashField::NAMES)));
         }
+
         match (self.source_ip, field.is_empty()) {
             (true, false) => {
-                faults.say(format!("{begin}A single hash policy cannot hash both a source address and a {field:?}"))
+                faults.say(format!("{prefix}A single hash policy cannot hash both a source address and a {field:?}"))
             }
-            (false, true) => faults.say(format!("{begin}one of Field and SourceIP is required")),
+            (false, true) => faults.say(format!("{prefix}one of Field and SourceIP is required")),
             (false, false) if self.field_value.is_empty() => {
-                faults.say(format!("{begin}Field {field:?} was specified without a FieldValue"));
+                faults.say(format!("{prefix}Field {field:?} was specified without a FieldValue"));
             }
             (true, true) | (false, false) => {}
         }
+
         if let Some(cookie) = &self.cookie_config {
             if *field != HashField::Cookie {
-                faults.say(format!("{begin}cookie_config provided for {field:?}"));
+                faults.say(format!("{prefix}cookie_config provided for {field:?}"));
             }
             if cookie.session && !cookie.ttl.is_zero() {
-                faults.say(format!("{begin}a session cookie cannot have an associated TTL"));
+                faults.say(format!("{prefix}a session cookie cannot have an associated TTL"));
             }
         }
     }

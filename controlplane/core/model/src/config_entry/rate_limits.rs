@@ -91,19 +91,21 @@ impl RateLimits {
     /// Checks the limits, and adds their errors to `faults`, with paths that begin with `RateLimits`.
     pub(super) fn validate(&self, faults: &mut Faults) {
         if let Some(instance) = &self.instance_level {
-            let place = "RateLimits.InstanceLevel";
-            match (instance.requests_per_second, instance.routes.is_empty()) {
-                (0, true) => faults.add(format!("{place}.RequestsPerSecond"), "must be above 0"),
-                (0, false) if instance.requests_max_burst > 0 => {
-                    faults.add(format!("{place}.RequestsMaxBurst"), "needs RequestsPerSecond");
-                }
-                (0, false) => {}
-                (rate, _) => validate_rate(place, rate, instance.requests_max_burst, faults),
-            }
-            for (position, route) in instance.routes.iter().enumerate() {
-                route.validate(&format!("{place}.Routes[{position}]"), faults);
-            }
+            instance.validate(faults);
         }
+        self.validate_callers(faults);
+        self.validate_headers(faults);
+        if self.shared.as_ref().is_some_and(|shared| shared.requests_per_second == 0) {
+            faults.add("RateLimits.Shared.RequestsPerSecond", "must be above 0");
+        }
+
+        let has_local_limit = self.instance_level.is_some() || !self.callers.is_empty() || !self.headers.is_empty();
+        if !has_local_limit && self.shared.is_none() {
+            faults.add("RateLimits", "should contain InstanceLevel, Callers, Headers, or Shared");
+        }
+    }
+
+    fn validate_callers(&self, faults: &mut Faults) {
         let mut names = BTreeSet::new();
         for (position, caller) in self.callers.iter().enumerate() {
             let place = format!("RateLimits.Callers[{position}]");
@@ -115,6 +117,9 @@ impl RateLimits {
             }
             validate_rate(&place, caller.requests_per_second, caller.requests_max_burst, faults);
         }
+    }
+
+    fn validate_headers(&self, faults: &mut Faults) {
         let mut headers = BTreeSet::new();
         for (position, header) in self.headers.iter().enumerate() {
             let place = format!("RateLimits.Headers[{position}]");
@@ -125,13 +130,6 @@ impl RateLimits {
                 faults.add(&place, format!("limits {:?} more than once", header.name));
             }
             validate_rate(&place, header.requests_per_second, header.requests_max_burst, faults);
-        }
-        if self.shared.as_ref().is_some_and(|shared| shared.requests_per_second == 0) {
-            faults.add("RateLimits.Shared.RequestsPerSecond", "must be above 0");
-        }
-        let has_own = self.instance_level.is_some() || !self.callers.is_empty() || !self.headers.is_empty();
-        if !has_own && self.shared.is_none() {
-            faults.add("RateLimits", "should contain InstanceLevel, Callers, Headers, or Shared");
         }
     }
 }
@@ -158,5 +156,23 @@ fn validate_rate(place: &str, rate: u32, burst: u32, faults: &mut Faults) {
     }
     if burst > 0 && burst < rate {
         faults.add(format!("{place}.RequestsMaxBurst"), format!("cannot be below RequestsPerSecond: {burst} < {rate}"));
+    }
+}
+
+impl InstanceRateLimit {
+    /// Checks the limit for all requests, which may be left out if there are limits for routes, and then those.
+    fn validate(&self, faults: &mut Faults) {
+        let place = "RateLimits.InstanceLevel";
+        if self.requests_per_second != 0 {
+            validate_rate(place, self.requests_per_second, self.requests_max_burst, faults);
+        } else if self.routes.is_empty() {
+            faults.add(format!("{place}.RequestsPerSecond"), "must be above 0");
+        } else if self.requests_max_burst > 0 {
+            faults.add(format!("{place}.RequestsMaxBurst"), "needs RequestsPerSecond");
+        }
+
+        for (position, route) in self.routes.iter().enumerate() {
+            route.validate(&format!("{place}.Routes[{position}]"), faults);
+        }
     }
 }

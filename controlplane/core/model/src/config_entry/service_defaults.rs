@@ -128,7 +128,8 @@ impl Entry for ServiceDefaults {
     }
 
     fn level(&self) -> u32 {
-        if self.outside.is_some() || self.destination.as_ref().is_some_and(|it| it.is_beyond_consul()) {
+        if self.outside.is_some() || self.destination.as_ref().is_some_and(|destination| destination.is_beyond_consul())
+        {
             return OUTSIDE;
         }
         let uses_tproxy = self.transparent_proxy.as_ref().is_some_and(|settings| settings.tproxy);
@@ -147,6 +148,7 @@ impl Entry for ServiceDefaults {
         if namespace::is_wildcard(&self.name) {
             faults.say("Wildcard name (\"*\") is not supported for service-defaults");
         }
+
         shared::validate_mutual_tls_mode(&self.mutual_tls_mode, faults);
         if !matches!(self.balance_inbound_connections.as_str(), "" | "exact_balance") {
             faults
@@ -155,6 +157,7 @@ impl Entry for ServiceDefaults {
         shared::validate_mesh_gateway(&self.mesh_gateway, faults);
         shared::validate_header_size("MaxRequestHeadersKB", self.max_request_headers_kb, faults);
         shared::validate_expose(&self.expose, faults);
+
         if let Some(config) = &self.upstream_config {
             config.validate(faults);
         }
@@ -164,6 +167,7 @@ impl Entry for ServiceDefaults {
         if let Some(authorization) = &self.ext_authz {
             authorization.validate(&self.name, faults);
         }
+
         for (port, protocol) in &self.port_protocols {
             if !matches!(protocol.as_str(), "tcp" | "http" | "http2" | "grpc") {
                 faults.add(
@@ -173,6 +177,7 @@ impl Entry for ServiceDefaults {
             }
         }
         envoy_extension::validate(&self.envoy_extensions, faults);
+
         if let Some(destination) = &self.destination {
             destination.validate(self.upstream_config.is_some(), faults);
             if !destination.direct && destination.has_ranges() && !matches!(self.protocol.as_str(), "" | "tcp") {
@@ -211,12 +216,20 @@ impl Destination {
         if has_upstream_config {
             faults.say("UpstreamConfig and Destination are mutually exclusive for service defaults");
         }
+        self.validate_addresses(faults);
+        self.validate_ports(faults);
+    }
+
+    fn validate_addresses(&self, faults: &mut Faults) {
         if self.addresses.is_empty() {
             faults.add("Destination.Addresses", "must contain at least one address");
         }
+
         for (position, address) in self.addresses.iter().enumerate() {
             let pattern = address.parse::<Pattern>();
-            if let (true, Err(why)) = (self.direct, &pattern) {
+            if self.direct
+                && let Err(why) = &pattern
+            {
                 faults.add(format!("Destination.Addresses[{position}]"), format!("{why}, not {address:?}"));
             } else if pattern.is_err() && (address.is_empty() || address.contains('*')) {
                 faults.add(format!("Destination.Addresses[{position}]"), format!("{address:?} is not an address"));
@@ -225,12 +238,16 @@ impl Destination {
                 faults.add(format!("Destination.Addresses[{position}]"), format!("{address:?} is listed twice"));
             }
         }
+    }
+
+    fn validate_ports(&self, faults: &mut Faults) {
         if self.port == 0 && self.ports.is_empty() {
             faults.add("Destination.Port", "must be between 1 and 65535");
         }
         if self.port != 0 && !self.ports.is_empty() {
             faults.add("Destination.Ports", "takes the place of Port: give only one of them");
         }
+
         if self.is_beyond_consul() && self.addresses.len() * self.ports.len().max(1) > DIRECT_MAX {
             faults.add("Destination", format!("must not have more than {DIRECT_MAX} pairs of an address and a port"));
         } else if self.ports.iter().enumerate().any(|(at, port)| *port == 0 || self.ports[..at].contains(port)) {

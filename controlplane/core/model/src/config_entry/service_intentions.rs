@@ -123,7 +123,9 @@ impl Source {
     #[must_use]
     pub fn is_enforced(&self) -> bool {
         !self.audit
-            && (self.action.is_some() || self.permissions.is_empty() || self.permissions.iter().any(|it| !it.audit))
+            && (self.action.is_some()
+                || self.permissions.is_empty()
+                || self.permissions.iter().any(|permission| !permission.audit))
     }
 
     fn validate(&self, place: &str, destination: &ServiceName, faults: &mut Faults) {
@@ -139,24 +141,37 @@ impl Source {
         if self.description.len() > 512 {
             faults.add(format!("{place}.Description"), "cannot be longer than 512 bytes");
         }
+
         match self.peer.as_str() {
             "" => {}
             WILDCARD => faults.add(format!("{place}.Peer"), "cannot use wildcard '*' in peer"),
-            peer => peering::check_name(peer).unwrap_or_else(|why| faults.add(format!("{place}.Peer"), why)),
+            peer => {
+                if let Err(error) = peering::check_name(peer) {
+                    faults.add(format!("{place}.Peer"), error);
+                }
+            }
         }
         if !matches!(self.sameness_group.as_str(), "" | "default") {
             let reason = format!("{:?} is not supported: name each peer in a source of its own", self.sameness_group);
             faults.add(format!("{place}.SamenessGroup"), reason);
         }
         validate_partition(place, &self.partition, faults);
-        match (self.action, self.permissions.is_empty()) {
-            (None, true) => faults.add(format!("{place}.Action"), "must be set to 'allow' or 'deny'"),
-            (Some(_), false) => faults.add(format!("{place}.Action"), "must be omitted if Permissions are specified"),
-            (Some(_), true) => {}
-            (None, false) if destination.is_wildcard() => faults
-                .add(format!("{place}.Permissions"), "cannot be specified on intentions with wildcarded destinations"),
-            (None, false) => {}
+
+        self.validate_rule(place, destination, faults);
+    }
+
+    /// Checks that the source has either an action for all calls, or permissions for HTTP requests.
+    fn validate_rule(&self, place: &str, destination: &ServiceName, faults: &mut Faults) {
+        let has_permissions = !self.permissions.is_empty();
+        if self.action.is_none() && !has_permissions {
+            faults.add(format!("{place}.Action"), "must be set to 'allow' or 'deny'");
+        } else if self.action.is_some() && has_permissions {
+            faults.add(format!("{place}.Action"), "must be omitted if Permissions are specified");
+        } else if has_permissions && destination.is_wildcard() {
+            let message = "cannot be specified on intentions with wildcarded destinations";
+            faults.add(format!("{place}.Permissions"), message);
         }
+
         for (position, permission) in self.permissions.iter().enumerate() {
             permission.validate(&format!("{place}.Permissions[{position}]"), faults);
         }

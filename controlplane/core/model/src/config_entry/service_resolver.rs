@@ -130,22 +130,8 @@ pub struct ResolverTarget {
 impl Entry for ServiceResolver {
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
-        for (subset, Subset { filter, .. }) in &self.subsets {
-            let fits = subset.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
-            if subset.is_empty() || subset.len() > 63 || !fits || subset.starts_with('-') || subset.ends_with('-') {
-                faults.say(format!(
-                    "Subset {subset:?} is invalid: must be 1 to 63 lower case letters, digits or '-', and not begin or end with '-'"
-                ));
-            }
-            if !filter.is_empty()
-                && let Err(why) = filter::check_syntax(filter)
-            {
-                faults.say(format!("Filter for subset {subset:?} is not a valid expression: {why}"));
-            }
-        }
-        if !self.knows(&self.default_subset) {
-            faults.say(format!("DefaultSubset {:?} is not a valid subset", self.default_subset));
-        }
+        self.validate_subsets(faults);
+
         if let Some(redirect) = &self.redirect {
             self.validate_redirect(redirect, faults);
         }
@@ -155,12 +141,14 @@ impl Entry for ServiceResolver {
             }
             failover.validate(&format!("Bad Failover[{subset:?}]"), faults);
         }
+
         if let Some(balancer) = &self.load_balancer {
             balancer.validate(faults);
         }
         if let Some(by_locality) = &self.prioritize_by_locality {
             by_locality.validate(faults);
         }
+
         backends::validate("Backends", &self.backends, faults);
         backends::validate_ports(&self.ports, faults);
         if !self.backends.is_empty()
@@ -218,6 +206,28 @@ impl ServiceResolver {
         subset.is_empty() || self.subsets.contains_key(subset)
     }
 
+    /// Checks the name and the filter of each subset, and that the default subset exists.
+    fn validate_subsets(&self, faults: &mut Faults) {
+        for (subset, Subset { filter, .. }) in &self.subsets {
+            let fits = subset.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
+            if subset.is_empty() || subset.len() > 63 || !fits || subset.starts_with('-') || subset.ends_with('-') {
+                faults.say(format!(
+                    "Subset {subset:?} is invalid: must be 1 to 63 lower case letters, digits or '-', and not begin or end with '-'"
+                ));
+            }
+            if !filter.is_empty()
+                && let Err(why) = filter::check_syntax(filter)
+            {
+                faults.say(format!("Filter for subset {subset:?} is not a valid expression: {why}"));
+            }
+        }
+
+        if !self.knows(&self.default_subset) {
+            faults.say(format!("DefaultSubset {:?} is not a valid subset", self.default_subset));
+        }
+    }
+
+    /// Checks that a redirect has a target, and no fields that contradict each other.
     fn validate_redirect(&self, redirect: &Redirect, faults: &mut Faults) {
         if *redirect == Redirect::default() {
             faults.say("Redirect is empty");
@@ -226,29 +236,34 @@ impl ServiceResolver {
             faults.say("Redirect and Failover cannot both be set");
         }
         validate_partition("Redirect", &redirect.partition, faults);
+
         if redirect.service.is_empty() {
-            for (field, value) in [
+            let need_service = [
                 ("ServiceSubset", &redirect.service_subset),
                 ("Namespace", &redirect.namespace),
                 ("Partition", &redirect.partition),
                 ("Peer", &redirect.peer),
-            ] {
+            ];
+            for (field, value) in need_service {
                 if !value.is_empty() {
                     faults.say(format!("Redirect.{field} defined without Redirect.Service"));
                 }
             }
         }
+
         if !redirect.peer.is_empty() {
-            for (field, value) in [
+            let exclude_peer = [
                 ("ServiceSubset", &redirect.service_subset),
                 ("Partition", &redirect.partition),
                 ("Datacenter", &redirect.datacenter),
-            ] {
+            ];
+            for (field, value) in exclude_peer {
                 if !value.is_empty() {
                     faults.say(format!("Redirect.Peer cannot be set with Redirect.{field}"));
                 }
             }
         }
+
         if redirect.service == self.name && !self.knows(&redirect.service_subset) {
             faults.say(format!(
                 "Redirect.ServiceSubset {:?} is not a valid subset of {:?}",

@@ -109,33 +109,27 @@ impl Entry for ServiceSplitter {
             faults.say("no splits configured");
             return;
         }
-        let mut plain = BTreeSet::new();
+
+        let mut destinations = BTreeSet::new();
         for (position, split) in self.splits.iter().enumerate() {
-            let place = format!("Splits[{position}]");
-            if !(0.0..=100.0).contains(&split.weight) {
-                faults.add(format!("{place}.Weight"), format!("must be between 0 and 100, not {}", split.weight));
-            }
-            validate_partition(&place, &split.partition, faults);
-            for (field, headers) in
-                [("RequestHeaders", &split.request_headers), ("ResponseHeaders", &split.response_headers)]
-            {
-                if let Some(headers) = headers {
-                    headers.validate(&format!("{place}.{field}"), faults);
-                }
-            }
+            validate_split(split, &format!("Splits[{position}]"), faults);
+
             let service = if split.service.is_empty() { &self.name } else { &split.service };
             // Splits with the same destination can differ in their headers.
             let is_plain = split.request_headers.is_none() && split.response_headers.is_none();
-            if is_plain && !plain.insert((service, &split.service_subset)) {
+            if is_plain && !destinations.insert((service, &split.service_subset)) {
                 faults.say(format!(
                     "split destination occurs more than once: service={:?}, subset={:?}, namespace={:?}",
                     service, split.service_subset, split.namespace
                 ));
             }
         }
+
         if let Some(sticky) = &self.sticky {
             sticky.validate(faults);
         }
+
+        // Add hundredths of a percent as integers, so that rounding cannot change the sum.
         let sum: u32 = self.splits.iter().map(Split::hundredths).sum();
         if sum != 10_000 {
             let weight = f64::from(sum) / 100.0;
@@ -170,5 +164,19 @@ impl Sticky {
         if cookie.path.contains([';', ' ', '%', '\r', '\n']) {
             faults.add("Sticky.Cookie.Path", format!("{:?} is not a valid path", cookie.path));
         }
+    }
+}
+
+fn validate_split(split: &Split, place: &str, faults: &mut Faults) {
+    if !(0.0..=100.0).contains(&split.weight) {
+        faults.add(format!("{place}.Weight"), format!("must be between 0 and 100, not {}", split.weight));
+    }
+    validate_partition(place, &split.partition, faults);
+
+    if let Some(headers) = &split.request_headers {
+        headers.validate(&format!("{place}.RequestHeaders"), faults);
+    }
+    if let Some(headers) = &split.response_headers {
+        headers.validate(&format!("{place}.ResponseHeaders"), faults);
     }
 }

@@ -104,12 +104,13 @@ pub(super) fn validate_proxy_regex(place: &str, expression: &str, faults: &mut F
     if expression.is_empty() {
         return;
     }
-    match if regexp::is_small(expression) { Ok(()) } else { regexp::compile(expression).map(drop) } {
-        Err(error) => faults.add(place, format!("is not a valid expression: {error}")),
-        Ok(()) if re2::translate(expression).is_none() => {
-            faults.add(place, format!("is too large or not supported by proxies: {expression:?}"));
-        }
-        Ok(()) => {}
+
+    if !regexp::is_small(expression)
+        && let Err(error) = regexp::compile(expression)
+    {
+        faults.add(place, format!("is not a valid expression: {error}"));
+    } else if re2::translate(expression).is_none() {
+        faults.add(place, format!("is too large or not supported by proxies: {expression:?}"));
     }
 }
 
@@ -122,6 +123,8 @@ pub(super) fn validate_tls_versions(place: &str, min: &str, max: &str, suites: &
             faults.add(format!("{place}.{field}"), not_one_of(version, &VERSIONS));
         }
     }
+
+    // The first two values leave the choice to the proxy, so they have no order.
     if let (Some(low), Some(high)) = (rank(min), rank(max))
         && low >= 2
         && high >= 2

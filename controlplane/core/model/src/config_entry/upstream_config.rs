@@ -214,51 +214,72 @@ impl UpstreamDefaults {
                 format!("invalid value {:?}, only \"exact_balance\" is supported", self.balance_outbound_connections),
             );
         }
+
         if let Some(check) = &self.passive_health_check {
-            for (field, percent) in [
-                ("EnforcingConsecutive5xx", check.enforcing_consecutive_5xx),
-                ("MaxEjectionPercent", check.max_ejection_percent),
-                ("FailurePercent", check.failure_percent),
-            ] {
-                if percent.is_some_and(|percent| percent > 100) {
-                    faults.add(format!("{path}.PassiveHealthCheck.{field}"), "must be between 0 and 100");
-                }
-            }
-            let base = check.base_ejection_time.filter(|base| !base.is_zero()).unwrap_or(GoDuration::from_secs(30));
-            if check.max_ejection_time.is_some_and(|max| !max.is_zero() && max.0 < base.0) {
-                let field = format!("{path}.PassiveHealthCheck.MaxEjectionTime");
-                faults.add(field, "cannot be below BaseEjectionTime, which is 30s by default");
-            }
+            check.validate(path, faults);
         }
         if let Some(check) = &self.active_health_check {
-            let path = format!("{path}.ActiveHealthCheck");
-            let kinds = [!check.http.is_empty(), check.grpc.is_some(), check.tcp];
-            if kinds.into_iter().filter(|is_set| *is_set).count() != 1 {
-                faults.add(&path, "needs exactly one of HTTP, GRPC and TCP");
-            }
-            for (field, time) in [("Interval", check.interval), ("Timeout", check.timeout)] {
-                if !time.is_zero() && time.0 < HEALTH_CHECK_MIN {
-                    faults.add(format!("{path}.{field}"), "cannot be below 100ms");
-                }
-            }
-            let is_path = check.http.starts_with('/') && check.http.bytes().all(|byte| byte.is_ascii_graphic());
-            if !check.http.is_empty() && !is_path {
-                faults
-                    .add(format!("{path}.HTTP"), "must be a path that begins with '/' and is in ASCII, without blanks");
-            }
+            check.validate(path, faults);
         }
         if let Some(keepalive) = self.pool.as_ref().and_then(|pool| pool.keepalive.as_ref()) {
-            for (field, time) in [("Time", keepalive.time), ("Interval", keepalive.interval)] {
-                if time.0.as_secs() > KEEPALIVE_SECONDS_MAX {
-                    faults.add(format!("{path}.Pool.Keepalive.{field}"), "cannot be above 32767s");
-                }
-            }
-            if keepalive.probes > KEEPALIVE_PROBES_MAX {
-                faults.add(format!("{path}.Pool.Keepalive.Probes"), "cannot be above 127");
-            }
+            keepalive.validate(path, faults);
         }
         if let Some(budget) = &self.retry_budget {
             validate_percent(&format!("{path}.RetryBudget.Percent"), budget.percent, faults);
+        }
+    }
+}
+
+impl PassiveHealthCheck {
+    fn validate(&self, path: &str, faults: &mut Faults) {
+        for (field, percent) in [
+            ("EnforcingConsecutive5xx", self.enforcing_consecutive_5xx),
+            ("MaxEjectionPercent", self.max_ejection_percent),
+            ("FailurePercent", self.failure_percent),
+        ] {
+            if percent.is_some_and(|percent| percent > 100) {
+                faults.add(format!("{path}.PassiveHealthCheck.{field}"), "must be between 0 and 100");
+            }
+        }
+
+        let base = self.base_ejection_time.filter(|base| !base.is_zero()).unwrap_or(GoDuration::from_secs(30));
+        if self.max_ejection_time.is_some_and(|max| !max.is_zero() && max.0 < base.0) {
+            let field = format!("{path}.PassiveHealthCheck.MaxEjectionTime");
+            faults.add(field, "cannot be below BaseEjectionTime, which is 30s by default");
+        }
+    }
+}
+
+impl ActiveHealthCheck {
+    fn validate(&self, path: &str, faults: &mut Faults) {
+        let path = format!("{path}.ActiveHealthCheck");
+        let kinds = [!self.http.is_empty(), self.grpc.is_some(), self.tcp];
+        if kinds.into_iter().filter(|is_set| *is_set).count() != 1 {
+            faults.add(&path, "needs exactly one of HTTP, GRPC and TCP");
+        }
+
+        for (field, time) in [("Interval", self.interval), ("Timeout", self.timeout)] {
+            if !time.is_zero() && time.0 < HEALTH_CHECK_MIN {
+                faults.add(format!("{path}.{field}"), "cannot be below 100ms");
+            }
+        }
+
+        let is_path = self.http.starts_with('/') && self.http.bytes().all(|byte| byte.is_ascii_graphic());
+        if !self.http.is_empty() && !is_path {
+            faults.add(format!("{path}.HTTP"), "must be a path that begins with '/' and is in ASCII, without blanks");
+        }
+    }
+}
+
+impl Keepalive {
+    fn validate(&self, path: &str, faults: &mut Faults) {
+        for (field, time) in [("Time", self.time), ("Interval", self.interval)] {
+            if time.0.as_secs() > KEEPALIVE_SECONDS_MAX {
+                faults.add(format!("{path}.Pool.Keepalive.{field}"), "cannot be above 32767s");
+            }
+        }
+        if self.probes > KEEPALIVE_PROBES_MAX {
+            faults.add(format!("{path}.Pool.Keepalive.Probes"), "cannot be above 127");
         }
     }
 }

@@ -37,14 +37,16 @@ impl RouteCors {
     #[must_use]
     pub fn origin(text: &str) -> Option<(&str, &str, Option<u16>)> {
         let (scheme, authority) = text.split_once("://")?;
-        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
-            Some((host, port)) => (host, Some(port.parse().ok()?)),
-            None => (authority, None),
+        let (host, port) = match authority.rsplit_once(':') {
+            // The colons within brackets belong to an IPv6 address.
+            Some((host, port)) if !authority.ends_with(']') => (host, Some(port.parse().ok()?)),
+            Some(_) | None => (authority, None),
         };
+
         let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let is_ipv6 = bracketed.is_some_and(|address| address.parse::<std::net::Ipv6Addr>().is_ok());
         let is_scheme =
-            !scheme.is_empty() && scheme.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-.".contains(&it));
+            !scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
         (is_scheme && (is_ipv6 || is_host_pattern(host))).then_some((scheme, host, port))
     }
 
@@ -65,7 +67,8 @@ impl RouteCors {
         check("AllowMethods", &self.allow_methods, is_token, "one method");
         check("AllowHeaders", &self.allow_headers, is_token, "one header name");
         check("ExposeHeaders", &self.expose_headers, is_token, "one header name");
-        let mut changed = changes.into_iter().flat_map(|it| it.add.keys().chain(it.set.keys()).chain(&it.remove));
+        let mut changed =
+            changes.into_iter().flat_map(|edits| edits.add.keys().chain(edits.set.keys()).chain(&edits.remove));
         if changed.any(|name| name.eq_ignore_ascii_case("origin")) {
             faults.add(place, "needs the request's header Origin: remove it from Destination.RequestHeaders");
         }

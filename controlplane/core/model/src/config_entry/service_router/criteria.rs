@@ -139,30 +139,8 @@ impl RouteHttpMatch {
     }
 
     pub(super) fn validate(&self, place: &str, faults: &mut Faults) {
-        let paths = [&self.path_exact, &self.path_prefix, &self.path_regex];
-        if paths.iter().filter(|path| !path.is_empty()).count() > 1 {
-            faults.add(place, "should only contain at most one of PathExact, PathPrefix, or PathRegex");
-        }
-        let has_path = paths.iter().any(|path| !path.is_empty());
-        if [has_path, !self.path_segments.is_empty(), self.grpc.is_some()].into_iter().filter(|is_set| *is_set).count()
-            > 1
-        {
-            faults.add(place, "should only contain one of PathSegments, GRPC, or another path");
-        }
-        for (field, path) in
-            [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix), ("PathSegments", &self.path_segments)]
-        {
-            if !path.is_empty() && !path.starts_with('/') {
-                faults.add(place, format!("{field} doesn't start with '/': {path:?}"));
-            }
-        }
-        if self.path_segments.contains(['?', '#']) {
-            faults.add(format!("{place}.PathSegments"), "cannot contain '?' or '#': a path has no query");
-        }
-        if self.path_segments.ends_with('/') {
-            faults.add(format!("{place}.PathSegments"), "cannot end with '/': write PathPrefix \"/\" for all paths");
-        }
-        validate_proxy_regex(&format!("{place} PathRegex"), &self.path_regex, faults);
+        self.validate_path(place, faults);
+
         for (position, header) in self.header.iter().enumerate() {
             header.validate(&format!("{place} Header[{position}]"), faults);
         }
@@ -175,6 +153,7 @@ impl RouteHttpMatch {
             validate_value(&format!("{place} Cookie[{position}]"), &cookie.name, cookie.present, texts, faults);
         }
         validate_methods(place, &self.methods, faults);
+
         for (position, host) in self.hosts.iter().enumerate() {
             let name = host.strip_prefix("*.").unwrap_or(host);
             if name.is_empty() || name.contains(['*', '/', ':', ' ']) {
@@ -184,10 +163,39 @@ impl RouteHttpMatch {
                 );
             }
         }
+
         if self.grpc.as_ref().is_some_and(|grpc| grpc.service.is_empty() || grpc.service.contains('/')) {
             faults.add(format!("{place}.GRPC.Service"), "must be the name of a gRPC service, such as \"shop.Cart\"");
         }
         validate_percent(&format!("{place}.Percent"), self.percent, faults);
+    }
+
+    /// Checks that the route matches the path in at most one way, and that this way is valid.
+    fn validate_path(&self, place: &str, faults: &mut Faults) {
+        let paths = [&self.path_exact, &self.path_prefix, &self.path_regex];
+        if paths.iter().filter(|path| !path.is_empty()).count() > 1 {
+            faults.add(place, "should only contain at most one of PathExact, PathPrefix, or PathRegex");
+        }
+        let has_path = paths.iter().any(|path| !path.is_empty());
+        let matchers = [has_path, !self.path_segments.is_empty(), self.grpc.is_some()];
+        if matchers.into_iter().filter(|is_set| *is_set).count() > 1 {
+            faults.add(place, "should only contain one of PathSegments, GRPC, or another path");
+        }
+
+        let literal_paths =
+            [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix), ("PathSegments", &self.path_segments)];
+        for (field, path) in literal_paths {
+            if !path.is_empty() && !path.starts_with('/') {
+                faults.add(place, format!("{field} doesn't start with '/': {path:?}"));
+            }
+        }
+        if self.path_segments.contains(['?', '#']) {
+            faults.add(format!("{place}.PathSegments"), "cannot contain '?' or '#': a path has no query");
+        }
+        if self.path_segments.ends_with('/') {
+            faults.add(format!("{place}.PathSegments"), "cannot end with '/': write PathPrefix \"/\" for all paths");
+        }
+        validate_proxy_regex(&format!("{place} PathRegex"), &self.path_regex, faults);
     }
 }
 

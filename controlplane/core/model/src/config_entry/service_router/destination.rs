@@ -160,21 +160,10 @@ impl RouteDestination {
         self.validate_additions(place, faults);
     }
 
+    /// Checks the fields that Consul does not have.
     fn validate_additions(&self, place: &str, faults: &mut Faults) {
-        if self.host_rewrite.chars().any(|letter| letter.is_control() || matches!(letter, ' ' | '/')) {
-            faults.add(format!("{place}.HostRewrite"), format!("{:?} is not a host name", self.host_rewrite));
-        }
-        if let Some(rewrite) = &self.regex_rewrite {
-            if rewrite.pattern.is_empty() {
-                faults.add(format!("{place}.RegexRewrite.Pattern"), "is required");
-            }
-            if !self.prefix_rewrite.is_empty() {
-                faults.add(place, "should only contain one of PrefixRewrite or RegexRewrite");
-            }
-            validate_proxy_regex(&format!("{place}.RegexRewrite.Pattern"), &rewrite.pattern, faults);
-            validate_no_controls(&format!("{place}.RegexRewrite.Substitution"), &rewrite.substitution, faults);
-            rewrite.validate_groups(&format!("{place}.RegexRewrite.Substitution"), faults);
-        }
+        self.validate_rewrites(place, faults);
+
         for (position, mirror) in self.mirror.iter().enumerate() {
             let place = format!("{place}.Mirror[{position}]");
             if mirror.service.is_empty() {
@@ -185,6 +174,7 @@ impl RouteDestination {
         if let Some(fault) = &self.fault {
             fault.validate(&format!("{place}.Fault"), faults);
         }
+
         validate_methods(&format!("{place}.RetryMethods"), &self.retry_methods, faults);
         if let Some(back_off) = self.retry_back_off {
             if back_off.base.is_zero() {
@@ -194,11 +184,30 @@ impl RouteDestination {
                 faults.add(format!("{place}.RetryBackOff.Max"), "cannot be below Base");
             }
         }
+
         if !self.hedge_after.is_zero() && !self.per_try_timeout.is_zero() {
             faults.add(place, "should only contain one of PerTryTimeout or HedgeAfter");
         }
         if self.no_timeout && self.request_timeout.limit().is_some() {
             faults.add(place, "should only contain one of RequestTimeout or NoTimeout");
+        }
+    }
+
+    fn validate_rewrites(&self, place: &str, faults: &mut Faults) {
+        if self.host_rewrite.chars().any(|letter| letter.is_control() || matches!(letter, ' ' | '/')) {
+            faults.add(format!("{place}.HostRewrite"), format!("{:?} is not a host name", self.host_rewrite));
+        }
+
+        if let Some(rewrite) = &self.regex_rewrite {
+            if rewrite.pattern.is_empty() {
+                faults.add(format!("{place}.RegexRewrite.Pattern"), "is required");
+            }
+            if !self.prefix_rewrite.is_empty() {
+                faults.add(place, "should only contain one of PrefixRewrite or RegexRewrite");
+            }
+            validate_proxy_regex(&format!("{place}.RegexRewrite.Pattern"), &rewrite.pattern, faults);
+            validate_no_controls(&format!("{place}.RegexRewrite.Substitution"), &rewrite.substitution, faults);
+            rewrite.validate_groups(&format!("{place}.RegexRewrite.Substitution"), faults);
         }
     }
 }

@@ -82,7 +82,9 @@ impl Entry for ServiceRouter {
     }
 
     fn level(&self) -> u32 {
-        let is_new = |route: &Route| route.cors.is_some() || route.redirect.iter().any(|it| !it.headers.is_empty());
+        let is_new = |route: &Route| {
+            route.cors.is_some() || route.redirect.as_ref().is_some_and(|redirect| !redirect.headers.is_empty())
+        };
         match (self.routes.iter().any(is_new), self.has_additions()) {
             (true, _) => GATEWAY_FIELDS,
             (false, true) => ENTRY_ADDITIONS,

@@ -50,6 +50,7 @@ pub struct RouteRespond {
 }
 
 impl RouteRedirect {
+    /// Checks a redirect. `has_prefix` says whether its route matches a part of the path that can be replaced.
     pub(super) fn validate(&self, place: &str, has_prefix: bool, faults: &mut Faults) {
         if !matches!(self.scheme.as_str(), "" | "http" | "https") {
             faults.add(format!("{place}.Scheme"), format!("must be \"http\" or \"https\", not {:?}", self.scheme));
@@ -57,6 +58,7 @@ impl RouteRedirect {
         if !matches!(self.status, 0 | 301 | 302 | 303 | 307 | 308) {
             faults.add(format!("{place}.Status"), format!("must be 301, 302, 303, 307 or 308, not {}", self.status));
         }
+
         if !self.path.is_empty() && !self.path_prefix.is_empty() {
             faults.add(place, "should only contain one of Path or PathPrefix");
         }
@@ -71,13 +73,17 @@ impl RouteRedirect {
                 faults.add(format!("{place}.{field}"), format!("must start with '/', not {path:?}"));
             }
         }
+
         if *self == Self::default() {
             faults.add(place, "should change the Scheme, Host, Port, Path, PathPrefix or query, or have a Status");
         }
+
         validate_headers(place, &self.headers, faults);
         if self.headers.keys().any(|name| name.eq_ignore_ascii_case("location")) {
             faults.add(format!("{place}.Headers"), "cannot contain Location: use Scheme, Host, Port and Path");
         }
+
+        // These fields become part of the `Location` header.
         for (field, text) in [("Host", &self.host), ("Path", &self.path), ("PathPrefix", &self.path_prefix)] {
             if text.contains(['\r', '\n', ' ', '\0']) {
                 faults.add(format!("{place}.{field}"), "cannot contain spaces or line breaks");
