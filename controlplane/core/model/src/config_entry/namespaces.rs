@@ -37,6 +37,7 @@ const OF_EXTENSIONS: &[Reference] = &[
     Reference("Arguments.Patches.ResourceFilter.Services", "Name", Service),
 ];
 
+/// The fields of a kind of config entry that name services or other entries.
 const fn references(kind: Kind) -> &'static [Reference] {
     match kind {
         Kind::ServiceDefaults => &[
@@ -46,6 +47,7 @@ const fn references(kind: Kind) -> &'static [Reference] {
         ],
         Kind::ServiceIntentions => &[Reference("Sources", "Name", Service)],
         Kind::Grant => &[Reference("", "From", Plain), Reference("", "To", Plain)],
+
         Kind::ServiceRouter => &[
             Reference("Routes.Destination", "Service", Service),
             Reference("Routes.Destination.Mirror", "Service", Plain),
@@ -59,6 +61,7 @@ const fn references(kind: Kind) -> &'static [Reference] {
             Reference("Failover.*", "Service", Service),
             Reference("Failover.*.Targets", "Service", Service),
         ],
+
         Kind::IngressGateway => &[Reference("Listeners.Services", "Name", Service)],
         Kind::TerminatingGateway | Kind::ExportedServices => &[Reference("Services", "Name", Service)],
         Kind::ApiGateway => &[
@@ -68,6 +71,7 @@ const fn references(kind: Kind) -> &'static [Reference] {
         ],
         Kind::HttpRoute => &[Reference("Parents", "Name", Service), Reference("Rules.Services", "Name", Service)],
         Kind::TcpRoute => &[Reference("Parents", "Name", Service), Reference("Services", "Name", Service)],
+
         Kind::Invariant => &[
             Reference("Never", "From", Plain),
             Reference("Never", "Except", Plain),
@@ -76,6 +80,7 @@ const fn references(kind: Kind) -> &'static [Reference] {
             Reference("Always", "Except", Plain),
             Reference("Always", "To", Plain),
         ],
+
         // The versions of a canary may be subsets, so they get their namespace when the canary starts.
         Kind::Canary
         | Kind::ProxyDefaults
@@ -122,7 +127,11 @@ impl Kind {
 
 /// Gives a document the namespace of its request or command, unless it has one, also in its name, or its kind has none.
 pub fn set_default(document: &mut Value, namespace: &str) {
-    let Some(object) = document.as_object_mut().filter(|_| !namespace::is_default(namespace)) else { return };
+    if namespace::is_default(namespace) {
+        return;
+    }
+    let Some(object) = document.as_object_mut() else { return };
+
     let has_own = !text(object, NAMESPACE).is_empty() || text(object, "Name").contains('/');
     if Kind::parse(&text(object, "Kind")).is_some_and(Kind::has_namespaces) && !has_own {
         set(object, NAMESPACE, namespace);
@@ -142,24 +151,29 @@ pub fn to_full_names(kind: Kind, document: &mut Value) -> Result<(), NamespaceEr
     if !kind.has_namespaces() && !namespace::is_default(&own) {
         return Err(NamespaceError::OnGlobalKind { kind, namespace: own });
     }
+
     let form = if kind.is_of_service() { Service } else { Entry };
-    qualify(object, &Reference("", "Name", form), ("", ""))?;
+    qualify(object, &Reference("", "Name", form), Owner::default())?;
     let name = text(object, "Name");
-    let entry = (own.as_str(), name.as_str());
-    each(kind, document, &mut |object, reference| qualify(object, reference, entry))
+    let owner = Owner { namespace: &own, name: &name };
+    each(kind, document, &mut |object, reference| qualify(object, reference, owner))
 }
 
 /// Replaces the names of services in an item of `EnvoyExtensions` by full names.
 pub(crate) fn qualify_extension(extension: &mut Value, namespace: &str) -> Result<(), NamespaceError> {
-    OF_EXTENSIONS
-        .iter()
-        .try_for_each(|one| visit(extension, one.0, &mut |object| qualify(object, one, (namespace, ""))))
+    let owner = Owner { namespace, name: "" };
+    for reference in OF_EXTENSIONS {
+        visit(extension, reference.0, &mut |object| qualify(object, reference, owner))?;
+    }
+    Ok(())
 }
 
 /// Replaces the full names in a stored document by Consul's form. The document's own name stays unless `splits_name`.
 pub fn to_consul_form(document: &mut Value, splits_name: bool) {
     let Some(object) = document.as_object_mut() else { return };
-    let (Some(kind), name) = (Kind::parse(&text(object, "Kind")), text(object, "Name")) else { return };
+    let Some(kind) = Kind::parse(&text(object, "Kind")) else { return };
+    let name = text(object, "Name");
+
     let mut own = namespace::DEFAULT;
     if splits_name && kind.has_namespaces() {
         own = namespace::split(&name).0;
@@ -177,32 +191,41 @@ pub(super) fn inherited<'a>(own: &'a str, name: &str) -> &'a str {
     if own == WILDCARD && name != WILDCARD { namespace::DEFAULT } else { own }
 }
 
-/// `entry` has the field `Namespace` and the full name of the entry.
-fn qualify(
-    object: &mut Object,
-    Reference(path, key, form): &Reference,
-    entry: (&str, &str),
-) -> Result<(), NamespaceError> {
+/// The config entry that contains a reference.
+#[derive(Clone, Copy, Default)]
+struct Owner<'a> {
+    /// The entry's field `Namespace`.
+    namespace: &'a str,
+    /// The entry's full name.
+    name: &'a str,
+}
+
+/// Rewrites one reference from Consul's form, a name beside a field `Namespace`, to a full name. A reference without
+/// a namespace inherits that of its `owner`.
+fn qualify(object: &mut Object, reference: &Reference, owner: Owner<'_>) -> Result<(), NamespaceError> {
+    let Reference(path, key, form) = reference;
     let given = text(object, NAMESPACE);
     let name = text(object, key);
     let namespace_field = || [path, NAMESPACE].join(".").trim_start_matches('.').to_owned();
     if given != WILDCARD || name != WILDCARD {
         namespace::check(&given).map_err(|error| NamespaceError::Invalid { field: namespace_field(), error })?;
     }
-    let within = if given.is_empty() { inherited(entry.0, &name) } else { &given };
-    if namespace::is_default(&given)
-        && namespace::is_default(entry.0)
-        && (*form == Entry || (name.is_empty() && *form == Service && !entry.1.contains('/')))
-    {
+
+    // In the default namespace, the name of an entry and an omitted service stay as they are written.
+    let is_all_default = namespace::is_default(&given) && namespace::is_default(owner.namespace);
+    let is_omitted_service = name.is_empty() && *form == Service && !owner.name.contains('/');
+    if is_all_default && (*form == Entry || is_omitted_service) {
         return Ok(());
     }
     if !namespace::is_default(&given) && name.split_once('/').is_some_and(|(first, _)| first != given) {
         return Err(NamespaceError::ContradictsName { field: namespace_field(), namespace: given, key, name });
     }
+
     // A target with only a namespace is the entry's own service there.
     if name.is_empty() && !given.is_empty() && *key == "Service" {
-        set(object, key, namespace::split(entry.1).1);
+        set(object, key, namespace::split(owner.name).1);
     }
+    let within = if given.is_empty() { inherited(owner.namespace, &name) } else { &given };
     for value in names(object, key).filter(|value| *form != Caller || **value != WILDCARD) {
         let written = scalar(value);
         let full = namespace::qualify(within, &written);
@@ -210,12 +233,14 @@ fn qualify(
             *value = full.into();
         }
     }
-    if !namespace::is_default(&given) || !namespace::is_default(entry.0) {
+
+    if !is_all_default {
         object.retain(|key, _| !is_same_setting(key, NAMESPACE));
     }
     Ok(())
 }
 
+/// The reverse of [`qualify`]: rewrites one reference of an entry in the namespace `own` to Consul's form.
 fn separate(object: &mut Object, Reference(_, key, form): &Reference, own: &str) {
     let name = text(object, key);
     let is_default = own == namespace::DEFAULT;
@@ -245,11 +270,16 @@ pub(super) fn each(
     document: &mut Value,
     act: &mut dyn FnMut(&mut Object, &Reference) -> Visited,
 ) -> Visited {
-    references(kind).iter().try_for_each(|one| visit(document, one.0, &mut |object| act(object, one)))?;
-    let Some(extensions) = document.as_object_mut().and_then(|object| field(object, "EnvoyExtensions")) else {
-        return Ok(());
-    };
-    OF_EXTENSIONS.iter().try_for_each(|one| visit(extensions, one.0, &mut |object| act(object, one)))
+    for reference in references(kind) {
+        visit(document, reference.0, &mut |object| act(object, reference))?;
+    }
+
+    if let Some(extensions) = document.as_object_mut().and_then(|object| field(object, "EnvoyExtensions")) {
+        for reference in OF_EXTENSIONS {
+            visit(extensions, reference.0, &mut |object| act(object, reference))?;
+        }
+    }
+    Ok(())
 }
 
 /// Calls `act` for each object at a path. Lists add no step to a path, and HCL makes one of each block.

@@ -86,16 +86,20 @@ impl Spelling {
     }
 }
 
-/// Applies the recorded spelling to a document in Consul's form, whose references inherit the namespace `own`.
+/// Spells the references of a document as its author did: adds the `Namespace` and `Partition` fields that were
+/// written, and removes the fields that were left out. The document is in Consul's form, and in the namespace `own`.
 pub(super) fn restore(kind: Kind, document: &mut Value, own: &str) {
     let Some(digits) = document.as_object_mut().and_then(take_digits) else { return };
     let service = namespace::split(document["Name"].as_str().unwrap_or_default()).1.to_owned();
+
+    // Each reference has one hexadecimal digit of flags, and the last digit applies to all further references.
     let mut digits = digits.chars();
     let mut flags = 0;
     map(kind, document, |object, Reference(_, key, _)| {
         flags = digits.next().and_then(|digit| digit.to_digit(16)).unwrap_or(flags);
         let given = text(object, NAMESPACE);
         let name = text(object, key);
+
         if flags & NAMES_NAMESPACE != 0 && own == DEFAULT && given.is_empty() {
             let (theirs, local) = namespace::split(&name);
             set(object, NAMESPACE, theirs);
@@ -103,6 +107,7 @@ pub(super) fn restore(kind: Kind, document: &mut Value, own: &str) {
                 set(object, key, local);
             }
         }
+
         if flags & INHERITS != 0 && given == inherited(own, &name) {
             object.shift_remove(NAMESPACE);
         } else if flags & LACKS_SERVICE != 0 && *key == "Service" && name == service && !given.is_empty() {

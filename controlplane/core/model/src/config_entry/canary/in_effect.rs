@@ -44,7 +44,10 @@ impl Written<'_> {
     }
 
     fn has(&self, version: &Version) -> bool {
-        version.subset.as_ref().is_none_or(|subset| self.resolver.is_some_and(|it| it.subsets.contains_key(subset)))
+        version
+            .subset
+            .as_ref()
+            .is_none_or(|subset| self.resolver.is_some_and(|resolver| resolver.subsets.contains_key(subset)))
     }
 }
 
@@ -83,7 +86,11 @@ impl Canary {
         }
         for mut split in std::mem::take(&mut splitter.splits) {
             let named = Version::of(written.name, &split);
-            let version = self.promotions.iter().find(|one| one.from == named).map_or(&named, |one| &one.to);
+            let version = self
+                .promotions
+                .iter()
+                .find(|promotion| promotion.from == named)
+                .map_or(&named, |promotion| &promotion.to);
             (split.service, split.service_subset) = version.fields(written.name);
             match splitter.splits.iter_mut().find(|other| Version::of(written.name, other) == *version) {
                 Some(other) => other.weight = f64::from(other.hundredths() + split.hundredths()) / 100.0,
@@ -101,8 +108,9 @@ impl Canary {
         }
         let base = self.base(written);
         let step = self.progress.as_ref().and_then(|progress| progress.step);
-        let own = self.weighted().and_then(|it| it.clone().split(written.name, Some(&base), self.phase(), step));
-        own.or_else(|| (!self.promotions.is_empty()).then_some(base))
+        let weighted =
+            self.weighted().and_then(|routing| routing.clone().split(written.name, Some(&base), self.phase(), step));
+        weighted.or_else(|| (!self.promotions.is_empty()).then_some(base))
     }
 
     /// The router in effect; `None`: the written one applies.
@@ -115,15 +123,21 @@ impl Canary {
     /// The promotions from which the next canary of the service starts.
     #[must_use]
     pub fn all_promotions(&self) -> Vec<Promotion> {
-        let mut all = self.promotions.clone();
-        if let Some(Routing { old, new, .. }) = self.weighted().filter(|_| self.phase() == Phase::Promoted) {
-            all.iter_mut().filter(|one| one.to == *old).for_each(|one| one.to = new.clone());
-            if all.iter().all(|one| one.from != *old) {
-                all.push(Promotion { from: old.clone(), to: new.clone() });
-            }
-            all.retain(|one| one.from != one.to);
+        let mut promotions = self.promotions.clone();
+        if self.phase() != Phase::Promoted {
+            return promotions;
         }
-        all
+        let Some(Routing { old, new, .. }) = self.weighted() else { return promotions };
+
+        // All calls that reached the old version, directly or by an earlier promotion, now reach the new one.
+        for promotion in promotions.iter_mut().filter(|promotion| promotion.to == *old) {
+            promotion.to = new.clone();
+        }
+        if promotions.iter().all(|promotion| promotion.from != *old) {
+            promotions.push(Promotion { from: old.clone(), to: new.clone() });
+        }
+        promotions.retain(|promotion| promotion.from != promotion.to);
+        promotions
     }
 
     /// This canary after a write has changed the entries of its service from `was` to `is`.
@@ -131,20 +145,29 @@ impl Canary {
     /// # Errors
     /// The write would have no effect, because the canary is running.
     pub fn after_write(&self, was: Written<'_>, is: Written<'_>) -> Result<Self, CanaryRunning> {
+        // A promotion ends once the written weights of its versions change.
         let mut next = self.clone();
-        let [before, after] = [was, is].map(|written| written.splits());
+        let before = was.splits();
+        let after = is.splits();
         next.promotions.retain(|Promotion { from, to }| {
             from.weight(&after) > 0 && is.has(to) && share(&before, from, to) == share(&after, from, to)
         });
+
         let Some(routing) = self.weighted() else { return Ok(next) };
         if is.has(&routing.new) && routing.share(&self.base(was)) == routing.share(&next.base(is)) {
             return Ok(next);
         }
+
+        // The write changes this canary's own versions, which is allowed only after its end.
         if self.phase().is_active() {
             let Routing { old, new, .. } = routing;
             return Err(CanaryRunning { name: self.name.clone(), old: old.to_string(), new: new.to_string() });
         }
-        next.progress.iter_mut().flat_map(|progress| &mut progress.routing).for_each(|it| it.is_superseded = true);
+        if let Some(progress) = &mut next.progress
+            && let Some(routing) = &mut progress.routing
+        {
+            routing.is_superseded = true;
+        }
         Ok(next)
     }
 
@@ -152,7 +175,8 @@ impl Canary {
     #[must_use]
     pub fn unwritten(&self, written: Written<'_>) -> Option<String> {
         let splits = written.splits();
-        let Promotion { from, to } = self.all_promotions().into_iter().find(|one| one.from.weight(&splits) > 0)?;
+        let Promotion { from, to } =
+            self.all_promotions().into_iter().find(|promotion| promotion.from.weight(&splits) > 0)?;
         let place = match (written.splitter, &to.subset) {
             (Some(_), _) => "name it in the service-splitter",
             (None, Some(_)) => "make it the DefaultSubset of the service-resolver",

@@ -90,8 +90,8 @@ impl Routing {
         splitter.splits == self.written.0 && splitter.sticky == self.written.1
     }
 
-    /// Divides the weight that both versions have in the splitter `current` for a step, and remembers the result. All other
-    /// splits and fields stay. `None` if the splitter gives neither version any calls.
+    /// Divides the combined weight of the old and the new version in the splitter `current` as a step demands, and
+    /// remembers the result. All other splits and fields stay. `None` if neither version gets any calls.
     pub fn split(
         &mut self,
         name: &str,
@@ -99,37 +99,46 @@ impl Routing {
         phase: Phase,
         step: Option<Step>,
     ) -> Option<ServiceSplitter> {
-        let like = |model: &Split, version: &Version, weight| {
+        let split_for = |template: &Split, version: &Version, weight| {
             let (service, service_subset) = version.fields(name);
-            Split { weight, service, service_subset, ..model.clone() }
+            Split { weight, service, service_subset, ..template.clone() }
         };
         let mut splitter = current.cloned().unwrap_or_else(|| {
-            let splits = vec![like(&Split::default(), &self.old, 100.0)];
+            let splits = vec![split_for(&Split::default(), &self.old, 100.0)];
             ServiceSplitter { name: name.to_owned(), splits, ..ServiceSplitter::default() }
         });
+
+        // A version without a split gets an empty one, modelled on that of the other version.
         for (missing, other) in [(&self.new, &self.old), (&self.old, &self.new)] {
             if missing.splits(&splitter).next().is_none() {
-                let (position, added) =
-                    other.splits(&splitter).next().map(|(at, model)| (at + 1, like(model, missing, 0.0)))?;
-                splitter.splits.insert(position, added);
+                let (position, template) = other.splits(&splitter).next()?;
+                let added = split_for(template, missing, 0.0);
+                splitter.splits.insert(position + 1, added);
             }
         }
-        let [old, new] =
-            [&self.old, &self.new].map(|version| Vec::from_iter(version.splits(&splitter).map(|(at, _)| at)));
-        let both: u32 = old.iter().chain(&new).map(|at| splitter.splits[*at].hundredths()).sum();
-        if both == 0 {
+
+        let old: Vec<usize> = self.old.splits(&splitter).map(|(position, _)| position).collect();
+        let new: Vec<usize> = self.new.splits(&splitter).map(|(position, _)| position).collect();
+        let total: u32 = old.iter().chain(&new).map(|at| splitter.splits[*at].hundredths()).sum();
+        if total == 0 {
             return None;
         }
-        let moved = (both * phase.weight(step)).div_ceil(WHOLE);
-        old.iter().chain(&new).for_each(|at| splitter.splits[*at].weight = 0.0);
-        splitter.splits[old[0]].weight = f64::from(both - moved) / 100.0;
+
+        // The first split of each version gets the version's whole weight.
+        let moved = (total * phase.weight(step)).div_ceil(WHOLE);
+        for position in old.iter().chain(&new) {
+            splitter.splits[*position].weight = 0.0;
+        }
+        splitter.splits[old[0]].weight = f64::from(total - moved) / 100.0;
         splitter.splits[new[0]].weight = f64::from(moved) / 100.0;
+
         // A split without a weight would keep its subset from being deleted.
         if phase == Phase::Promoted {
             splitter.splits.remove(old[0]);
         } else if phase == Phase::RolledBack && !self.had_new {
             splitter.splits.remove(new[0]);
         }
+
         self.written = (splitter.splits.clone(), splitter.sticky.clone());
         Some(splitter)
     }
@@ -138,32 +147,44 @@ impl Routing {
     /// mirrors its requests, or takes those with the header. `None`: the service needs no router.
     #[must_use]
     pub fn route(&self, canary: &Canary, current: Option<&ServiceRouter>, step: Option<Step>) -> Option<ServiceRouter> {
-        let copy = |route: &Route| {
-            let mut route = Route { name: ROUTE.to_owned(), ..route.clone() };
-            let to = route.destination.get_or_insert_default();
-            let is_split = (to.service.is_empty() || to.service == canary.name) && to.service_subset.is_empty();
-            let (service, service_subset) = self.new.fields("");
-            match step.filter(|_| is_split && route.redirect.is_none() && route.respond.is_none())? {
-                Step::Mirror => to.mirror.push(RouteMirror { service, service_subset, percent: canary.mirror }),
-                Step::Header => {
-                    (to.service, to.service_subset) = (service, service_subset);
-                    route
-                        .criteria
-                        .get_or_insert_default()
-                        .http
-                        .get_or_insert_default()
-                        .header
-                        .extend(canary.header.clone());
-                }
-                Step::Weight(_) => return None,
+        let mut routes = Vec::new();
+        if let Some(router) = current {
+            for route in router.routes.iter().filter(|route| route.name != ROUTE) {
+                routes.extend(self.canary_route(canary, route, step));
+                routes.push(route.clone());
             }
-            Some(route)
-        };
-        let own = current.iter().flat_map(|router| &router.routes).filter(|route| route.name != ROUTE);
-        let routes =
-            own.flat_map(|route| copy(route).into_iter().chain([route.clone()])).chain(copy(&Route::default()));
+        }
+        // The implicit last route also leads to the splitter.
+        routes.extend(self.canary_route(canary, &Route::default(), step));
+
         let meta = current.map(|router| router.meta.clone()).unwrap_or_default();
-        let router = ServiceRouter { name: canary.name.clone(), routes: routes.collect(), meta };
-        (!router.routes.is_empty() || !router.meta.is_empty() || current == Some(&router)).then_some(router)
+        let router = ServiceRouter { name: canary.name.clone(), routes, meta };
+        let is_needed = !router.routes.is_empty() || !router.meta.is_empty() || current == Some(&router);
+        is_needed.then_some(router)
+    }
+
+    /// A copy of a route that mirrors its requests to the new version, or sends it those with the canary's header.
+    /// `None` if the step needs no route, or the original does not lead to the service's splitter.
+    fn canary_route(&self, canary: &Canary, original: &Route, step: Option<Step>) -> Option<Route> {
+        let step = step?;
+        let mut route = Route { name: ROUTE.to_owned(), ..original.clone() };
+        let to = route.destination.get_or_insert_default();
+        let leads_to_splitter = (to.service.is_empty() || to.service == canary.name) && to.service_subset.is_empty();
+        if !leads_to_splitter || route.redirect.is_some() || route.respond.is_some() {
+            return None;
+        }
+
+        let (service, service_subset) = self.new.fields("");
+        match step {
+            Step::Mirror => to.mirror.push(RouteMirror { service, service_subset, percent: canary.mirror }),
+            Step::Header => {
+                to.service = service;
+                to.service_subset = service_subset;
+                let criteria = route.criteria.get_or_insert_default();
+                criteria.http.get_or_insert_default().header.extend(canary.header.clone());
+            }
+            Step::Weight(_) => return None,
+        }
+        Some(route)
     }
 }
