@@ -54,7 +54,8 @@ impl<Q: Message, A: Message> Call<Q, A> {
         let table = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/wire.table")).unwrap_or_default();
         let mut lines = table.lines().skip_while(|line| *line != self.name).skip(1);
         let mut next = |mark| lines.next().and_then(|line| line.strip_prefix(mark)).map(str::trim);
-        let (Some(question), Some(answer)) = (next('>'), next('<')) else { panic!("wire.table lacks {}", self.name) };
+        let Some(question) = next('>') else { panic!("wire.table lacks {}", self.name) };
+        let Some(answer) = next('<') else { panic!("wire.table lacks {}", self.name) };
         let written =
             [Q::decode(question.as_bytes()).map(|q| q.encode()), A::decode(answer.as_bytes()).map(|a| a.encode())];
         assert_eq!(

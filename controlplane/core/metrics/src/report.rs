@@ -78,14 +78,22 @@ impl Report {
     pub(super) fn new(telemetry: &Telemetry, begun: SystemTime, shown: Shown) -> Self {
         let full = |name: &str| Some(telemetry.full(name)).filter(|name| telemetry.shows(name));
         let gauge = |gauge: Gauge| {
-            let host = telemetry.host.as_ref().filter(|_| telemetry.has_host_in_json);
-            let name = host.map_or(full(gauge.name)?, |host| telemetry.full(&format!("{host}.{}", gauge.name)));
+            let mut name = full(gauge.name)?;
+            if telemetry.has_host_in_json
+                && let Some(host) = &telemetry.host
+            {
+                name = telemetry.full(&format!("{host}.{}", gauge.name));
+            }
             Some(GaugeRow { name, value: gauge.value, labels: gauge.labels.into_iter().collect() })
         };
         let sample = |sample: Sample| {
-            let name = full(sample.name).filter(|_| sample.sums.last.count > 0)?;
+            if sample.sums.last.count == 0 {
+                return None;
+            }
+            let name = full(sample.name)?;
             Some(SampleRow::new(name, sample))
         };
+
         Self {
             timestamp: timestamp(begun),
             gauges: shown.gauges.into_iter().filter_map(gauge).collect(),

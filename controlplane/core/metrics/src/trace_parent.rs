@@ -39,7 +39,10 @@ impl fmt::Display for TraceParent {
 #[must_use]
 pub fn hex_id(digits: &[u8]) -> Option<u128> {
     let is_hex = digits.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    u128::from_str_radix(str::from_utf8(digits).ok().filter(|_| is_hex)?, 16).ok()
+    if !is_hex {
+        return None;
+    }
+    u128::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
 #[cfg(test)]

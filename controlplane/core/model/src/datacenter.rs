@@ -91,7 +91,8 @@ impl OtherDatacenter {
     /// The description without what a cluster of this feature level cannot store.
     #[must_use]
     pub fn at_level(&self, level: u32) -> Self {
-        Self { rebuilt: self.rebuilt.filter(|_| level >= crate::feature::RECOVERY), ..self.clone() }
+        let rebuilt = if level >= crate::feature::RECOVERY { self.rebuilt } else { None };
+        Self { rebuilt, ..self.clone() }
     }
 
     /// Whether this is another cluster than the `former` one, and was rebuilt later.

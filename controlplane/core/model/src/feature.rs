@@ -171,7 +171,7 @@ pub const FEATURES: &[Feature] = &[
         is_written_by: |command| {
             let writes = |op: &TxnOp| matches!(op, TxnOp::Service { service, .. } if has_ports(service));
             matches!(command, Command::ConfigUpsert { entry, .. } if entry.level() >= SEVERAL_PORTS)
-                || matches!(command, Command::Register(one) if one.services.iter().any(|one| has_ports(&one.service)))
+                || registers_any(command, has_ports)
                 || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
         },
     },
@@ -333,7 +333,7 @@ fn uses_namespaces(command: &Command) -> bool {
         entry.document::<ServiceIntentions>().is_some_and(|entry| entry.names().any(is_new))
     }
     let writes = |op: &TxnOp| matches!(op, TxnOp::Service { service, .. } if !service.namespace.is_empty());
-    matches!(command, Command::Register(one) if one.services.iter().any(|one| !one.service.namespace.is_empty()))
+    registers_any(command, |service| !service.namespace.is_empty())
         || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
         || matches!(command, Command::IntentionUpsert(write) if is_new(&write.source) || is_new(&write.destination))
         || matches!(command, Command::Acl(op) if op.has_namespaces())
@@ -383,10 +383,10 @@ fn names_kind(command: &Command, kind: Kind) -> bool {
 
 /// Whether a command registers an upstream that the catalog shows without its type.
 fn writes_untyped(command: &Command) -> bool {
-    let has_one = |service: &Service| service.proxy.iter().flat_map(|proxy| &proxy.upstreams).any(|it| it.untyped);
+    let has_one =
+        |service: &Service| service.proxy.iter().flat_map(|proxy| &proxy.upstreams).any(|upstream| upstream.untyped);
     let writes = |op: &TxnOp| matches!(op, TxnOp::Service { service, .. } if has_one(service));
-    matches!(command, Command::Register(one) if one.services.iter().any(|one| has_one(&one.service)))
-        || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
+    registers_any(command, has_one) || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
 }
 
 /// Whether a service instance has several ports, or fields that came with them.
@@ -411,6 +411,12 @@ pub fn missing(command: &Command, level: u32) -> Option<&'static Feature> {
 fn missing_of<'a>(features: &'a [Feature], command: &Command, level: u32) -> Option<&'a Feature> {
     let command = if let Command::Once { command, .. } = command { command } else { command };
     features.iter().rev().find(|feature| feature.level > level && (feature.is_written_by)(command))
+}
+
+/// Whether the command is a registration with an instance that passes `test`.
+fn registers_any(command: &Command, test: impl Fn(&Service) -> bool) -> bool {
+    let Command::Register(registration) = command else { return false };
+    registration.services.iter().any(|instance| test(&instance.service))
 }
 
 #[cfg(test)]

@@ -161,7 +161,7 @@ impl Peering {
     /// The peer, unless the peering has not begun or has ended.
     #[must_use]
     pub fn peer(&self) -> Option<&Arc<PeerCluster>> {
-        self.cluster.as_ref().filter(|_| matches!(self.phase, Phase::Established(_)))
+        if matches!(self.phase, Phase::Established(_)) { self.cluster.as_ref() } else { None }
     }
 
     #[must_use]

@@ -82,11 +82,14 @@ pub fn covers(wide: &str, narrow: &str) -> bool {
 
 /// The item whose name covers a service most narrowly.
 pub fn closest<'a, T>(items: &'a [T], name: impl Fn(&T) -> &str, service: &str) -> Option<&'a T> {
-    let own = items.iter().find(|item| name(item) == service).filter(|_| !is_wildcard(service));
-    own.or_else(|| {
-        let covering = items.iter().filter(|item| covers(name(item), service));
-        covering.min_by_key(|item| (is_wildcard(name(item)), name(item) == ALL))
-    })
+    if !is_wildcard(service)
+        && let Some(exact) = items.iter().find(|item| name(item) == service)
+    {
+        return Some(exact);
+    }
+
+    let covering = items.iter().filter(|item| covers(name(item), service));
+    covering.min_by_key(|item| (is_wildcard(name(item)), name(item) == ALL))
 }
 
 /// A text that is not the name of a namespace.

@@ -62,10 +62,11 @@ pub struct Rules {
 pub fn host_name(text: &str) -> Option<String> {
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
     let is_label = |label: &str| {
-        (1..=63).contains(&label.len()) && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+        (1..=63).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
     // A resolver reads `2130706433` and `0x7f.1` as addresses.
-    let is_number = |label: &str| label.starts_with("0x") || label.bytes().all(|it| it.is_ascii_digit());
+    let is_number = |label: &str| label.starts_with("0x") || label.bytes().all(|byte| byte.is_ascii_digit());
     (name.len() <= 253 && name.split('.').all(is_label) && !name.rsplit('.').take(1).all(is_number)).then_some(name)
 }
 
@@ -203,8 +204,9 @@ impl Rules {
             let allowed = Vec::from_iter(self.list.iter().filter(|rule| rule.is_allowed).cloned());
             let covers =
                 |outer: &Pattern, inner: &Pattern| outer.contains(inner) || (!outer.is_name() && inner.is_name());
-            let is_exception =
-                |rule: &Rule| allowed.iter().any(|it| it.port == rule.port && covers(&it.pattern, &rule.pattern));
+            let is_exception = |rule: &Rule| {
+                allowed.iter().any(|other| other.port == rule.port && covers(&other.pattern, &rule.pattern))
+            };
             self.list.retain(is_exception);
         }
         self

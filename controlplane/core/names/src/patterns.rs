@@ -26,16 +26,21 @@ pub fn services_but(wildcard: &str, others: &[impl AsRef<str>], trust_domain: &s
     for (namespace, local) in others.iter().map(|name| namespace::split(name.as_ref())) {
         excluded.entry(namespace).or_default().push(escape(local).to_string());
     }
-    let of_namespaces = excluded.keys().filter(|_| wildcard == namespace::ALL).map(|name| name.len());
-    let lengths = excluded.values().flatten().map(String::len).chain(of_namespaces);
-    if lengths.clone().any(|length| length > 256) || lengths.sum::<usize>() > 16_384 {
+
+    let mut lengths: Vec<usize> = excluded.values().flatten().map(String::len).collect();
+    if wildcard == namespace::ALL {
+        lengths.extend(excluded.keys().map(|name| name.len()));
+    }
+    if lengths.iter().any(|length| *length > 256) || lengths.iter().sum::<usize>() > 16_384 {
         return service(wildcard, trust_domain);
     }
+
     let within =
         |namespace: &str| path(namespace, &name_but(excluded.get(namespace).into_iter().flatten().map(String::as_str)));
     if wildcard != namespace::ALL {
         return id(&within(namespace::split(wildcard).0), trust_domain);
     }
+
     let any = escape("*").to_string();
     let partly = excluded.iter().filter(|(_, names)| !names.contains(&any)).map(|(namespace, _)| within(namespace));
     let ways = Vec::from_iter(partly.chain([path(&name_but(excluded.keys().copied()), SEGMENT)]));

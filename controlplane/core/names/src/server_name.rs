@@ -66,7 +66,8 @@ impl Labels {
     pub fn resolve(self, is_service: impl Fn(&str) -> bool) -> String {
         let text = self.to_string();
         let (namespace, service) = namespace::split(&self.service);
-        let with_port = without_last_label(&text, namespace).ok().filter(|_| !self.port.is_empty()).map(str::to_owned);
+        let with_port =
+            if self.port.is_empty() { None } else { without_last_label(&text, namespace).ok().map(str::to_owned) };
         let with_subset = (!self.subset.is_empty()).then(|| format!("{}.{service}", self.subset));
         let mut longer = with_port.into_iter().chain(with_subset).map(|name| namespace::join(namespace, &name));
         longer.find(|name| is_service(name)).unwrap_or(self.service)

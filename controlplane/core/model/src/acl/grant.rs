@@ -76,7 +76,7 @@ impl Rules {
     pub(super) fn set_grant(&mut self, label: &str, is_prefix: bool, rule: GrantRule) {
         let rules = if is_prefix { &mut self.grant_prefixes } else { &mut self.grants };
         let place = rules.entry(label.to_owned()).or_insert(rule);
-        *place = std::cmp::max_by_key(*place, rule, |one| (one.policy, one.limit()));
+        *place = std::cmp::max_by_key(*place, rule, |rule| (rule.policy, rule.limit()));
     }
 
     /// The rule for the grants to a service: the exact one, else that of the longest prefix.

@@ -44,16 +44,17 @@ pub struct Identities {
 
 impl Identities {
     pub(crate) fn has_tap(&self) -> bool {
-        self.templates.iter().any(|it| it.template == Template::Tap.as_str())
+        self.templates.iter().any(|policy| policy.template == Template::Tap.as_str())
     }
 
     /// Whether an identity is that of a service outside the namespace `default`, or `weft/proxy`, which has the same
     /// feature level.
     pub(super) fn has_namespaces(&self) -> bool {
-        let named = self.templates.iter().filter(|it| Template::parse(&it.template).is_some_and(Template::needs_name));
-        let mut names = self.services.iter().map(|it| &it.service).chain(named.map(|it| &it.name));
+        let named =
+            self.templates.iter().filter(|policy| Template::parse(&policy.template).is_some_and(Template::needs_name));
+        let mut names = self.services.iter().map(|identity| &identity.service).chain(named.map(|policy| &policy.name));
         names.any(|name| name.contains('/') && is_service_identity(name))
-            || self.templates.iter().any(|it| it.template == Template::Proxy.as_str())
+            || self.templates.iter().any(|policy| policy.template == Template::Proxy.as_str())
     }
 
     /// Checks the service identities, node identities and templated policies. `owner` names their owner in error texts,

@@ -67,7 +67,8 @@ impl AclOp {
     pub fn has_namespaces(&self) -> bool {
         matches!(self, Self::TokenSet { token, .. } if token.identities.has_namespaces())
             || matches!(self, Self::RoleSet { role, .. } if role.identities.has_namespaces())
-            || matches!(self, Self::PolicySet { policy, .. } if Rules::parse(&policy.rules).is_ok_and(|it| it.has_namespaces()))
+            || matches!(self, Self::PolicySet { policy, .. }
+                if Rules::parse(&policy.rules).is_ok_and(|rules| rules.has_namespaces()))
     }
 
     /// Whether the operation writes the templated policy `weft/tap`.

@@ -73,7 +73,9 @@ impl HeaderModifiers {
     /// The changes of an outer entry and of an inner one, whose values win.
     #[must_use]
     pub(crate) fn merged(outer: Option<&Self>, inner: Option<&Self>) -> Option<Self> {
-        let (Some(outer), Some(inner)) = (outer, inner) else { return outer.or(inner).cloned() };
+        let Some(outer) = outer else { return inner.cloned() };
+        let Some(inner) = inner else { return Some(outer.clone()) };
+
         let mut merged = outer.clone();
         merged.add.extend(inner.add.clone());
         merged.set.extend(inner.set.clone());

@@ -27,7 +27,10 @@ impl InlineCertificate {
     pub fn sealed_key(&self) -> Option<(&str, &str)> {
         let key = self.private_key.reveal();
         // A key in PEM has several lines, whatever text precedes its block.
-        key.split_once(' ').filter(|_| key.starts_with("weft-sealed:") && !key.contains('\n'))
+        if !key.starts_with("weft-sealed:") || key.contains('\n') {
+            return None;
+        }
+        key.split_once(' ')
     }
 
     /// The entry with a sealed private key. The digest lets the history compare keys without opening them.

@@ -178,10 +178,14 @@ impl ConfigEntry {
     /// The entry as a cluster of this feature level stores it. Below [`CONSUL_FORMS`], each rule of an `http-route` has a match.
     #[must_use]
     pub fn for_level(self, level: u32) -> Self {
-        let Some(mut route) = self.document::<HttpRoute>().filter(|_| level < CONSUL_FORMS).cloned() else {
+        if level >= CONSUL_FORMS {
             return self;
-        };
-        route.rules.iter_mut().for_each(|rule| rule.matches = rule.effective_matches().to_vec());
+        }
+        let Some(mut route) = self.document::<HttpRoute>().cloned() else { return self };
+
+        for rule in &mut route.rules {
+            rule.matches = rule.effective_matches().to_vec();
+        }
         route.into()
     }
 

@@ -12,7 +12,8 @@ const PATCHES: u32 = 32;
 pub(super) fn exclude_all(of_consul: &str, of_envoy: &str) -> bool {
     let minors = envoy::OLDEST.minor..=envoy::NEWEST.minor;
     let mut envoys = minors.flat_map(|minor| (0..PATCHES).map(move |patch| [envoy::NEWEST.major, minor, patch]));
-    parse(CONSUL_VERSION).is_some_and(|(own, _)| excludes(of_consul, own)) || envoys.all(|it| excludes(of_envoy, it))
+    parse(CONSUL_VERSION).is_some_and(|(consul, _)| excludes(of_consul, consul))
+        || envoys.all(|envoy| excludes(of_envoy, envoy))
 }
 
 fn excludes(constraints: &str, version: Version) -> bool {
