@@ -73,7 +73,9 @@ impl Signer {
             Private::Ed25519(key) => json!({"kty": "OKP", "crv": "Ed25519", "x": number(key.public_key().as_ref())}),
             Private::Symmetric(secret) => json!({"kty": "oct", "k": number(secret)}),
         };
-        (jwk["kid"], jwk["use"], jwk["alg"]) = (json!(self.id), json!("sig"), json!(self.algorithm));
+        jwk["kid"] = json!(self.id);
+        jwk["use"] = json!("sig");
+        jwk["alg"] = json!(self.algorithm);
         jwk
     }
 

@@ -192,7 +192,8 @@ impl Rules {
     pub fn at_time(&self, now: u64) -> Self {
         let mut rules = self.clone();
         for rule in rules.list.iter_mut().filter(|rule| rule.until.is_some_and(|until| until <= now)) {
-            (rule.is_allowed, rule.until) = (false, None);
+            rule.is_allowed = false;
+            rule.until = None;
         }
         rules
     }

@@ -24,7 +24,8 @@ const ESCAPED: AsciiSet = {
     let mut set = NON_ALPHANUMERIC.union(AsciiSet::EMPTY);
     let mut kept = b"-_.~$&+,:;=@".as_slice();
     while let [byte, rest @ ..] = kept {
-        (set, kept) = (set.remove(*byte), rest);
+        set = set.remove(*byte);
+        kept = rest;
     }
     set
 };

@@ -12,7 +12,7 @@ use crate::state::State;
 use crate::view::StateView;
 
 /// The results of one operation of a transaction, or its error message.
-pub(crate) type OpOutcome = Result<Vec<TxnResult>, String>;
+pub(crate) type OpResult = Result<Vec<TxnResult>, String>;
 
 impl StateView<'_> {
     /// Runs a read-only transaction. Write operations fail.
@@ -25,7 +25,7 @@ impl StateView<'_> {
 }
 
 /// Combines the results of all operations of a transaction, or the errors if any operation failed.
-pub(crate) fn gather(outcomes: impl Iterator<Item = OpOutcome>) -> TxnOutcome {
+pub(crate) fn gather(outcomes: impl Iterator<Item = OpResult>) -> TxnOutcome {
     let mut results = Vec::new();
     let mut errors = Vec::new();
     for (op, outcome) in outcomes.enumerate() {
@@ -38,7 +38,7 @@ pub(crate) fn gather(outcomes: impl Iterator<Item = OpOutcome>) -> TxnOutcome {
 }
 
 impl State {
-    fn read_op(&self, op: &TxnOp) -> OpOutcome {
+    fn read_op(&self, op: &TxnOp) -> OpResult {
         let not_read_only = || Err("a read-only transaction cannot contain a write operation".to_owned());
         match op {
             TxnOp::Kv(op) if !op.verb.is_write() => self.read_kv(op),
@@ -54,7 +54,7 @@ impl State {
 
     /// Runs a KV operation that reads keys or checks a condition. A successful check returns its entry without the
     /// value. Write operations do nothing here.
-    pub(crate) fn read_kv(&self, op: &KvOp) -> OpOutcome {
+    pub(crate) fn read_kv(&self, op: &KvOp) -> OpResult {
         let key = &op.key;
         let found = self.kv.entries.get(key);
 
@@ -117,18 +117,18 @@ impl State {
         self.nodes.get(self.derived.node_ids.get(&node.id)?)
     }
 
-    pub(crate) fn read_node(&self, node: &Node) -> OpOutcome {
+    pub(crate) fn read_node(&self, node: &Node) -> OpResult {
         let found = self.find_node(node).cloned();
         found.map(|node| vec![TxnResult::Node(node)]).ok_or_else(|| format!("node {:?} doesn't exist", node.name))
     }
 
-    pub(crate) fn read_service(&self, node: &NodeName, id: &ServiceId) -> OpOutcome {
+    pub(crate) fn read_service(&self, node: &NodeName, id: &ServiceId) -> OpResult {
         let found = self.services.get(&(node.clone(), id.clone())).cloned();
         let result = found.map(|service| vec![TxnResult::Service { node: node.clone(), service }]);
         result.ok_or_else(|| format!("service {id:?} on node {node:?} doesn't exist"))
     }
 
-    pub(crate) fn read_check(&self, node: &NodeName, id: &CheckId) -> OpOutcome {
+    pub(crate) fn read_check(&self, node: &NodeName, id: &CheckId) -> OpResult {
         let found = self.checks.get(&(node.clone(), id.clone())).cloned();
         let result = found.map(|check| vec![TxnResult::Check(check)]);
         result.ok_or_else(|| format!("check {id:?} on node {node:?} doesn't exist"))

@@ -76,7 +76,8 @@ impl<'a> Reader<'a> {
             return Err(Error::new(&"recursion limit exceeded"));
         }
         self.open.push(closing);
-        (self.at, self.is_empty) = (self.at + 1, true);
+        self.at += 1;
+        self.is_empty = true;
         Ok(())
     }
 
@@ -177,7 +178,8 @@ impl Source for Reader<'_> {
             return Err(Error::new(&"more items than the type has"));
         }
         self.open.pop();
-        (self.at, self.is_empty) = (self.at + 1, false);
+        self.at += 1;
+        self.is_empty = false;
         Ok(())
     }
 }

@@ -239,18 +239,22 @@ impl Source for Lenient<'_> {
     }
 
     fn advance(&mut self) -> Result<bool, Error> {
-        (self.converted, self.fault, self.is_read) = (None, None, false);
+        self.converted = None;
+        self.fault = None;
+        self.is_read = false;
         self.place.truncate(self.open.len().saturating_sub(1));
 
         let Some(next) = self.open.last_mut().and_then(|open| open.contents.next()) else { return Ok(false) };
         self.place.push(next.step);
-        (self.name, self.value) = (next.name, next.value);
+        self.name = next.name;
+        self.value = next.value;
         Ok(true)
     }
 
     fn close(&mut self) -> Result<(), Error> {
         self.open.pop();
-        (self.fault, self.is_read) = (None, false);
+        self.fault = None;
+        self.is_read = false;
         self.place.truncate(self.open.len());
         Ok(())
     }

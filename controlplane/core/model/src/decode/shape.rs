@@ -49,7 +49,8 @@ impl Source for Probe<'_> {
                 return Ok(Token::List(None));
             }
             (Hint::Map | Hint::Struct(..), Some((key, rest))) => {
-                (self.key, self.path) = (Some(*key), rest);
+                self.key = Some(*key);
+                self.path = rest;
                 return Ok(Token::Map(None));
             }
 

@@ -33,7 +33,8 @@ impl ServiceDefinition {
 
         if !namespace::is_default(&own) {
             let local = |text: &str| namespace::split(&join(&own, text)).1.to_owned();
-            (self.name, self.id) = (local(self.name.as_str()).into(), local(&self.id));
+            self.name = local(self.name.as_str()).into();
+            self.id = local(&self.id);
         }
         own
     }

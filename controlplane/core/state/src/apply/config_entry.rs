@@ -12,7 +12,7 @@ use super::Txn;
 use super::canary::concerns_canary;
 use super::chains::Chains;
 use crate::State;
-use crate::ops::OpOutcome;
+use crate::ops::OpResult;
 
 /// The kinds of the entries that a canary derives.
 const DERIVED: [Kind; 2] = [Kind::ServiceRouter, Kind::ServiceSplitter];
@@ -42,7 +42,7 @@ impl Txn {
 
     /// Runs one config operation of a transaction. It fails if its compare-and-set index is stale. Whether the entries
     /// fit together is checked later, by [`Txn::finish_config_ops`].
-    pub(super) fn config_op(&mut self, op: &ConfigOp) -> OpOutcome {
+    pub(super) fn config_op(&mut self, op: &ConfigOp) -> OpResult {
         let stale = |verb: &str, kind: Kind, name: &str| {
             Err(format!("failed to {verb} config entry {}/{name}, {StaleIndex}", kind.as_str()))
         };
@@ -204,7 +204,8 @@ impl Txn {
     pub(super) fn set_create_index(&mut self, kind: Kind, name: &str, create_index: u64) {
         let stored = self.state.config.get_mut(&(kind, name.to_owned()));
         if let Some(stored) = stored.filter(|stored| stored.create_index != create_index) {
-            (stored.create_index, stored.modify_index) = (create_index, self.index);
+            stored.create_index = create_index;
+            stored.modify_index = self.index;
             self.touch_config(kind, name);
         }
     }

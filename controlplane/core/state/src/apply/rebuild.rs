@@ -64,7 +64,8 @@ impl State {
         let members = members.flat_map(|name| [Feed::Primary(name.clone()), Feed::Instances(Origin::Datacenter(name))]);
         let peers = StateView::new(self).peers().into_keys().map(|name| Feed::Instances(Origin::Peer(name)));
         self.recovery.awaited = members.chain(peers).collect();
-        (self.recovery.rebuilt, self.recovery.has_older_peerings) = (Some(now), false);
+        self.recovery.rebuilt = Some(now);
+        self.recovery.has_older_peerings = false;
 
         let tables = &mut self.federation;
         tables.cursors.clear();

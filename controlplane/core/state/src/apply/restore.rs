@@ -208,7 +208,8 @@ impl State {
 
         // The new `floor` replaces the KV tombstones of the restored state and of the replaced one.
         self.kv.graves = OrdMap::new();
-        (self.kv.index, self.kv.floor) = (index, index);
+        self.kv.index = index;
+        self.kv.floor = index;
 
         // Readers of data that the restore removes must also see a higher index.
         let former_instances = former.services.keys().map(|(node, id)| Topic::Instance(node.clone(), id.clone()));

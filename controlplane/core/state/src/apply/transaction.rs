@@ -10,7 +10,7 @@ use weft_model::txn::{CatalogVerb, TxnOutcome};
 use weft_model::{ApplyError, KvOp, NodeName, Reply, TxnError, TxnOp};
 
 use super::Txn;
-use crate::ops::{OpOutcome, gather, without_value};
+use crate::ops::{OpResult, gather, without_value};
 
 impl Txn {
     pub(super) fn transaction(&mut self, ops: &[TxnOp]) -> Reply {
@@ -71,7 +71,7 @@ impl Txn {
         }
     }
 
-    fn try_op(&mut self, op: &TxnOp) -> OpOutcome {
+    fn try_op(&mut self, op: &TxnOp) -> OpResult {
         match op {
             TxnOp::Kv(op) => self.kv_op(op),
             TxnOp::Node { verb, node } => self.node_op(*verb, node),
@@ -82,7 +82,7 @@ impl Txn {
         }
     }
 
-    fn kv_op(&mut self, op: &KvOp) -> OpOutcome {
+    fn kv_op(&mut self, op: &KvOp) -> OpResult {
         if !op.verb.is_write() {
             return self.state.read_kv(op);
         }
@@ -102,7 +102,7 @@ impl Txn {
         Ok(self.state.kv.entries.get(key).map(|entry| without_value(key, entry)).into_iter().collect())
     }
 
-    fn node_op(&mut self, verb: CatalogVerb, node: &Node) -> OpOutcome {
+    fn node_op(&mut self, verb: CatalogVerb, node: &Node) -> OpResult {
         let stale = |what: &str| Err(format!("failed to {what} node {:?}, {StaleIndex}", node.name));
         let modify_index = self.state.nodes.get(&node.name).map(|node| node.modify_index);
         match verb {
@@ -120,7 +120,7 @@ impl Txn {
 
     /// Reads, writes or deletes a service instance in a transaction. Returns the stored instance, or nothing after a
     /// deletion. A compare-and-set with index 0 requires that the instance does not exist.
-    fn service_op(&mut self, verb: CatalogVerb, node: &NodeName, service: &Service) -> OpOutcome {
+    fn service_op(&mut self, verb: CatalogVerb, node: &NodeName, service: &Service) -> OpResult {
         let mut service = service.clone();
         if service.id.is_empty() {
             service.id = service.name.as_str().into();
@@ -151,7 +151,7 @@ impl Txn {
 
     /// Reads, writes or deletes a health check in a transaction. Returns the stored check, or nothing after a deletion.
     /// A compare-and-set with index 0 requires that the check does not exist.
-    fn check_op(&mut self, verb: CatalogVerb, check: &Check) -> OpOutcome {
+    fn check_op(&mut self, verb: CatalogVerb, check: &Check) -> OpResult {
         let mut check = check.clone();
         if check.id.is_empty() {
             check.id = check.name.as_str().into();

@@ -24,7 +24,8 @@ impl Renumbering {
     }
 
     fn apply<T>(&self, row: &mut Indexed<T>) {
-        (row.create_index, row.modify_index) = (self.of(row.create_index).max(1), self.of(row.modify_index).max(1));
+        row.create_index = self.of(row.create_index).max(1);
+        row.modify_index = self.of(row.modify_index).max(1);
     }
 }
 

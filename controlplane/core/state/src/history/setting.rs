@@ -211,7 +211,9 @@ impl State {
                 let Some(ca) = self.ca.as_mut().map(|ca| Arc::make_mut(&mut ca.value)) else { return };
                 if let Some(position) = ca.roots.iter().position(|root| Some(root) == ca.newest_root()) {
                     let root = &mut ca.roots[position];
-                    (root.id, root.name, root.not_after) = (id.clone(), name.clone(), *not_after);
+                    root.id = id.clone();
+                    root.name = name.clone();
+                    root.not_after = *not_after;
                 }
             }
 

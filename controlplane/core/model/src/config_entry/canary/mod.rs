@@ -226,7 +226,8 @@ impl Canary {
 
 impl Entry for Canary {
     fn normalize(&mut self) {
-        (self.progress, self.promotions) = (None, Vec::new());
+        self.progress = None;
+        self.promotions = Vec::new();
         self.steps.iter_mut().for_each(|weight| *weight = (*weight * 100.0).round() / 100.0);
     }
 
