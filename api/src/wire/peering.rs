@@ -1,6 +1,5 @@
 //! The JSON of peerings, and the mark on rows that were imported from a peer. No secret is part of it.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -15,10 +14,22 @@ use weft_model::{Datacenter, ServiceName, Timestamp, rfc3339};
 use weft_names::server_name;
 use weft_state::StateView;
 
-use super::or_default;
+use super::{OpenEnum, or_default};
 
 /// For how long after its establishment a peering without a stream is not called failing.
 const ESTABLISHING_MAX: Duration = Duration::from_secs(10);
+
+/// The state of a peering, as Consul's API names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum PeeringState {
+    Pending,
+    Establishing,
+    Active,
+    Failing,
+    Deleting,
+    Terminated,
+}
 
 /// What the state knows about a peering.
 pub(crate) struct StoredPeering {
@@ -36,7 +47,7 @@ pub struct PeeringRow {
     pub deleted_at: Option<String>,
     #[serde(skip_serializing_if = "Meta::is_empty", deserialize_with = "or_default")]
     pub meta: Meta,
-    pub state: Cow<'static, str>,
+    pub state: OpenEnum<PeeringState>,
     #[serde(rename = "PeerID", skip_serializing_if = "Option::is_none")]
     pub peer_id: Option<String>,
     #[serde(rename = "PeerCAPems", skip_serializing_if = "BTreeSet::is_empty", skip_deserializing)]
@@ -113,7 +124,10 @@ impl StoredPeering {
                 last_heartbeat: stream.last_heartbeat.map(rfc3339),
                 last_receive: stream.last_receive.map(rfc3339),
                 last_send: stream.last_send.map(rfc3339),
-                last_error: stream.error.map(|(_, why)| why).filter(|_| matches!(state, "FAILING" | "DELETING")),
+                last_error: stream
+                    .error
+                    .map(|(_, why)| why)
+                    .filter(|_| matches!(state, PeeringState::Failing | PeeringState::Deleting)),
             },
             create_index,
             modify_index,
@@ -125,17 +139,17 @@ impl StoredPeering {
     }
 }
 
-fn state(phase: Phase, stream: &StreamStatus, now: Timestamp) -> &'static str {
+fn state(phase: Phase, stream: &StreamStatus, now: Timestamp) -> PeeringState {
     match phase {
-        Phase::Pending => "PENDING",
-        Phase::Established(_) if stream.working > 0 => "ACTIVE",
+        Phase::Pending => PeeringState::Pending,
+        Phase::Established(_) if stream.working > 0 => PeeringState::Active,
         Phase::Established(at) => {
             let last_event = stream.error.as_ref().map(|(failed, _)| *failed).max(stream.last_heartbeat);
             let is_new = now.since(at) < ESTABLISHING_MAX && last_event.is_none_or(|event| event < at);
-            if is_new { "ESTABLISHING" } else { "FAILING" }
+            if is_new { PeeringState::Establishing } else { PeeringState::Failing }
         }
-        Phase::Deleting(_) => "DELETING",
-        Phase::Terminated => "TERMINATED",
+        Phase::Deleting(_) => PeeringState::Deleting,
+        Phase::Terminated => PeeringState::Terminated,
     }
 }
 

@@ -9,7 +9,7 @@ use weft_api::wire::canary::CanaryRow;
 use weft_api::wire::datacenters::Overview;
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::operator::StateAnswer;
-use weft_api::wire::peering::PeeringRow;
+use weft_api::wire::peering::{PeeringRow, PeeringState};
 use weft_api::wire::prove::{ProofResult, ProofsRow};
 use weft_api::wire::topology::{ServiceRow, Topology};
 use weft_model::ServiceName;
@@ -368,9 +368,12 @@ fn quoted_command(problem: &str) -> Option<&str> {
 
 pub(super) fn peers(peerings: &[PeeringRow]) -> Option<Part> {
     // A peering is pending until the other side has used its token.
-    let established = Vec::from_iter(peerings.iter().filter(|peering| peering.state != "PENDING"));
+    let established = Vec::from_iter(peerings.iter().filter(|peering| !peering.state.is(PeeringState::Pending)));
     let lost = Vec::from_iter(
-        established.iter().filter(|peering| peering.state != "ACTIVE").map(|peering| peering.name.clone()),
+        established
+            .iter()
+            .filter(|peering| !peering.state.is(PeeringState::Active))
+            .map(|peering| peering.name.clone()),
     );
     (!established.is_empty()).then(|| Part::counting(established.len(), "active", &lost, "weft peering list"))
 }
