@@ -11,7 +11,7 @@ use weft_state::{Instance, StateView};
 
 use super::fix::{Document, Field};
 use super::{Case, instances, placed, proxy};
-use crate::diagnosis::report::{Outcome, Step};
+use crate::diagnosis::report::{Cause, Outcome, Step};
 use crate::explain::Question;
 use crate::patch::Patch;
 
@@ -23,10 +23,11 @@ pub fn called_name(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &S
     let sidecars = view.connect_instances(from);
     let mut names = sidecars.iter().flat_map(upstreams).map(|upstream| &upstream.destination_name);
     if names.clone().any(|name| name == to)
-        || sidecars.iter().any(|one| effective::is_transparent(view, &one.service.value))
+        || sidecars.iter().any(|sidecar| effective::is_transparent(view, &sidecar.service.value))
     {
         return None;
     }
+
     let leads = |name: &&ServiceName| {
         let chain = mesh.chain(view, name);
         chain.value.requests.iter().flat_map(|routing| routing.all_targets()).any(|target| target.service == *to)
@@ -34,6 +35,7 @@ pub fn called_name(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &S
     names.find(leads).cloned()
 }
 
+/// Checks that the caller has proxies, that they are connected, and that they have an upstream for the call.
 pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     let Question { from, to, peer, .. } = case.question;
     let proxies = case.callers();
@@ -43,24 +45,33 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     if !case.reads(from) {
         return vec![super::hidden_side(case, from)];
     }
+
     if proxies.is_empty() {
-        let is_native = case.view.instances(from).iter().any(|one| one.service.value.native);
-        let native = is_native.then(|| Step::note(format!("{from} is Connect-native: it has no sidecar")));
-        return vec![native.unwrap_or_else(|| instances::without_sidecar(case, from))];
+        if case.view.instances(from).iter().any(|instance| instance.service.value.native) {
+            return vec![Step::note(format!("{from} is Connect-native: it has no sidecar"))];
+        }
+        return vec![instances::without_sidecar(case, from)];
     }
-    let is_own = |resource: &str| resource.contains(&format!("{to}:")) || resource.contains("outbound_listener");
-    let mut steps = instances::streams(case, from, &proxies, &is_own);
-    if !proxies.iter().all(|one| case.is_away(one)) {
-        // The call in question may come from another instance.
-        steps.iter_mut().filter(|step| step.code == "proxy-away").for_each(|step| step.outcome = Outcome::Unknown);
+
+    let is_needed = |resource: &str| resource.contains(&format!("{to}:")) || resource.contains("outbound_listener");
+    let mut steps = instances::streams(case, from, &proxies, &is_needed);
+    if !proxies.iter().all(|proxy| case.is_away(proxy)) {
+        // A disconnected proxy is not certainly the cause, because the call may come from a connected one.
+        for step in steps.iter_mut().filter(|step| step.has_cause(Cause::ProxyAway)) {
+            step.outcome = Outcome::Unknown;
+        }
     }
-    let needs_upstream = |one: &&Instance| {
-        let own = &one.service.value;
-        own.kind == ServiceKind::ConnectProxy && !effective::is_transparent(case.view, own) && case.sees(one)
+
+    let lacks_upstream = |proxy: &&Instance| {
+        let registration = &proxy.service.value;
+        let needs_upstream =
+            registration.kind == ServiceKind::ConnectProxy && !effective::is_transparent(case.view, registration);
+        needs_upstream && case.sees(proxy) && case.upstream(proxy).is_none()
     };
-    match proxies.iter().filter(needs_upstream).find(|one| case.upstream(one).is_none()) {
-        Some(sidecar) => steps.push(without_upstream(case, sidecar, &proxies)),
-        None => steps.extend(address(case).map(|address| Step::passed(format!("{from} calls {to} at {address}")))),
+    if let Some(sidecar) = proxies.iter().find(lacks_upstream) {
+        steps.push(without_upstream(case, sidecar, &proxies));
+    } else if let Some(address) = address(case) {
+        steps.push(Step::passed(format!("{from} calls {to} at {address}")));
     }
     steps
 }
@@ -68,7 +79,7 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
 /// The local address of the upstream.
 pub(super) fn address(case: &Case<'_>) -> Option<String> {
     let proxies = case.callers();
-    let (_, upstream) = proxies.iter().filter(|one| case.sees(one)).find_map(|one| case.upstream(one))?;
+    let (_, upstream) = proxies.iter().filter(|proxy| case.sees(proxy)).find_map(|proxy| case.upstream(proxy))?;
     match (upstream.local_bind_address.as_str(), upstream.local_bind_port) {
         (_, 0) => Some(upstream.local_bind_socket_path.clone()).filter(|path| !path.is_empty()),
         (host, port) => Some(instances::address(host, port)),
@@ -79,46 +90,30 @@ fn upstreams(sidecar: &Instance) -> &[Upstream] {
     sidecar.service.value.proxy.as_ref().map_or(&[], |proxy| &proxy.upstreams)
 }
 
+/// Explains why a sidecar has no upstream for the call, and proposes to correct a misspelt one or to add one.
 fn without_upstream(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) -> Step {
     let Question { to, port, place, .. } = case.question;
+    if place.is_none() && leads_nowhere(case, to) {
+        return instances::without_sidecar(case, to);
+    }
+
     let document = Document::Registration(sidecar);
     let with_port =
         port.filter(|port| !port.is_empty()).map(|port| format!(" with the port {port}")).unwrap_or_default();
     let lacks = format!("{} has no upstream {to}{with_port}", placed(sidecar));
-    let is_unknown = |name: &ServiceName| {
-        let kinds = [Kind::ServiceResolver, Kind::ServiceSplitter, Kind::ServiceRouter];
-        case.reads(name)
-            && case.is_unknown(name)
-            && kinds.iter().all(|kind| case.view.entry_in_effect(*kind, name.as_str()).is_none())
-    };
-    if place.is_none() && is_unknown(to) {
-        return instances::without_sidecar(case, to);
-    }
-    let is_misspelt = |upstream: &Upstream| {
-        let name = &upstream.destination_name;
-        let is_local = upstream.destination_peer.is_empty() && upstream.datacenter.is_empty();
-        let is_near = spelling_hint(name.local(), [to.local()].into_iter()).is_some();
-        upstream.destination_type == DestinationType::Service && is_local && is_near && is_unknown(name)
-    };
-    if let Some(at) = upstreams(sidecar).iter().position(is_misspelt) {
+
+    if let Some(at) = upstreams(sidecar).iter().position(|upstream| is_misspelt(case, upstream)) {
         let message =
             format!("{lacks}, but one for {}, which is not registered", upstreams(sidecar)[at].destination_name);
-        let step = Step::failed("upstream-typo", message, format!("Did you mean {to}?"));
-        return case.with_fix(
-            step,
-            document,
-            &Patch::set(format!("/Proxy/Upstreams/{at}/DestinationName"), reference(case, to)),
-        );
+        let step = Step::failed(Cause::UpstreamTypo, message, format!("Did you mean {to}?"));
+        let patch = Patch::set(format!("/Proxy/Upstreams/{at}/DestinationName"), reference(case, to));
+        return case.with_fix(step, document, &patch);
     }
     if upstreams(sidecar).iter().any(|upstream| upstream.destination_type != DestinationType::Service) {
         return Step::unknown(lacks, "Add one, unless a prepared query among its upstreams leads there.");
     }
-    let of_replica = replicas.iter().filter_map(|one| Some(case.upstream(one)?.1.local_bind_port));
-    let neighbours = case.view.node_services(&sidecar.node.value.name);
-    let bound = neighbours.iter().flat_map(|one| &one.value.proxy).flat_map(|proxy| &proxy.upstreams);
-    let ports = neighbours.iter().flat_map(|one| one.value.port_numbers());
-    let used: Vec<_> = bound.map(|upstream| upstream.local_bind_port).chain(ports).chain([0]).collect();
-    let local = of_replica.chain(FIRST_PORT..u16::MAX).find(|port| !used.contains(port)).unwrap_or(FIRST_PORT);
+
+    let local = free_local_port(case, sidecar, replicas);
     let mut upstream = json!({"DestinationName": reference(case, to), "LocalBindPort": local});
     match place {
         Some(Origin::Datacenter(name)) => upstream["Datacenter"] = json!(name),
@@ -128,8 +123,45 @@ fn without_upstream(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) 
     if let Some(port) = port {
         upstream["DestinationPort"] = port.into();
     }
+
     let advice = format!("Add it, and let the application call 127.0.0.1:{local}, or put in the port that it calls.");
-    case.with_fix(Step::failed("no-upstream", lacks, advice), document, &Patch::insert("/Proxy/Upstreams/-", upstream))
+    case.with_fix(
+        Step::failed(Cause::NoUpstream, lacks, advice),
+        document,
+        &Patch::insert("/Proxy/Upstreams/-", upstream),
+    )
+}
+
+/// Whether the reader can tell that a name has neither instances nor config entries that route its calls.
+fn leads_nowhere(case: &Case<'_>, name: &ServiceName) -> bool {
+    let kinds = [Kind::ServiceResolver, Kind::ServiceSplitter, Kind::ServiceRouter];
+    case.reads(name)
+        && case.is_unknown(name)
+        && kinds.iter().all(|kind| case.view.entry_in_effect(*kind, name.as_str()).is_none())
+}
+
+/// Whether an upstream names an unknown local service that is spelt almost like the called one.
+fn is_misspelt(case: &Case<'_>, upstream: &Upstream) -> bool {
+    let name = &upstream.destination_name;
+    let is_local = upstream.destination_peer.is_empty() && upstream.datacenter.is_empty();
+    let is_near = spelling_hint(name.local(), [case.question.to.local()].into_iter()).is_some();
+    upstream.destination_type == DestinationType::Service && is_local && is_near && leads_nowhere(case, name)
+}
+
+/// A port for a new upstream that no registration on the sidecar's node uses. A port that a replica uses for the same
+/// upstream is preferred.
+fn free_local_port(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) -> u16 {
+    let mut used = Vec::new();
+    for neighbour in case.view.node_services(&sidecar.node.value.name) {
+        used.extend(neighbour.value.port_numbers());
+        if let Some(proxy) = &neighbour.value.proxy {
+            used.extend(proxy.upstreams.iter().map(|upstream| upstream.local_bind_port));
+        }
+    }
+
+    let preferred =
+        replicas.iter().filter_map(|replica| case.upstream(replica)).map(|(_, upstream)| upstream.local_bind_port);
+    preferred.chain(FIRST_PORT..u16::MAX).find(|port| *port != 0 && !used.contains(port)).unwrap_or(FIRST_PORT)
 }
 
 /// A name that means the same service in the documents of all namespaces.
@@ -140,17 +172,22 @@ pub(super) fn reference(case: &Case<'_>, name: &ServiceName) -> String {
 /// What one proxy of the caller lacks for the call.
 pub(super) fn resources(case: &Case<'_>) -> Option<Step> {
     let held = case.seen.resources.as_ref().filter(|held| held.connected)?;
-    let registered = case.callers().iter().find_map(|one| Some(names::upstream(case.upstream(one)?.1)));
+    let registered = case.callers().iter().find_map(|sidecar| Some(names::upstream(case.upstream(sidecar)?.1)));
     let id = registered.unwrap_or_else(|| case.question.to.to_string());
-    let omitted = held.omitted_upstreams.get(&id).map(|reason| proxy::omitted(&id, reason));
+    if let Some(reason) = held.omitted_upstreams.get(&id) {
+        return Some(proxy::omitted(&id, reason));
+    }
+
     let now = rfc3339(weft_model::Timestamp(case.seen.now.seconds() * 1_000_000_000));
+    let certificates = proxy::certificates(&held.resources, &Value::Null, &now);
+    if certificates.outcome == Outcome::Failed {
+        return Some(certificates);
+    }
+
+    // An empty cluster proves nothing, because it may belong to a route that the call does not take.
     let wanted = held.upstreams.iter().filter(|upstream| upstream.id == id);
-    // The clusters include those of routes that the call does not take.
-    let of_upstream =
-        wanted.flat_map(|one| proxy::resources(one, &held.resources)).filter(|it| it.code != "no-endpoint");
-    let mut all =
-        omitted.into_iter().chain([proxy::certificates(&held.resources, &Value::Null, &now)]).chain(of_upstream);
-    all.find(|step| step.outcome == Outcome::Failed)
+    let mut steps = wanted.flat_map(|upstream| proxy::resources(upstream, &held.resources));
+    steps.find(|step| step.outcome == Outcome::Failed && !step.has_cause(Cause::NoEndpoint))
 }
 
 impl<'a> Case<'a> {
@@ -163,16 +200,20 @@ impl<'a> Case<'a> {
             "" => Origin::Datacenter(upstream.datacenter.clone()),
             peer => Origin::Peer(peer.to_owned()),
         };
+
         let wanted = upstreams(sidecar).iter().enumerate().filter(|(_, upstream)| {
             upstream.destination_type == DestinationType::Service
                 && upstream.destination_name == *to
                 && place.is_none_or(|place| *place == place_of(upstream))
                 && port.is_none_or(|port| upstream.destination_port.eq_ignore_ascii_case(port))
         });
-        let is_explained =
-            |one: &Upstream| self.explanation.legs().any(|leg| leg.call.target.port == one.destination_port);
-        wanted.min_by_key(|(_, one)| {
-            (!one.destination_peer.is_empty(), place_of(one) != Origin::Datacenter(local.clone()), !is_explained(one))
+
+        // Of several matches, prefer one in this cluster, then in this datacenter, then to the explained port.
+        wanted.min_by_key(|(_, upstream)| {
+            let is_at_peer = !upstream.destination_peer.is_empty();
+            let is_remote = place_of(upstream) != Origin::Datacenter(local.clone());
+            let is_explained = self.explanation.legs().any(|leg| leg.call.target.port == upstream.destination_port);
+            (is_at_peer, is_remote, !is_explained)
         })
     }
 
@@ -188,8 +229,8 @@ impl<'a> Case<'a> {
             self.field(Document::Entry(Kind::ServiceDefaults, from), &format!("/UpstreamConfig/{place}/{name}"))
         };
         let overriding = || {
-            let all = self.view.service_defaults(from.as_str())?.upstream_config?.overrides;
-            central(&format!("Overrides/{}", all.iter().position(|one| one.name == to.as_str())?))
+            let overrides = self.view.service_defaults(from.as_str())?.upstream_config?.overrides;
+            central(&format!("Overrides/{}", overrides.iter().position(|upstream| upstream.name == to.as_str())?))
         };
         self.upstream_field(sidecar, &format!("Config/{name}")).or_else(overriding).or_else(|| central("Defaults"))
     }

@@ -29,14 +29,15 @@ impl CallCounts {
     /// The requests, or for TCP the connections.
     pub(super) fn calls(&self) -> u32 {
         let connections = self.connections.saturating_add(self.without_endpoint).saturating_add(self.overflows);
-        (if self.requests > 0 { self.requests.saturating_add(self.unanswered) } else { connections })
-            .max(self.grpc_errors)
+        let calls = if self.requests > 0 { self.requests.saturating_add(self.unanswered) } else { connections };
+        calls.max(self.grpc_errors)
     }
 
     pub(super) fn errors(&self) -> u32 {
         let of_connections = self.connect_failures.saturating_add(self.without_endpoint).saturating_add(self.overflows);
-        (if self.requests > 0 { self.server_errors.saturating_add(self.unanswered) } else { of_connections })
-            .max(self.grpc_errors)
+        let errors =
+            if self.requests > 0 { self.server_errors.saturating_add(self.unanswered) } else { of_connections };
+        errors.max(self.grpc_errors)
     }
 
     /// A status such as 404 is an ordinary answer, unless all requests get one.
@@ -67,7 +68,7 @@ impl ClusterOutcomes {
         self.samples.first().filter(|sample| sample.until >= changed)
     }
 
-    /// The newest report, if it has a symptom that is not the rest of a fault which has ended.
+    /// The newest report, if it shows a symptom that is not just left over from a fault that has ended.
     pub(super) fn showing(&self, changed: u64, symptom: Symptom) -> Option<&Sample> {
         let latest = self.latest(changed).filter(|sample| symptom(&sample.counts) > 0)?;
         let is_total = |sample: &Sample| symptom(&sample.counts) >= sample.counts.calls();
@@ -88,9 +89,14 @@ impl Sample {
 }
 
 /// The first series with a symptom, and the share of its calls that have it.
-pub(super) fn find<'a>(all: &'a [Series<'a>], changed: u64, symptom: Symptom) -> Option<(&'a Series<'a>, String)> {
-    all.iter().find_map(|one| {
-        one.cluster.showing(changed, symptom).map(|sample| (one, sample.share(symptom(&sample.counts))))
+pub(super) fn find<'a>(
+    candidates: &'a [Series<'a>],
+    changed: u64,
+    symptom: Symptom,
+) -> Option<(&'a Series<'a>, String)> {
+    candidates.iter().find_map(|series| {
+        let sample = series.cluster.showing(changed, symptom)?;
+        Some((series, sample.share(symptom(&sample.counts))))
     })
 }
 
@@ -116,25 +122,43 @@ pub fn refusals_due(seen: &Observations) -> Option<Duration> {
 }
 
 pub(super) fn reports<'a>(case: &Case<'a>, proxy: &Instance) -> Option<&'a ProxyOutcomes> {
-    case.seen.outcomes.iter().find(|one| one.id == proxy.service.value.id && one.node == proxy.node.value.name)
+    case.seen.outcomes.iter().find(|report| report.id == proxy.service.value.id && report.node == proxy.node.value.name)
 }
 
 /// How long a proxy has been silent, if it has missed two reports since the question. One that has just started has not.
 pub(super) fn silence(case: &Case<'_>, proxy: &Instance) -> Option<Duration> {
-    let last = reports(case, proxy).filter(|_| case.seen.unreported.is_empty())?;
-    (last.age.min(case.seen.waited) > last.interval.max(weft_mesh::report_interval::USUAL_INTERVAL) * 2)
-        .then_some(last.age)
+    if !case.seen.unreported.is_empty() {
+        return None;
+    }
+
+    let last = reports(case, proxy)?;
+    let interval = last.interval.max(weft_mesh::report_interval::USUAL_INTERVAL);
+    (last.age.min(case.seen.waited) > interval * 2).then_some(last.age)
 }
 
+/// The reports of these proxies about the clusters whose names `is_wanted` selects.
 fn series<'a>(case: &Case<'a>, proxies: &[Instance], is_wanted: impl Fn(&Instance, &str) -> bool) -> Vec<Series<'a>> {
-    let mut all = Vec::new();
-    for proxy in proxies.iter().filter(|one| case.sees(one) && !case.is_away(one)) {
-        let clusters = reports(case, proxy).into_iter().flat_map(|reports| &reports.clusters);
-        all.extend(
-            clusters.filter(|one| is_wanted(proxy, &one.name)).map(|cluster| Series { proxy: proxy.clone(), cluster }),
-        );
+    let mut selected = Vec::new();
+    for proxy in proxies.iter().filter(|proxy| case.sees(proxy) && !case.is_away(proxy)) {
+        let Some(reports) = reports(case, proxy) else { continue };
+        for cluster in &reports.clusters {
+            if is_wanted(proxy, &cluster.name) {
+                selected.push(Series { proxy: proxy.clone(), cluster });
+            }
+        }
     }
-    all
+    selected
+}
+
+impl Series<'_> {
+    /// The age of the newest report with calls.
+    fn age(&self) -> Duration {
+        self.cluster.samples.first().map_or(Duration::MAX, |sample| sample.age)
+    }
+
+    fn has_requests(&self) -> bool {
+        self.cluster.samples.first().is_some_and(|sample| sample.counts.requests > 0)
+    }
 }
 
 impl<'a> Case<'a> {
@@ -143,26 +167,32 @@ impl<'a> Case<'a> {
         let legs = routes::legs(self.explanation).filter(|leg| leg.call.target == *target);
         let targets = legs.filter_map(|leg| leg.targets.first()).map(|(first, _)| first).chain([target]);
         let domain = self.view.trust_domain().unwrap_or_default();
-        let names: Vec<_> = targets.map(|one| one.cluster_name(domain).to_string()).collect();
+        let names: Vec<_> = targets.map(|target| target.cluster_name(domain).to_string()).collect();
+
         // The addresses of a destination are subsets of its service.
         let is_destination =
-            self.view.service_defaults(target.service.as_str()).is_some_and(|it| it.destination.is_some());
+            self.view.service_defaults(target.service.as_str()).is_some_and(|defaults| defaults.destination.is_some());
         let is_wanted = |name: String| {
-            let parent = name.split_once('.').map(|(_, rest)| rest).filter(|_| is_destination);
-            names.iter().any(|one| *one == name || Some(one.as_str()) == parent)
+            let is_address = is_destination
+                && name.split_once('.').is_some_and(|(_, parent)| names.iter().any(|wanted| wanted == parent));
+            is_address || names.contains(&name)
         };
-        let mut all = series(self, &self.callers(), |_, name| without_prefixes(name).is_some_and(is_wanted));
-        // A cluster with older calls than another one of its proxy has been replaced.
-        let age = |one: &Series<'_>| one.cluster.samples.first().map_or(Duration::MAX, |sample| sample.age);
-        all.sort_by_cached_key(age);
-        let mut newest = std::collections::BTreeMap::new();
-        all.retain(|one| *newest.entry(super::id(&one.proxy)).or_insert_with(|| age(one)) == age(one));
-        let has_requests =
-            |one: &Series<'_>| one.cluster.samples.first().is_some_and(|sample| sample.counts.requests > 0);
-        if all.iter().any(has_requests) {
-            all.retain(|one| has_requests(one) || !one.cluster.name.starts_with(&Prefix::FailoverTarget.to_string()));
+        let mut sent = series(self, &self.callers(), |_, name| without_prefixes(name).is_some_and(is_wanted));
+
+        // Keep only each proxy's most recently used clusters. The others have been replaced.
+        sent.sort_by_cached_key(Series::age);
+        let mut newest_by_proxy = std::collections::BTreeMap::new();
+        sent.retain(|series| {
+            let newest = newest_by_proxy.entry(super::id(&series.proxy)).or_insert(series.age());
+            *newest == series.age()
+        });
+
+        // If requests are counted, ignore the failover clusters that report only connections.
+        if sent.iter().any(Series::has_requests) {
+            let failover_prefix = Prefix::FailoverTarget.to_string();
+            sent.retain(|series| series.has_requests() || !series.cluster.name.starts_with(&failover_prefix));
         }
-        all
+        sent
     }
 
     /// The calls of a target's sidecars to their applications, for all callers.
@@ -180,11 +210,15 @@ impl<'a> Case<'a> {
 
     /// The index of the last change of the settings of some proxies of a service.
     pub(super) fn settings_changed(&self, service: &ServiceName, proxies: &[Instance]) -> u64 {
-        let modified = proxies.iter().map(|one| &one.service).filter(|own| own.modify_index > own.create_index);
         let general = self.entries_changed(&PROXY_DEFAULTS_NAME.into(), &[Kind::ProxyDefaults, Kind::ClusterDefaults]);
-        modified
-            .map(|own| own.modify_index)
-            .fold(general.max(self.entries_changed(service, &[Kind::ServiceDefaults])), u64::max)
+        let mut changed = general.max(self.entries_changed(service, &[Kind::ServiceDefaults]));
+
+        for Instance { service: registration, .. } in proxies {
+            if registration.modify_index > registration.create_index {
+                changed = changed.max(registration.modify_index);
+            }
+        }
+        changed
     }
 }
 

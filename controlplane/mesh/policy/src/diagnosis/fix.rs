@@ -33,16 +33,19 @@ pub(super) struct Field<'a> {
 /// One word for a POSIX shell.
 #[must_use]
 pub fn quoted(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|one| one.is_ascii_alphanumeric() || "-_./:=,@".contains(one));
+    let is_plain =
+        !word.is_empty() && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./:=,@".contains(letter));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 impl Step {
+    /// Adds a command that fixes the cause, and the node on which it must run.
     pub(super) fn run(mut self, node: Option<&NodeName>, command: String) -> Self {
         self.commands.push(command);
         Self { node: node.cloned(), ..self }
     }
 
+    /// Appends a sentence to the advice.
     pub(super) fn advising(self, more: &str) -> Self {
         let advice = format!("{} {more}", self.advice.unwrap_or_default());
         Self { advice: Some(advice.trim().to_owned()), ..self }
@@ -67,8 +70,8 @@ impl Case<'_> {
                 let stored = self.view.config_entry(kind, name.as_str());
                 stored.map_or_else(|| json!({"Kind": kind.as_str(), "Name": name}), self.shown)
             }
-            Document::Registration(one) if self.sees(one) => {
-                agent_service_value(&one.service.value).unwrap_or_default()
+            Document::Registration(instance) if self.sees(instance) => {
+                agent_service_value(&instance.service.value).unwrap_or_default()
             }
             Document::Entry(..) | Document::Registration(_) => Value::Null,
         }
@@ -83,15 +86,19 @@ impl Case<'_> {
         let whole = self.read(document);
         let mut spelt = String::new();
         let mut value = &whole;
+
         for key in pointer.split('/').skip(1) {
             let (key, inner) = match value.as_object() {
                 Some(fields) => {
-                    fields.iter().map(|(name, it)| (name.as_str(), it)).find(|(name, _)| is_same_setting(name, key))?
+                    let (name, inner) = fields.iter().find(|(name, _)| is_same_setting(name, key))?;
+                    (name.as_str(), inner)
                 }
                 None => (key, value.get(key.parse::<usize>().ok()?)?),
             };
-            (spelt, value) = (format!("{spelt}/{key}"), inner);
+            spelt = format!("{spelt}/{key}");
+            value = inner;
         }
+
         (!value.is_null() && value != "").then(|| Field { document, pointer: spelt, value: value.clone() })
     }
 
@@ -103,6 +110,7 @@ impl Case<'_> {
             let Setting::Entry(entry) = setting else { return None };
             (self.shown)(entry.clone()).pointer(&field.pointer).cloned()
         };
+
         let state = self.view.state();
         let before = state.as_of(state.last_change(&subject, value)?.index - 1)?;
         Some(before.setting(&subject).as_ref().and_then(value).unwrap_or_default())
@@ -110,10 +118,12 @@ impl Case<'_> {
 
     /// The state after a patch of an entry, or why it would be refused.
     pub(super) fn tried(&self, document: Document<'_>, patch: &Patch) -> Result<State, String> {
-        let entry = ConfigEntry::decode(patch.apply(&self.read(document), &[])?).map_err(|error| error.to_string())?;
+        let patched = patch.apply(&self.read(document), &[]).map_err(|error| error.to_string())?;
+        let entry = ConfigEntry::decode(patched).map_err(|error| error.to_string())?;
         entry.validate().and_then(|()| restrictions::check_entry(&entry)).map_err(|faults| faults.to_string())?;
+
         let write = TxnOp::Config(ConfigOp::Set { entry: Box::new(entry), cas: None });
-        // The error can name any service.
+        // Hide the error itself, because it can name services that the reader may not read.
         self.view
             .state()
             .with_copied(&[write], self.seen.now)
@@ -127,17 +137,21 @@ impl Case<'_> {
             return step;
         }
         let patch = &self.for_this_upstream(&current, patch).unwrap_or_else(|| patch.clone());
+
+        // A document that another system manages must be changed there.
         match current["Meta"]["external-source"].as_str() {
-            Some("kubernetes") => return kubernetes::fixed(self, step, (document, &current), patch),
+            Some("kubernetes") => return kubernetes::fixed(self, step, document, &current, patch),
             Some(owner) => {
                 let edits = edits(patch);
                 return step.advising(&format!("Make the change in {owner}, which would overwrite it here: {edits}"));
             }
+            // A new entry for a service that runs in pods belongs in Kubernetes too.
             None if current["ModifyIndex"].is_null() && kubernetes::namespace_of(self, document).is_some() => {
-                return kubernetes::fixed(self, step, (document, &current), patch);
+                return kubernetes::fixed(self, step, document, &current, patch);
             }
             None => {}
         }
+
         let edits = format!("{} --if-match {}", edits(patch), digest(&current));
         match document {
             Document::Registration(Instance { node, service, .. }) => {
@@ -150,29 +164,37 @@ impl Case<'_> {
                 if let Some(why) = self.objection(document, patch) {
                     return step.advising(&format!("But the servers would refuse that: {why}"));
                 }
-                let create = if current["ModifyIndex"].is_null() { " --create" } else { "" };
-                let kind = kind.as_str();
-                let name = self.argument("name", name.as_str());
-                let primary = self.in_primary();
-                let step =
-                    step.run(None, format!("weft config patch --kind {kind} {name}{create} {edits}{primary} --wait"));
-                let is_marked = current["Meta"][MARK].is_string();
-                if is_marked {
-                    step.advising("Change its file too, or the next \"weft apply\" reverts it.")
-                } else {
-                    step
-                }
+                self.with_entry_command(step, kind, name, &current, &edits)
             }
         }
     }
 
+    /// Adds the `weft config patch` command that makes `edits` to the entry whose JSON is `current`.
+    fn with_entry_command(&self, step: Step, kind: Kind, name: &ServiceName, current: &Value, edits: &str) -> Step {
+        let create = if current["ModifyIndex"].is_null() { " --create" } else { "" };
+        let kind = kind.as_str();
+        let name = self.argument("name", name.as_str());
+        let primary = self.in_primary();
+        let step = step.run(None, format!("weft config patch --kind {kind} {name}{create} {edits}{primary} --wait"));
+
+        let comes_from_file = current["Meta"][MARK].is_string();
+        if comes_from_file {
+            step.advising("Change its file too, or the next \"weft apply\" reverts it.")
+        } else {
+            step
+        }
+    }
+
+    /// Why the servers would refuse a patch: the result is invalid, or breaks an invariant.
     pub(super) fn objection(&self, document: Document<'_>, patch: &Patch) -> Option<String> {
-        let broken = |after: State| {
-            let all =
-                crate::invariants::refusals((self.view.state(), &after), self.mesh.scope().default_policy, self.allows);
-            all.into_iter().next().map(|(_, why)| why)
+        let after = match self.tried(document, patch) {
+            Ok(after) => after,
+            Err(why) => return Some(why),
         };
-        self.tried(document, patch).map_or_else(Some, broken)
+
+        let refusals =
+            crate::invariants::refusals(self.view.state(), &after, self.mesh.scope().default_policy, self.allows);
+        refusals.into_iter().next().map(|(_, why)| why)
     }
 
     /// The flags for a full name or ID, whatever namespace the shell has set.
@@ -186,36 +208,55 @@ impl Case<'_> {
 
     /// The flag for a write of policy in a federation.
     pub(super) fn in_primary(&self) -> String {
-        let place = self.view.state().place().filter(|_| !self.view.state().other_members().is_empty());
-        place.map(|place| format!(" --datacenter {}", quoted(place.primary.as_str()))).unwrap_or_default()
+        let state = self.view.state();
+        match state.place() {
+            Some(place) if !state.other_members().is_empty() => {
+                format!(" --datacenter {}", quoted(place.primary.as_str()))
+            }
+            _ => String::new(),
+        }
     }
 
     /// Like [`Self::with_fix`], with a new value for a field; `null` removes it.
     pub(super) fn changed(&self, step: Step, field: &Field<'_>, value: Value) -> Step {
         self.with_fix(step, field.document, &field.patch(value))
     }
-}
 
-impl Case<'_> {
     /// Turns a change of `UpstreamConfig.Defaults`, which all upstreams have, into an override for the called service.
     fn for_this_upstream(&self, current: &Value, patch: &Patch) -> Option<Patch> {
+        if patch.set.is_empty() {
+            return None;
+        }
+
+        // Start from the existing override for the service, or from an empty one.
         let config = &current["UpstreamConfig"];
         let to = self.question.to;
-        let position =
-            config["Overrides"].as_array().and_then(|all| all.iter().position(|one| one["Name"] == to.as_str()));
-        let named = || serde_json::json!({ "Name": super::caller::reference(self, to) });
-        let mut own = position.map_or_else(named, |at| config["Overrides"][at].clone());
-        for (pointer, value) in patch.set.first().map(|_| &patch.set)? {
+        let position = config["Overrides"]
+            .as_array()
+            .and_then(|overrides| overrides.iter().position(|upstream| upstream["Name"] == to.as_str()));
+        let mut overriding = match position {
+            Some(at) => config["Overrides"][at].clone(),
+            None => json!({ "Name": super::caller::reference(self, to) }),
+        };
+
+        for (pointer, value) in &patch.set {
             let path = Vec::from_iter(pointer.strip_prefix("/UpstreamConfig/Defaults/")?.split('/'));
-            // An override replaces a whole block, such as `Limits`.
-            if own[path[0]].is_null() {
-                own[path[0]] = config["Defaults"][path[0]].clone();
+            // An override replaces a whole block, such as `Limits`, so copy the block's other fields first.
+            let block = path[0];
+            if overriding[block].is_null() {
+                overriding[block] = config["Defaults"][block].clone();
             }
-            *path.iter().fold(&mut own, |place, key| &mut place[*key]) = value.clone();
+
+            let mut field = &mut overriding;
+            for key in path {
+                field = &mut field[key];
+            }
+            *field = value.clone();
         }
+
         Some(match position {
-            Some(at) => Patch::set(format!("/UpstreamConfig/Overrides/{at}"), own),
-            None => Patch::insert("/UpstreamConfig/Overrides/-", own),
+            Some(at) => Patch::set(format!("/UpstreamConfig/Overrides/{at}"), overriding),
+            None => Patch::insert("/UpstreamConfig/Overrides/-", overriding),
         })
     }
 }
@@ -226,13 +267,15 @@ impl Field<'_> {
     }
 }
 
+/// A patch as command-line flags. A string loses its JSON quotes if neither the shell nor the parser needs them.
 fn edits(patch: &Patch) -> String {
     let assignment = |flag: &str, (pointer, value): &(String, Value)| {
         let bare = value.as_str().filter(|text| quoted(text) == *text && serde_json::from_str::<Value>(text).is_err());
         format!("--{flag} {}", quoted(&format!("{pointer}={}", bare.map_or_else(|| value.to_string(), str::to_owned))))
     };
-    let set = patch.set.iter().map(|one| assignment("set", one));
-    let insert = patch.insert.iter().map(|one| assignment("insert", one));
+
+    let set = patch.set.iter().map(|edit| assignment("set", edit));
+    let insert = patch.insert.iter().map(|edit| assignment("insert", edit));
     let remove = patch.remove.iter().map(|pointer| format!("--remove {}", quoted(pointer)));
     set.chain(insert).chain(remove).collect::<Vec<_>>().join(" ")
 }

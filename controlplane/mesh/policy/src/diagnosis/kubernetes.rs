@@ -1,4 +1,4 @@
-//! The fix for a document that the controller of Kubernetes writes: a command of kubectl for its resource.
+//! The fix for a document that the Kubernetes controller writes: a kubectl command for its resource.
 
 use serde_json::{Map, Value, json};
 use weft_model::config_entry::Kind;
@@ -11,55 +11,65 @@ use crate::patch::Patch;
 
 const GROUP: &str = "weft.internal";
 
-/// The namespace of Kubernetes in which all pods of an entry's service run.
+/// The Kubernetes namespace in which all pods of an entry's service run.
 pub(super) fn namespace_of(case: &Case<'_>, document: Document<'_>) -> Option<String> {
     let Document::Entry(_, service) = document else { return None };
     let instances = case.view.connect_instances(service);
-    let mut all = instances.iter().map(|one| {
-        let is_pod = case.sees(one) && one.node.value.meta.contains_key(KUBERNETES_SOURCE);
-        one.service.value.meta.get("k8s-namespace").filter(|_| is_pod)
+    let mut namespaces = instances.iter().map(|instance| {
+        let is_pod = case.sees(instance) && instance.node.value.meta.contains_key(KUBERNETES_SOURCE);
+        if is_pod { instance.service.value.meta.get("k8s-namespace") } else { None }
     });
-    let first = all.next()??;
-    all.all(|other| other == Some(first)).then(|| first.clone())
+    let first = namespaces.next()??;
+    namespaces.all(|other| other == Some(first)).then(|| first.clone())
 }
 
 /// Adds the way to make a change in Kubernetes to a step. `current` is the JSON of the document.
-pub(super) fn fixed(case: &Case<'_>, step: Step, (document, current): (Document<'_>, &Value), patch: &Patch) -> Step {
+pub(super) fn fixed(case: &Case<'_>, step: Step, document: Document<'_>, current: &Value, patch: &Patch) -> Step {
     let Document::Entry(kind, name) = document else {
         let edits = described(current, patch, "", str::to_owned);
         return step.advising(&format!("The controller writes this registration from the pod and its Services. Change them, so that it would {edits}."));
     };
     match case.objection(document, patch) {
         Some(why) => step.advising(&format!("But the servers would refuse that: {why}")),
-        None => of_entry(step, (kind, name.local()), namespace_of(case, document), current, patch),
+        None => of_entry(step, kind, name.local(), namespace_of(case, document), current, patch),
     }
 }
 
-fn of_entry(step: Step, (kind, name): (Kind, &str), namespace: Option<String>, current: &Value, patch: &Patch) -> Step {
+/// Adds the kubectl command that changes the custom resource behind a config entry, or creates one in `namespace`.
+fn of_entry(step: Step, kind: Kind, name: &str, namespace: Option<String>, current: &Value, patch: &Patch) -> Step {
+    // `service-defaults` becomes `ServiceDefaults`.
     let resource: String = kind.as_str().split('-').map(|word| word[..1].to_uppercase() + &word[1..]).collect();
-    let source = current["Meta"][KUBERNETES_SOURCE].as_str().and_then(|source| source.strip_prefix(&resource));
     let edits = described(current, patch, "spec.", field);
+
+    // The controller records where an entry comes from as `KIND NAMESPACE/NAME`.
+    let source = current["Meta"][KUBERNETES_SOURCE].as_str().and_then(|source| source.strip_prefix(&resource));
     if let Some((namespace, name)) = source.and_then(|source| source.strip_prefix(' ')?.split_once('/')) {
         let kubectl = |verb| format!("kubectl -n {} {verb} {resource}.{GROUP} {}", quoted(namespace), quoted(name));
-        // The order of a stored list is not that of the resource, so only its end has a known position.
-        return match (&patch.insert[..], patch.set.len() + patch.remove.len()) {
-            ([(pointer, value)], 0) if pointer == "/Sources/-" => {
-                let operations = json!([{"op": "add", "path": "/spec/sources/-", "value": spec(value)}]);
-                let command = format!("{} --type json -p {}", kubectl("patch"), quoted(&operations.to_string()));
-                step.advising("Change its manifest too.").run(None, command)
-            }
-            _ => step.advising(&format!("In its resource, {edits}.")).run(None, kubectl("edit")),
-        };
+
+        // A stored list is ordered differently from that of the resource, so only appending can be a JSON patch.
+        let only_inserts = patch.set.is_empty() && patch.remove.is_empty();
+        if only_inserts
+            && let [(pointer, value)] = &patch.insert[..]
+            && pointer == "/Sources/-"
+        {
+            let operations = json!([{"op": "add", "path": "/spec/sources/-", "value": spec(value)}]);
+            let command = format!("{} --type json -p {}", kubectl("patch"), quoted(&operations.to_string()));
+            return step.advising("Change its manifest too.").run(None, command);
+        }
+        return step.advising(&format!("In its resource, {edits}.")).run(None, kubectl("edit"));
     }
-    let is_name = name.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || "-.".contains(it));
-    // The controller adds what it derives from Services and namespaces to the fields of a new resource.
-    let new = fields(current, patch).filter(|_| is_name);
-    let Some((namespace, mut spec)) = namespace.zip(new.as_ref().map(spec)) else {
-        return step.advising(&format!("In a resource of the kind {resource} for {name}, {edits}."));
+
+    // A new resource needs only the patched fields: the controller adds what it derives from Services and namespaces.
+    let is_valid_name =
+        name.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || "-.".contains(letter));
+    let (namespace, mut spec) = match (namespace, fields(current, patch)) {
+        (Some(namespace), Some(fields)) if is_valid_name => (namespace, spec(&fields)),
+        _ => return step.advising(&format!("In a resource of the kind {resource} for {name}, {edits}.")),
     };
     if kind == Kind::ServiceIntentions {
         spec["destination"] = json!({"name": name});
     }
+
     let version = format!("{GROUP}/v1alpha1");
     let metadata = json!({"name": name});
     let object = json!({"apiVersion": version, "kind": resource, "metadata": metadata, "spec": spec}).to_string();
@@ -72,14 +82,19 @@ fn fields(current: &Value, patch: &Patch) -> Option<Value> {
     let steps = |pointer: &str| Vec::from_iter(pointer.split('/').skip(1).map(str::to_owned));
     if let [(pointer, value)] = &patch.set[..]
         && let [list, position, key] = &steps(pointer)[..]
-        && let (true, Ok(position)) = (list == "Sources", position.parse::<usize>())
+        && list == "Sources"
+        && let Ok(position) = position.parse::<usize>()
     {
         let source = &current[list][position];
         return Some(json!({"Sources": [{"Name": source["Name"], "Peer": source["Peer"], key: value}]}));
     }
-    let mut all = patch.set.iter().chain(&patch.insert).flat_map(|(pointer, _)| steps(pointer));
-    let has_position = all.any(|step| step.parse::<usize>().is_ok());
-    patch.apply(&json!({}), &[]).ok().filter(|_| !has_position && patch.remove.is_empty())
+
+    let mut all_steps = patch.set.iter().chain(&patch.insert).flat_map(|(pointer, _)| steps(pointer));
+    let has_position = all_steps.any(|step| step.parse::<usize>().is_ok());
+    if has_position || !patch.remove.is_empty() {
+        return None;
+    }
+    patch.apply(&json!({}), &[]).ok()
 }
 
 /// The edits of a patch in words. An element of a list is named by its `Name` if it has one.
@@ -98,6 +113,7 @@ fn described(current: &Value, patch: &Patch, prefix: &str, key: fn(&str) -> Stri
         format!("{prefix}{}", text.trim_start_matches('.'))
     };
     let value = |value: &Value| if prefix.is_empty() { value.clone() } else { spec(value) };
+
     let set = patch.set.iter().map(|(at, new)| format!("set {} to {}", path(at), value(new)));
     let insert = patch.insert.iter().map(|(at, new)| format!("insert {} at {}", value(new), path(at)));
     let remove = patch.remove.iter().map(|at| format!("remove {}", path(at)));
@@ -131,8 +147,7 @@ mod tests {
     fn a_fix_is_a_command_for_the_resource() {
         let fix = |source: &str, patch: Patch| {
             let current = json!({"Meta": {KUBERNETES_SOURCE: source}, "Sources": [{"Name": "shop/web"}]});
-            let step =
-                of_entry(Step::default(), (Kind::ServiceIntentions, "api"), Some("shop".into()), &current, &patch);
+            let step = of_entry(Step::default(), Kind::ServiceIntentions, "api", Some("shop".into()), &current, &patch);
             format!("{} {}", step.advice.unwrap(), step.commands.concat())
         };
         let added = || Patch::insert("/Sources/-", json!({"Name": "a", "Permissions": [{"HTTP": {"PathExact": "/"}}]}));

@@ -39,7 +39,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Timestamp};
 use weft_state::{Instance, StateView};
 
-use crate::diagnosis::report::{Diagnosis, Outcome, Step, Verdict};
+use crate::diagnosis::report::{Cause, Diagnosis, Outcome, Step, Verdict};
 use crate::explain::{Explanation, Leg, Question};
 use crate::observed::proxies::{ProxyResources, ProxyRow, SyncState};
 use crate::observed::{PlainCaller, ProxyOutcomes, Refusal};
@@ -98,60 +98,74 @@ pub struct Observations {
     pub unreported: BTreeSet<String>,
 }
 
-/// Returns the diagnosis, and whether it rests on reported calls.
+/// Diagnoses a call. Also returns whether the result depends on the calls that proxies have reported.
 pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
     if case.view.is_direct_destination(case.question.to) && case.reads(case.question.to) {
         return (to_outside(case), false);
     }
+
     let reads_called = case.reads(case.question.to) && case.reads_entry(Kind::ServiceIntentions, case.question.to);
-    let mut steps = match case.end {
-        _ if !reads_called => of_caller_alone(case),
-        Some(target) => instances::check(case, target),
-        None => configuration(case),
+    let mut steps = if !reads_called {
+        caller_side_only(case)
+    } else if let Some(target) = case.end {
+        instances::check(case, target)
+    } else {
+        configuration(case)
     };
+
+    // Reported calls matter only if the configuration does not already explain a failure.
     let needs_calls = reads_called && !has(&steps, Outcome::Failed);
     if needs_calls {
-        steps.extend(traffic::check(case).into_iter().chain(plain::check(case)));
+        steps.extend(traffic::check(case));
+        steps.extend(plain::check(case));
     }
     steps.extend(intentions::last_refusal(case));
-    steps.extend(case.seen.unreported.iter().map(|server| {
-        Step::unknown(format!("The server {server} has not answered"), "What its proxies have reported is missing.")
-    }));
-    let mut known = BTreeSet::new();
-    steps.retain(|step| known.insert(step.message.clone()));
-    let verdict = match [Outcome::Failed, Outcome::Unknown].map(|outcome| has(&steps, outcome)) {
-        [true, _] => Verdict::Fails,
-        [false, true] => Verdict::Unknown,
-        [false, false] => Verdict::Works,
+    for server in &case.seen.unreported {
+        let message = format!("The server {server} has not answered");
+        steps.push(Step::unknown(message, "What its proxies have reported is missing."));
+    }
+
+    // Several targets can produce the same step.
+    let mut messages = BTreeSet::new();
+    steps.retain(|step| messages.insert(step.message.clone()));
+
+    let verdict = if has(&steps, Outcome::Failed) {
+        Verdict::Fails
+    } else if has(&steps, Outcome::Unknown) {
+        Verdict::Unknown
+    } else {
+        Verdict::Works
     };
     (Diagnosis { verdict, steps }, needs_calls)
 }
 
-/// The steps for the team of the caller, which may not read the called service.
-fn of_caller_alone(case: &Case<'_>) -> Vec<Step> {
+/// The steps for a reader who may not read the called service, such as the caller's team.
+fn caller_side_only(case: &Case<'_>) -> Vec<Step> {
     let Question { from, to, .. } = case.question;
     let mut steps = caller::check(case);
-    let state = case.view.state();
-    let changed = state.revision(state.touched_at(&weft_model::Topic::Intentions(to.clone()))).map(|it| it.at);
-    let is_asked = |one: &Refusal| {
-        case.question.request.zip(one.request.as_ref()).is_none_or(|(asked, line)| asked.bare_path() == line.path)
-    };
-    let recent = |one: &&Refusal| {
-        one.pair.to == *to
-            && case.seen.now.since(one.time) < REFUSAL_RECENT
-            && changed < Some(one.time)
-            && is_asked(one)
-    };
-    steps.extend(case.seen.refusals.iter().find(recent).map(|last| {
+
+    if let Some(last) = recent_refusal(case) {
         let message = format!("{to} has refused a call of {from} in the last minute, by the rule {}", last.pair.rule);
-        Step::failed(
-            "intention",
-            message,
-            format!("If {from} should make this call, ask the team of {to} for an intention."),
-        )
-    }));
+        let advice = format!("If {from} should make this call, ask the team of {to} for an intention.");
+        steps.push(Step::failed(Cause::Intention, message, advice));
+    }
     steps.push(hidden_side(case, to));
     steps
+}
+
+/// The latest refusal of the call, if it is recent and the intentions have not changed since.
+fn recent_refusal<'a>(case: &Case<'a>) -> Option<&'a Refusal> {
+    let Question { to, request, .. } = case.question;
+    let state = case.view.state();
+    let changed_index = state.touched_at(&weft_model::Topic::Intentions(to.clone()));
+    let changed_at = state.revision(changed_index).map(|revision| revision.at);
+
+    case.seen.refusals.iter().find(|refusal| {
+        let is_current = case.seen.now.since(refusal.time) < REFUSAL_RECENT && changed_at < Some(refusal.time);
+        let has_same_path =
+            request.zip(refusal.request.as_ref()).is_none_or(|(asked, line)| asked.bare_path() == line.path);
+        refusal.pair.to == *to && is_current && has_same_path
+    })
 }
 
 fn hidden_side(case: &Case<'_>, service: &ServiceName) -> Step {
@@ -160,9 +174,11 @@ fn hidden_side(case: &Case<'_>, service: &ServiceName) -> Step {
     Step::unknown(format!("The token may not read {service}"), advice)
 }
 
+/// Checks the configuration along the call: the caller, its routes, and each target's instances, intentions and filters.
 fn configuration(case: &Case<'_>) -> Vec<Step> {
     let mut steps = caller::check(case);
     steps.extend(routes::check(case));
+
     let mut legs = case.legs();
     if legs.len() == TARGETS_MAX {
         steps.push(Step::unknown(format!("Only {TARGETS_MAX} targets are followed"), "Name a request with --path."));
@@ -172,16 +188,22 @@ fn configuration(case: &Case<'_>) -> Vec<Step> {
         let advice = "Ask with a token that may read all services and gateways on the way.";
         steps.push(Step::unknown("The token may not read a part of the route".to_owned(), advice));
     }
+
     for leg in legs {
-        let of_instances = instances::of_leg(case, leg);
-        // An intention for a misspelt name would be no fix.
-        let exists = of_instances.iter().all(|step| !matches!(step.code.as_str(), "not-registered" | "unknown-port"));
-        steps.extend(of_instances);
-        if exists {
-            steps.extend(intentions::of_leg(case, leg).into_iter().chain(filters::check(case, leg)));
+        let instance_steps = instances::of_leg(case, leg);
+        let is_unknown_target = instance_steps
+            .iter()
+            .any(|step| step.has_cause(Cause::NotRegistered) || step.has_cause(Cause::UnknownPort));
+        steps.extend(instance_steps);
+
+        // Do not suggest an intention for a name that is probably misspelt.
+        if !is_unknown_target {
+            steps.extend(intentions::of_leg(case, leg));
+            steps.extend(filters::check(case, leg));
         }
     }
-    // Each cause so far leaves the proxy without some resource, too.
+
+    // Any failure above also shows up as a missing xDS resource, which would only repeat it.
     if !has(&steps, Outcome::Failed) {
         steps.extend(caller::resources(case));
     }
@@ -209,8 +231,10 @@ impl<'a> Case<'a> {
 
     /// The targets that get calls, and that the reader may see.
     pub fn targets(&self) -> Vec<&'a Target> {
-        let of_legs = || self.legs().into_iter().map(|leg| &leg.call.target).filter(|to| self.shows(to)).collect();
-        self.end.map_or_else(of_legs, |target| vec![target])
+        if let Some(target) = self.end {
+            return vec![target];
+        }
+        self.legs().into_iter().map(|leg| &leg.call.target).filter(|target| self.shows(target)).collect()
     }
 
     /// The sidecars of the caller, or its instances if it is a gateway.
@@ -219,32 +243,44 @@ impl<'a> Case<'a> {
         if self.end.is_some() || !self.question.peer.is_empty() || !self.reads(from) {
             return Vec::new();
         }
-        let mut all = [self.view.connect_instances(from), self.view.instances(from)].concat();
-        all.retain(|one| {
-            one.service.value.proxy_identity() == Some(from) && self.proxy.is_none_or(|only| *only == id(one))
+
+        let mut proxies = [self.view.connect_instances(from), self.view.instances(from)].concat();
+        proxies.retain(|proxy| {
+            proxy.service.value.proxy_identity() == Some(from) && self.proxy.is_none_or(|only| *only == id(proxy))
         });
-        all
+        proxies
     }
 
     /// The sidecars of a target in this datacenter that get calls.
     pub fn sidecars(&self, target: &Target) -> Vec<Instance> {
-        let all = self.is_local(target).then(|| endpoints::instances(self.view, None, target)).into_iter().flatten();
-        let called = all.filter_map(|(instance, weight)| weight.map(|_| instance));
-        called.filter(|one| one.service.value.kind == ServiceKind::ConnectProxy && self.sees(one)).collect()
+        if !self.is_local(target) {
+            return Vec::new();
+        }
+
+        let mut sidecars = Vec::new();
+        for (instance, weight) in endpoints::instances(self.view, None, target) {
+            if weight.is_some() && instance.service.value.kind == ServiceKind::ConnectProxy && self.sees(&instance) {
+                sidecars.push(instance);
+            }
+        }
+        sidecars
     }
 
     pub fn is_local(&self, target: &Target) -> bool {
         target.peer.is_empty() && target.datacenter == self.mesh.scope().datacenter
     }
 
+    /// Whether the diagnosis may mention a target.
     fn shows(&self, target: &Target) -> bool {
         !self.hides_routes && (!target.peer.is_empty() || self.reads(&target.service))
     }
 
+    /// Whether the reader may read a service.
     fn reads(&self, service: &ServiceName) -> bool {
         (self.allows)(&permission::service(service, AccessLevel::Read))
     }
 
+    /// Whether the reader may read the node of an instance.
     fn sees(&self, instance: &Instance) -> bool {
         (self.allows)(&permission::node(&instance.node.value.name, AccessLevel::Read))
     }
@@ -253,15 +289,20 @@ impl<'a> Case<'a> {
         self.seen.proxies.iter().find(|row| row.id == proxy.service.value.id && row.node == proxy.node.value.name)
     }
 
+    /// Whether a proxy is known to have no xDS stream, which needs an answer from every server.
     fn is_away(&self, proxy: &Instance) -> bool {
         self.seen.unreported.is_empty() && self.stream(proxy).is_some_and(|row| row.state.is(SyncState::Away))
     }
 
     /// The service in the mesh of which an unknown name is a misspelling.
     fn meant(&self, name: &str) -> Option<String> {
-        let name = Some(ServiceName::from(name)).filter(|name| self.is_unknown(name))?;
-        let all = self.view.registered_services().filter_map(|service| service.proxy_identity());
-        let names: BTreeSet<_> = all.collect();
+        let name = ServiceName::from(name);
+        if !self.is_unknown(&name) {
+            return None;
+        }
+
+        let names: BTreeSet<_> =
+            self.view.registered_services().filter_map(|service| service.proxy_identity()).collect();
         let readable = names.into_iter().filter(|known| self.reads(known));
         let near = readable.filter(|known| known.namespace() == name.namespace()).map(ServiceName::local);
         let hint = spelling_hint(name.local(), near)?;
@@ -297,6 +338,7 @@ fn placed(instance: &Instance) -> String {
 fn to_outside(case: &Case<'_>) -> Diagnosis {
     let Question { from, to, .. } = case.question;
     let listing = format!("\"weft edges --outside --from {from}\" lists the connections and the refusals.");
+
     if weft_mesh::authz::check(case.view, from, to, case.mesh.default_policy(case.view)) {
         let step = Step::unknown(
             format!("{from} may call the direct destination {to}, whose answers no proxy counts"),
@@ -304,7 +346,8 @@ fn to_outside(case: &Case<'_>) -> Diagnosis {
         );
         return Diagnosis { verdict: Verdict::Unknown, steps: vec![step] };
     }
+
     let advice = format!("\"weft explain {from} {to}\" names the rule. {listing}");
-    let step = Step::failed("intention", format!("{from} may not call the direct destination {to}"), advice);
+    let step = Step::failed(Cause::Intention, format!("{from} may not call the direct destination {to}"), advice);
     Diagnosis { verdict: Verdict::Fails, steps: vec![step] }
 }

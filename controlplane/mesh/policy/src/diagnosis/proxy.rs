@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use weft_state::wire::OpenEnum;
 
-use crate::diagnosis::report::Step;
+use crate::diagnosis::report::{Cause, Step};
 use crate::observed::proxies::{ProxyRow, ResourceRow, SyncState, UpstreamRow};
 
 /// Whether the proxy has an xDS stream, and has accepted its resources.
@@ -16,23 +16,21 @@ pub fn connection(proxy: &ProxyRow) -> Vec<Step> {
     if proxy.state.is(SyncState::Away) {
         let advice = "Start the proxy. If it runs, its log says why it cannot reach the gRPC port of its agent.";
         return vec![Step::failed(
-            "proxy-away",
+            Cause::ProxyAway,
             format!("Proxy {id} is registered, but not connected to any server"),
             advice,
         )];
     }
+
     let accepted = match proxy.state {
-        OpenEnum::Known(SyncState::Refused) => Step::failed(
-            "proxy-rejects",
-            format!(
-                "Proxy has rejected its configuration: {}",
-                proxy.refusal.as_ref().map_or("the token may not read the reason", |refusal| &refusal.message)
-            ),
-            format!("\"weft proxy config {id} --diff\" shows what the proxy has rejected."),
-        ),
+        OpenEnum::Known(SyncState::Refused) => {
+            let why = proxy.refusal.as_ref().map_or("the token may not read the reason", |refusal| &refusal.message);
+            let advice = format!("\"weft proxy config {id} --diff\" shows what the proxy has rejected.");
+            Step::failed(Cause::ProxyRejects, format!("Proxy has rejected its configuration: {why}"), advice)
+        }
         OpenEnum::Known(SyncState::Waiting) => certificate_fault("Proxy", proxy).unwrap_or_else(|| {
             Step::failed(
-                "proxy-stalled",
+                Cause::ProxyStalled,
                 "Proxy has not acknowledged its newest configuration".to_owned(),
                 "Run this command again. If the state stays, the proxy's process is suspended or overloaded.",
             )
@@ -41,6 +39,7 @@ pub fn connection(proxy: &ProxyRow) -> Vec<Step> {
             Step::passed("Proxy has 0 rejected configurations".to_owned())
         }
     };
+
     vec![Step::passed(format!("Proxy {id} is connected to the server {server}")), accepted]
 }
 
@@ -48,7 +47,7 @@ pub fn connection(proxy: &ProxyRow) -> Vec<Step> {
 pub(super) fn certificate_fault(name: &str, proxy: &ProxyRow) -> Option<Step> {
     let message = format!("{name} waits for a certificate: {}", proxy.certificate_fault.as_ref()?);
     Some(Step::failed(
-        "certificate",
+        Cause::Certificate,
         message,
         "Check the clocks of the servers, and look for errors of the CA in their logs.",
     ))
@@ -59,26 +58,34 @@ pub(super) fn certificate_fault(name: &str, proxy: &ProxyRow) -> Option<Step> {
 #[must_use]
 pub fn certificates(resources: &[ResourceRow], served: &Value, now: &str) -> Step {
     let is_valid = |from: Option<&str>, until: Option<&str>| from <= Some(now) && Some(now) < until;
+
+    // The certificates that the proxy itself says it uses.
     let mut leaves =
         served["certificates"].as_array().into_iter().flatten().filter_map(|context| context["cert_chain"].get(0));
     let has_expired = leaves.any(|leaf| !is_valid(leaf["valid_from"].as_str(), leaf["expiration_time"].as_str()));
-    let mut expired = has_expired.then_some("leaf");
+    let mut invalid_name = has_expired.then_some("leaf");
+
+    // The certificates that its server has sent.
     for secret in resources.iter().filter(|resource| resource.r#type == "sds") {
         let name = secret.name.as_str();
-        let all = secret.certificates.as_slice();
+        let certificates = secret.certificates.as_slice();
         if secret.held.is_none() {
             let advice = "The log of the proxy's server says why it cannot issue or send the certificate.";
-            return Step::failed("certificate", format!("Proxy lacks the certificate {name:?}"), advice);
+            return Step::failed(Cause::Certificate, format!("Proxy lacks the certificate {name:?}"), advice);
         }
+
         // A leaf comes first in its chain; of several roots, one is enough.
-        let decisive = if name == "leaf" { all.get(..1).unwrap_or_default() } else { all };
-        if !decisive.is_empty() && !decisive.iter().any(|one| is_valid(Some(&one.not_before), Some(&one.not_after))) {
-            expired = Some(name);
+        let decisive = if name == "leaf" { certificates.get(..1).unwrap_or_default() } else { certificates };
+        if !decisive.is_empty()
+            && !decisive.iter().any(|certificate| is_valid(Some(&certificate.not_before), Some(&certificate.not_after)))
+        {
+            invalid_name = Some(name);
         }
     }
-    match expired {
+
+    match invalid_name {
         Some(name) => Step::failed(
-            "certificate",
+            Cause::Certificate,
             format!("Certificate {name:?} is not valid at {now}"),
             "Compare the clocks of this machine and of the servers, and look for errors of the CA in the servers' logs.",
         ),
@@ -99,62 +106,79 @@ pub fn no_upstream(proxy: &ProxyRow, wanted: &str) -> Step {
         _ => "A sidecar needs the upstream in its registration, a transparent proxy an intention that allows the call.",
     };
     let lists = "\"weft troubleshoot upstreams\" lists the upstreams, and \"weft lint\" invalid ones.";
-    Step::failed("no-upstream", format!("No listener for upstream {wanted:?}"), format!("{advice} {lists}"))
+    Step::failed(Cause::NoUpstream, format!("No listener for upstream {wanted:?}"), format!("{advice} {lists}"))
 }
 
 /// An upstream that is registered, but cannot be called.
 #[must_use]
 pub fn omitted(id: &str, reason: &str) -> Step {
     let advice = "Correct the upstream. \"weft datacenter list\" and \"weft peering list\" show the known datacenters and peers.";
-    Step::failed("invalid-upstream", format!("Upstream {id:?} cannot be called: {reason}"), advice)
+    Step::failed(Cause::InvalidUpstream, format!("Upstream {id:?} cannot be called: {reason}"), advice)
 }
 
-/// Follows the held resources of an upstream from its listener to its endpoints.
+/// Checks that a proxy holds the xDS resources of an upstream: its listener, routes, clusters and endpoints.
 #[must_use]
 pub fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Vec<Step> {
     let id = &upstream.id;
     if upstream.not_requested {
         return vec![Step::note(format!("Proxy gets upstream {id:?} at the application's next connection to it"))];
     }
-    let held =
-        |of: &str, name: &str| resources.iter().find(|one| one.r#type == of && one.name == name && one.held.is_some());
-    let lacking = |what: String| {
-        Step::failed(
-            "missing-resource",
-            format!("Proxy lacks the {what}"),
-            "\"weft proxies\" shows rejections and notices.",
-        )
-    };
-    let mut checks = Vec::new();
+
+    let listener = &upstream.listener;
+    if held(resources, "lds", listener).is_none() {
+        return vec![missing("listener", listener)];
+    }
+    let mut steps = vec![Step::passed(format!("Listener for upstream {id:?} found"))];
+
     let mut clusters = BTreeSet::from_iter(upstream.cluster.iter().chain(&upstream.clusters).map(String::as_str));
-    for (what, of, name) in [("Listener", "lds", Some(&upstream.listener)), ("Route", "rds", upstream.routes.as_ref())]
-    {
-        let Some(name) = name else { continue };
-        let Some(resource) = held(of, name) else {
-            checks.push(lacking(format!("{} {name}", what.to_lowercase())));
-            return checks;
+    if let Some(name) = &upstream.routes {
+        let Some(routes) = held(resources, "rds", name) else {
+            steps.push(missing("route", name));
+            return steps;
         };
-        checks.push(Step::passed(format!("{what} for upstream {id:?} found")));
-        clusters.extend(references(resource, "cds/").filter(|_| of == "rds" && upstream.clusters.is_empty()));
+        steps.push(Step::passed(format!("Route for upstream {id:?} found")));
+
+        // An upstream that lists its clusters shares the routes with others, whose clusters do not matter here.
+        if upstream.clusters.is_empty() {
+            clusters.extend(references(routes, "cds/"));
+        }
     }
-    for name in clusters {
-        let Some(cluster) = held("cds", name) else {
-            checks.push(lacking(format!("cluster {name}")));
-            continue;
-        };
-        // A cluster with failover targets has the endpoints of its members.
-        let members = references(cluster, "cds/").filter_map(|member| held("cds", member)).chain([cluster]);
-        let assignments =
-            members.flat_map(|member| references(member, "eds/").filter_map(|name| held("eds", name)).chain([member]));
-        checks.push(match assignments.filter_map(|one| one.endpoints).sum::<usize>() {
-            0 => Step::failed("no-endpoint", 
-                format!("No healthy endpoints for cluster {name}"),
-                "The called service needs an instance whose checks pass, with a running sidecar, and healthy gateways on the way.",
-            ),
-            count => Step::passed(format!("Healthy endpoints for cluster {name}: {count}")),
-        });
+
+    steps.extend(clusters.into_iter().map(|name| check_cluster(resources, name)));
+    steps
+}
+
+/// Checks that a proxy holds a cluster with healthy endpoints.
+fn check_cluster(resources: &[ResourceRow], name: &str) -> Step {
+    let Some(cluster) = held(resources, "cds", name) else { return missing("cluster", name) };
+
+    // A cluster with failover targets has the endpoints of its members.
+    let members = references(cluster, "cds/").filter_map(|member| held(resources, "cds", member));
+    let mut count = 0;
+    for member in members.chain([cluster]) {
+        let assignments = references(member, "eds/").filter_map(|name| held(resources, "eds", name));
+        count += assignments.chain([member]).filter_map(|resource| resource.endpoints).sum::<usize>();
     }
-    checks
+
+    if count == 0 {
+        let advice = "The called service needs an instance whose checks pass, with a running sidecar, and healthy \
+                      gateways on the way.";
+        return Step::failed(Cause::NoEndpoint, format!("No healthy endpoints for cluster {name}"), advice);
+    }
+    Step::passed(format!("Healthy endpoints for cluster {name}: {count}"))
+}
+
+/// The resource with this type and name, if the proxy has acknowledged a version of it.
+fn held<'a>(resources: &'a [ResourceRow], xds_type: &str, name: &str) -> Option<&'a ResourceRow> {
+    resources.iter().find(|resource| resource.r#type == xds_type && resource.name == name && resource.held.is_some())
+}
+
+fn missing(what: &str, name: &str) -> Step {
+    Step::failed(
+        Cause::MissingResource,
+        format!("Proxy lacks the {what} {name}"),
+        "\"weft proxies\" shows rejections and notices.",
+    )
 }
 
 /// The names of the resources of one type to which a resource refers.

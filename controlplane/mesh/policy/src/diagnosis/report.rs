@@ -25,7 +25,7 @@ pub enum Verdict {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Step {
     pub outcome: Outcome,
-    /// The kind of a cause, for scripts.
+    /// The code of a [`Cause`], for scripts. It is text, because a newer server can send one that this version lacks.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub code: String,
     pub message: String,
@@ -51,13 +51,116 @@ pub enum Outcome {
     Unknown,
 }
 
+/// Why calls fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    ApplicationDown,
+    ApplicationErrors,
+    ApplicationResets,
+    Certificate,
+    Check,
+    CircuitBreaker,
+    Connect,
+    ConnectionLimit,
+    Credentials,
+    Ejected,
+    EmptySubset,
+    ExtAuthz,
+    FailedCalls,
+    Filter,
+    Intention,
+    InvalidUpstream,
+    Jwt,
+    Maintenance,
+    MissingResource,
+    NoAnswer,
+    NoEndpoint,
+    NoIdentity,
+    NoRoute,
+    NoSidecar,
+    NoUpstream,
+    NotRegistered,
+    PeerRefuses,
+    PermissionsOnTcp,
+    ProtocolMismatch,
+    ProxyAway,
+    ProxyRejects,
+    ProxyStalled,
+    RateLimit,
+    RouteFault,
+    RouteResponds,
+    Timeout,
+    Unhealthy,
+    UnknownPort,
+    Unreachable,
+    UpstreamTypo,
+    WrongPort,
+    WrongProtocol,
+}
+
+impl Cause {
+    /// The name by which scripts know the cause.
+    #[must_use]
+    pub const fn code(self) -> &'static str {
+        match self {
+            Self::ApplicationDown => "application-down",
+            Self::ApplicationErrors => "application-errors",
+            Self::ApplicationResets => "application-resets",
+            Self::Certificate => "certificate",
+            Self::Check => "check",
+            Self::CircuitBreaker => "circuit-breaker",
+            Self::Connect => "connect",
+            Self::ConnectionLimit => "connection-limit",
+            Self::Credentials => "credentials",
+            Self::Ejected => "ejected",
+            Self::EmptySubset => "empty-subset",
+            Self::ExtAuthz => "ext-authz",
+            Self::FailedCalls => "failed-calls",
+            Self::Filter => "filter",
+            Self::Intention => "intention",
+            Self::InvalidUpstream => "invalid-upstream",
+            Self::Jwt => "jwt",
+            Self::Maintenance => "maintenance",
+            Self::MissingResource => "missing-resource",
+            Self::NoAnswer => "no-answer",
+            Self::NoEndpoint => "no-endpoint",
+            Self::NoIdentity => "no-identity",
+            Self::NoRoute => "no-route",
+            Self::NoSidecar => "no-sidecar",
+            Self::NoUpstream => "no-upstream",
+            Self::NotRegistered => "not-registered",
+            Self::PeerRefuses => "peer-refuses",
+            Self::PermissionsOnTcp => "permissions-on-tcp",
+            Self::ProtocolMismatch => "protocol-mismatch",
+            Self::ProxyAway => "proxy-away",
+            Self::ProxyRejects => "proxy-rejects",
+            Self::ProxyStalled => "proxy-stalled",
+            Self::RateLimit => "rate-limit",
+            Self::RouteFault => "route-fault",
+            Self::RouteResponds => "route-responds",
+            Self::Timeout => "timeout",
+            Self::Unhealthy => "unhealthy",
+            Self::UnknownPort => "unknown-port",
+            Self::Unreachable => "unreachable",
+            Self::UpstreamTypo => "upstream-typo",
+            Self::WrongPort => "wrong-port",
+            Self::WrongProtocol => "wrong-protocol",
+        }
+    }
+}
+
 impl Step {
+    #[must_use]
+    pub fn has_cause(&self, cause: Cause) -> bool {
+        self.code == cause.code()
+    }
+
     pub(crate) fn passed(message: String) -> Self {
         Self { outcome: Outcome::Passed, message, ..Self::default() }
     }
 
-    pub(crate) fn failed(code: &str, message: String, advice: impl Into<String>) -> Self {
-        Self { outcome: Outcome::Failed, code: code.to_owned(), ..Self::unknown(message, advice) }
+    pub(crate) fn failed(cause: Cause, message: String, advice: impl Into<String>) -> Self {
+        Self { outcome: Outcome::Failed, code: cause.code().to_owned(), ..Self::unknown(message, advice) }
     }
 
     pub(crate) fn unknown(message: String, advice: impl Into<String>) -> Self {

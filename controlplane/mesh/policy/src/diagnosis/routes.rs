@@ -12,7 +12,7 @@ use weft_state::StateView;
 
 use super::fix::{Document, Field};
 use super::{Case, caller};
-use crate::diagnosis::report::{Outcome, Step};
+use crate::diagnosis::report::{Cause, Outcome, Step};
 use crate::explain::{Action, Explanation, Leg, Question, Route, answer};
 use crate::patch::Patch;
 
@@ -22,7 +22,8 @@ const TRIES_MAX: usize = 24;
 /// The routes that calls can take.
 fn taken(explanation: &Explanation) -> impl Iterator<Item = &Route> {
     // Each listener of a gateway has a table of its own.
-    let tables = explanation.routes.iter().flat_map(|all| all.chunk_by(|one, next| one.position < next.position));
+    let tables =
+        explanation.routes.iter().flat_map(|routes| routes.chunk_by(|route, next| route.position < next.position));
     let ends_table = |route: &Route| route.action.is_ok() && route.share == Criteria::any().share && is_for_all(route);
     tables
         .filter_map(move |table| table.split_inclusive(ends_table).next())
@@ -31,7 +32,10 @@ fn taken(explanation: &Explanation) -> impl Iterator<Item = &Route> {
 }
 
 fn is_for_all(route: &Route) -> bool {
-    route.conditions.iter().all(|own| Criteria::any().conditions().any(|trivial| trivial.to_string() == *own))
+    route
+        .conditions
+        .iter()
+        .all(|condition| Criteria::any().conditions().any(|trivial| trivial.to_string() == *condition))
 }
 
 fn legs_of(route: &Route) -> &[Leg] {
@@ -42,29 +46,37 @@ pub(super) fn legs(explanation: &Explanation) -> impl Iterator<Item = &Leg> {
     taken(explanation).flat_map(legs_of).filter(|leg| leg.share > 0)
 }
 
+/// Reports the routes that answer by themselves or inject faults. Without any, it reports what else stops the calls before
+/// they reach a target.
 pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     let to = case.question.to;
     let explanation = case.explanation;
     if case.hides_routes {
         return Vec::new();
     }
+
     let mut steps: Vec<_> = taken(explanation)
         .filter_map(|route| reply(case, route).or_else(|| fault(case, route)))
         .take(TRIES_MAX)
         .collect();
-    let of_leg = |text: &str| explanation.legs().filter_map(|leg| leg.obstacle.as_ref()).any(|one| one.text == text);
-    let other = explanation.obstacle.as_ref().filter(|one| steps.is_empty() && !of_leg(&one.text));
-    steps.extend(other.filter(|one| one.service.as_ref().is_none_or(|name| case.reads(name))).map(|one| {
-        if one.is_certain {
-            Step::failed(
-                "no-route",
-                format!("Calls to {to} fail: {}", one.text),
-                "Correct the config entries. \"weft explain\" lists the routes.",
-            )
-        } else {
-            Step::note(format!("On the way to {to}, {}", one.text))
-        }
-    }));
+    if !steps.is_empty() {
+        return steps;
+    }
+
+    // The obstacle of a leg is reported with its target.
+    let Some(obstacle) = &explanation.obstacle else { return steps };
+    let belongs_to_leg =
+        explanation.legs().filter_map(|leg| leg.obstacle.as_ref()).any(|of_leg| of_leg.text == obstacle.text);
+    if belongs_to_leg || obstacle.service.as_ref().is_some_and(|name| !case.reads(name)) {
+        return steps;
+    }
+
+    if obstacle.is_certain {
+        let advice = "Correct the config entries. \"weft explain\" lists the routes.";
+        steps.push(Step::failed(Cause::NoRoute, format!("Calls to {to} fail: {}", obstacle.text), advice));
+    } else {
+        steps.push(Step::note(format!("On the way to {to}, {}", obstacle.text)));
+    }
     steps
 }
 
@@ -72,8 +84,9 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
 pub(super) fn field<'a>(case: &Case<'a>, route: &Route, name: &str) -> Option<Field<'a>> {
     let to = case.question.to;
     let mut routes = case.view.document::<ServiceRouter>(to.as_str())?.routes.iter().enumerate();
-    let (at, _) = routes
-        .find(|(at, one)| route.name == format!("{to}[{at}]") || (!one.name.is_empty() && one.name == route.name))?;
+    let (at, _) = routes.find(|(at, written)| {
+        route.name == format!("{to}[{at}]") || (!written.name.is_empty() && written.name == route.name)
+    })?;
     case.field(Document::Entry(Kind::ServiceRouter, to), &format!("/Routes/{at}{name}"))
 }
 
@@ -99,59 +112,70 @@ fn requests(route: &Route) -> String {
 
 /// A route with which the proxy answers by itself.
 fn reply(case: &Case<'_>, route: &Route) -> Option<Step> {
-    let (Ok(Action::Answer { status }), Question { from, request, .. }) = (&route.action, case.question) else {
-        return None;
-    };
+    let Question { from, request, .. } = case.question;
+    let Ok(Action::Answer { status }) = &route.action else { return None };
+
+    // A success is intended, and so is a redirect of only some requests.
     let message = format!("The proxy of {from} answers {status} to {}, by the route {}", requests(route), route.name);
     if *status < 300 || (*status < 400 && !is_for_all(route)) {
         return Some(Step::note(message));
     }
-    let step = Step::failed("route-responds", message, "");
-    let own = field(case, route, "");
-    Some(match (own, request) {
-        (Some(own), _) if is_for_all(route) => case.changed(step.advising("Remove the route."), &own, Value::Null),
-        (Some(own), Some(request)) => {
+
+    let step = Step::failed(Cause::RouteResponds, message, "");
+    let written = field(case, route, "");
+    Some(match (written, request) {
+        (Some(written), _) if is_for_all(route) => {
+            case.changed(step.advising("Remove the route."), &written, Value::Null)
+        }
+        (Some(written), Some(request)) => {
             let only = json!({"PathExact": request.bare_path(), "Methods": [request.method], "Callers": [caller::reference(case, from)]});
             let step = step.advising("If this request should pass, put a route for it before that one.");
-            case.with_fix(step, own.document, &Patch::insert(own.pointer, json!({"Match": {"HTTP": only}})))
+            case.with_fix(step, written.document, &Patch::insert(written.pointer, json!({"Match": {"HTTP": only}})))
         }
         (_, None) if !is_for_all(route) => Step::unknown(step.message, "Name the request with --method and --path."),
         _ => step.advising("Correct the route."),
     })
 }
 
+/// A route that injects an abort, which fails calls, or a delay, which is only worth a note.
 fn fault(case: &Case<'_>, route: &Route) -> Option<Step> {
     let active = |name: &str| {
-        let own = field(case, route, &format!("/Destination/Fault/{name}"))?;
-        let percent = own.value["Percent"].as_f64().unwrap_or(100.0);
-        (percent > 0.0).then_some((own, percent))
+        let injected = field(case, route, &format!("/Destination/Fault/{name}"))?;
+        let percent = injected.value["Percent"].as_f64().unwrap_or(100.0);
+        (percent > 0.0).then_some((injected, percent))
     };
-    let (own, percent) = active("Abort").or_else(|| active("Delay"))?;
-    let (effect, outcome) = match own.value["Duration"].as_str() {
+    let (injected, percent) = active("Abort").or_else(|| active("Delay"))?;
+
+    let (effect, outcome) = match injected.value["Duration"].as_str() {
         Some(duration) => (format!("wait {duration}"), Outcome::Note),
-        None => (format!("get the status {}", own.value["Status"]), Outcome::Failed),
+        None => (format!("get the status {}", injected.value["Status"]), Outcome::Failed),
     };
     let message = format!("The route {} injects a fault: {percent} % of the {} {effect}", route.name, requests(route));
-    let whole =
-        field(case, route, "/Destination/Fault").filter(|all| all.value.as_object().is_some_and(|it| it.len() == 1));
+
+    // Remove the whole `Fault` block if nothing else is in it.
+    let whole = field(case, route, "/Destination/Fault")
+        .filter(|fault| fault.value.as_object().is_some_and(|kinds| kinds.len() == 1));
     Some(case.changed(
-        Step { outcome, ..Step::failed("route-fault", message, "Remove the fault.") },
-        &whole.unwrap_or(own),
+        Step { outcome, ..Step::failed(Cause::RouteFault, message, "Remove the fault.") },
+        &whole.unwrap_or(injected),
         Value::Null,
     ))
 }
 
-/// Adds the change of one setting after which the calls for a target without instances reach some.
+/// For a target without instances, proposes a change of one setting that sends its calls to a working target.
 pub(super) fn rerouted(case: &Case<'_>, step: Step, target: &Target) -> Step {
     let before = dead_ends(case.explanation);
     if case.end.is_some() || !before.contains(target) {
         return step;
     }
+
+    // A change helps if calls still go somewhere, no longer to this target, and to no new dead end.
     let helps = |(field, patch): &(Field<'_>, Patch)| {
         let Ok(state) = case.tried(field.document, patch) else { return false };
         let after = answer(&Mesh::new(case.mesh.scope().clone()), &StateView::new(&state), case.question);
         legs(&after).next().is_some() && dead_ends(&after).iter().all(|end| *end != target && before.contains(end))
     };
+
     let callers = case.callers();
     let of_upstream = || callers.iter().find_map(|sidecar| of_upstream(case, sidecar, target));
     match changes(case, target).into_iter().take(TRIES_MAX).find(helps).or_else(of_upstream) {
@@ -169,72 +193,115 @@ fn dead_ends(explanation: &Explanation) -> BTreeSet<&Target> {
     legs(explanation).filter(is_dead).map(|leg| &leg.call.target).collect()
 }
 
+/// Corrects the field of a registered upstream that leads to a dead target: its name, datacenter or port.
 fn of_upstream<'a>(case: &Case<'_>, sidecar: &'a weft_state::Instance, target: &Target) -> Option<(Field<'a>, Patch)> {
     let instances = case.view.connect_instances(&target.service);
     let (name, wrong, value) = match instances.first() {
         None => ("DestinationName", target.service.as_str(), json!(case.meant(target.service.as_str())?)),
         Some(_) if !case.is_local(target) => ("Datacenter", target.datacenter.as_str(), Value::Null),
-        Some(one) if one.service.value.ports.is_empty() => ("DestinationPort", target.port.as_str(), Value::Null),
-        Some(one) => {
-            let names = one.service.value.ports.iter().map(|port| port.name.as_str());
+        Some(instance) if instance.service.value.ports.is_empty() => {
+            ("DestinationPort", target.port.as_str(), Value::Null)
+        }
+        Some(instance) => {
+            let names = instance.service.value.ports.iter().map(|port| port.name.as_str());
             ("DestinationPort", target.port.as_str(), json!(spelling_hint(&target.port, names)?))
         }
     };
+
     let field = case.upstream_field(sidecar, name).filter(|field| field.value == wrong && field.value != value)?;
     let patch = field.patch(value);
     Some((field, patch))
 }
 
-/// The changes of the fields that can lead to a target, the smaller ones first.
+/// The candidate changes that may route calls away from a target, the least invasive first.
 fn changes<'a>(case: &Case<'a>, target: &'a Target) -> Vec<(Field<'a>, Patch)> {
-    let [resolver, splitter] =
-        [Kind::ServiceResolver, Kind::ServiceSplitter].map(|kind| Document::Entry(kind, case.question.to));
-    let own = Document::Entry(Kind::ServiceResolver, &target.service);
     let mut changes = Vec::new();
-    // Without its filter, a subset would select all instances.
-    if let Some(filter) = case.field(own, &format!("/Subsets/{}/Filter", target.subset)) {
-        let patch = case.former(&filter).filter(Value::is_string).map(|former| filter.patch(former));
-        changes.extend(patch.map(|patch| (filter, patch)));
+
+    // Restore the previous filter of the subset. Removing it would select all instances.
+    let resolver = Document::Entry(Kind::ServiceResolver, &target.service);
+    if let Some(filter) = case.field(resolver, &format!("/Subsets/{}/Filter", target.subset))
+        && let Some(former) = case.former(&filter)
+        && former.is_string()
+    {
+        changes.push(change(filter, former));
     }
+
+    let splitter = Document::Entry(Kind::ServiceSplitter, case.question.to);
     let splits = case.read(splitter)["Splits"].as_array().cloned().unwrap_or_default();
-    let is_there =
-        |split: &Value| split["Service"] == target.service.as_str() || split["ServiceSubset"] == target.subset.as_str();
-    let split = splits
-        .iter()
-        .rposition(|it| it["ServiceSubset"] == target.subset.as_str())
-        .or_else(|| splits.iter().position(is_there));
-    let route = leading_to(case, target).first().copied();
-    let fields = || {
-        let of_route = ["ServiceSubset", "Service"].map(|name| field(case, route?, &format!("/Destination/{name}")));
-        let of_redirect =
-            ["/Service", "/ServiceSubset", ""].map(|name| case.field(resolver, &format!("/Redirect{name}")));
-        let others = [
-            case.field(own, "/DefaultSubset"),
-            split.and_then(|at| case.field(splitter, &format!("/Splits/{at}/Service"))),
-        ];
-        of_route.into_iter().chain(of_redirect).chain(others).flatten()
-    };
-    let mut add = |value: &dyn Fn(&Field<'_>) -> Option<Value>| {
-        changes.extend(fields().filter_map(|one| value(&one).map(|value| one.patch(value)).map(|patch| (one, patch))));
-    };
-    add(&|one| case.former(one).filter(|value| !value.is_null()));
-    add(&|one| {
-        case.meant(one.value.as_str()?)
-            .filter(|name| one.pointer.ends_with("/Service") && name != case.question.to.as_str())
-            .map(Value::from)
-    });
-    add(&|one| (!one.pointer.starts_with("/Splits") && one.pointer != "/Redirect/Service").then_some(Value::Null));
-    let weight = |at: usize| splits[at]["Weight"].as_f64().unwrap_or_default();
-    let mut others: Vec<_> = (0..splits.len()).filter(|at| Some(*at) != split).collect();
-    others.sort_by(|one, other| weight(*other).total_cmp(&weight(*one)));
-    changes.extend(others.into_iter().take(TRIES_MAX).filter_map(|other| {
-        let own = case.field(splitter, &format!("/Splits/{}/Weight", split?))?;
-        let mut patch = own.patch(json!(0));
-        patch.set.push((
-            format!("/Splits/{other}/Weight"),
-            json!(((weight(split?) + weight(other)) * 100.0).round() / 100.0),
-        ));
-        Some((own, patch))
-    }));
+    let split = split_to(&splits, target);
+
+    // For the fields that choose the target, try the previous value, then a corrected spelling, then removal.
+    for field in choosing_fields(case, target, split) {
+        if let Some(former) = case.former(&field)
+            && !former.is_null()
+        {
+            changes.push(change(field, former));
+        }
+    }
+    for field in choosing_fields(case, target, split) {
+        if let Some(meant) = field.value.as_str().and_then(|name| case.meant(name))
+            && field.pointer.ends_with("/Service")
+            && meant != case.question.to.as_str()
+        {
+            changes.push(change(field, meant.into()));
+        }
+    }
+    for field in choosing_fields(case, target, split) {
+        if !field.pointer.starts_with("/Splits") && field.pointer != "/Redirect/Service" {
+            changes.push(change(field, Value::Null));
+        }
+    }
+
+    if let Some(split) = split {
+        changes.extend(weight_moves(case, &splits, split));
+    }
     changes
+}
+
+fn change(field: Field<'_>, value: Value) -> (Field<'_>, Patch) {
+    let patch = field.patch(value);
+    (field, patch)
+}
+
+/// The position of the split that names the subset of a target, or else its service.
+fn split_to(splits: &[Value], target: &Target) -> Option<usize> {
+    let by_subset = splits.iter().rposition(|split| split["ServiceSubset"] == target.subset.as_str());
+    by_subset.or_else(|| splits.iter().position(|split| split["Service"] == target.service.as_str()))
+}
+
+/// The fields of the router, the resolvers and the splitter that can send calls to a target.
+fn choosing_fields<'a>(case: &Case<'a>, target: &'a Target, split: Option<usize>) -> Vec<Field<'a>> {
+    let to = case.question.to;
+    let mut fields = Vec::new();
+
+    if let Some(route) = leading_to(case, target).first() {
+        fields.extend(field(case, route, "/Destination/ServiceSubset"));
+        fields.extend(field(case, route, "/Destination/Service"));
+    }
+    for pointer in ["/Redirect/Service", "/Redirect/ServiceSubset", "/Redirect"] {
+        fields.extend(case.field(Document::Entry(Kind::ServiceResolver, to), pointer));
+    }
+    fields.extend(case.field(Document::Entry(Kind::ServiceResolver, &target.service), "/DefaultSubset"));
+    if let Some(at) = split {
+        fields.extend(case.field(Document::Entry(Kind::ServiceSplitter, to), &format!("/Splits/{at}/Service")));
+    }
+    fields
+}
+
+/// The changes that move the whole weight of the split at position `dead` to another split, the heaviest first.
+fn weight_moves<'a>(case: &Case<'a>, splits: &[Value], dead: usize) -> Vec<(Field<'a>, Patch)> {
+    let splitter = Document::Entry(Kind::ServiceSplitter, case.question.to);
+    let weight = |at: usize| splits[at]["Weight"].as_f64().unwrap_or_default();
+    let mut others: Vec<_> = (0..splits.len()).filter(|at| *at != dead).collect();
+    others.sort_by(|left, right| weight(*right).total_cmp(&weight(*left)));
+
+    let mut moves = Vec::new();
+    for other in others.into_iter().take(TRIES_MAX) {
+        let Some(field) = case.field(splitter, &format!("/Splits/{dead}/Weight")) else { continue };
+        let sum = ((weight(dead) + weight(other)) * 100.0).round() / 100.0;
+        let mut patch = field.patch(json!(0));
+        patch.set.push((format!("/Splits/{other}/Weight"), json!(sum)));
+        moves.push((field, patch));
+    }
+    moves
 }
