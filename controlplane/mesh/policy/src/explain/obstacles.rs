@@ -1,4 +1,4 @@
-//! What else than intentions keeps a request from the application.
+//! What keeps a request from the application, other than intentions.
 
 use std::collections::BTreeSet;
 
@@ -40,18 +40,27 @@ impl Filters {
 
     /// The request as the intentions see it, and its obstacle.
     pub(super) fn receive(&self, request: Option<&Request>) -> (Option<Request>, Option<Obstacle>) {
-        let service = &self.service;
         let mut request = request.cloned();
-        let own = request.as_mut().zip(self.paths).and_then(|(request, paths)| {
-            request.headers.retain(|(name, _)| self.underscores != Underscores::Drop || !name.contains('_'));
-            let of_path = read(request, service, paths, "http");
-            let underscored = request.headers.iter().find(|(name, _)| name.contains('_'));
-            let rejected = underscored.filter(|_| self.underscores == Underscores::Reject);
-            let text =
-                rejected.map(|(name, _)| format!("{service} answers 400 to the underscore in the header {name}"));
-            text.map(|text| Obstacle::certain(service, text)).or(of_path)
-        });
-        (request, own.or_else(|| self.general.clone()))
+        let obstacle = request.as_mut().and_then(|request| self.normalize(request));
+        (request, obstacle.or_else(|| self.general.clone()))
+    }
+
+    /// Normalizes the path and headers of a request as an HTTP port does. Returns an obstacle if that rejects it.
+    fn normalize(&self, request: &mut Request) -> Option<Obstacle> {
+        let service = &self.service;
+        let paths = self.paths?;
+        if self.underscores == Underscores::Drop {
+            request.headers.retain(|(name, _)| !name.contains('_'));
+        }
+        let path_obstacle = read(request, service, paths, "http");
+
+        if self.underscores == Underscores::Reject
+            && let Some((name, _)) = request.headers.iter().find(|(name, _)| name.contains('_'))
+        {
+            let text = format!("{service} answers 400 to the underscore in the header {name}");
+            return Some(Obstacle::certain(service, text));
+        }
+        path_obstacle
     }
 }
 
@@ -78,6 +87,7 @@ fn read(request: &mut Request, service: &ServiceName, paths: PathRules, scheme: 
     if request.lines("x-forwarded-proto").is_empty() {
         request.headers.push(("x-forwarded-proto".to_owned(), scheme.into()));
     }
+
     let has_null = paths.normalizes && request.bare_path().contains("%00");
     let answer = match normalize(&request.path, paths) {
         Ok(NormalizedPath::Path(path)) => {
@@ -91,8 +101,9 @@ fn read(request: &mut Request, service: &ServiceName, paths: PathRules, scheme: 
     Some(Obstacle::certain(service, format!("the proxy of {service} answers {answer}")))
 }
 
-/// The obstacle for all calls to a port. Only one of the sidecars with equal settings is planned.
+/// The obstacle for all calls to a port: a missing listener, an authorization service, or an extension that decides.
 fn general(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str) -> Option<Obstacle> {
+    // Planning a sidecar is costly, so keep only one of those with equal settings.
     let mut sidecars = view.connect_instances(service);
     sidecars.retain(|instance| instance.service.value.kind == ServiceKind::ConnectProxy);
     let mut seen = BTreeSet::new();
@@ -100,12 +111,15 @@ fn general(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str)
         let settings = sidecar.service.value.proxy.as_ref().map(|proxy| (&proxy.config, &proxy.envoy_extensions));
         seen.insert(format!("{settings:?}"))
     });
+
     let closed = sidecars.iter().filter(|sidecar| !listens(mesh, view, sidecar, port)).count();
     if closed > 0 {
         let port = if port.is_empty() { "its default port".to_owned() } else { format!("the port {port}") };
         let text = format!("a sidecar of {service} has no listener for {port}: \"weft lint\" shows invalid settings");
         return Some(Obstacle { service: Some(service.clone()), text, is_certain: closed == sidecars.len() });
     }
+
+    // Without sidecars, the config entries alone give the extensions.
     let unregistered = Service { name: service.clone(), ..Service::default() };
     let registered = sidecars.iter().map(|sidecar| &*sidecar.service.value);
     let proxies = registered.chain(sidecars.is_empty().then_some(&unregistered));
@@ -121,9 +135,11 @@ fn general(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str)
 fn listens(mesh: &Mesh, view: &StateView<'_>, sidecar: &Instance, port: &str) -> bool {
     let node = &sidecar.node.value;
     let service = &sidecar.service.value;
-    let is_default = service.ports.iter().any(|own| own.default && own.name.eq_ignore_ascii_case(port));
+    let is_default = service.ports.iter().any(|named| named.default && named.name.eq_ignore_ascii_case(port));
     let port = if is_default { "" } else { port };
-    let is_wanted = |part: &Part| matches!(part.inner(), Part::Inbound(own) if own.port.eq_ignore_ascii_case(port));
+    let is_wanted =
+        |part: &Part| matches!(part.inner(), Part::Inbound(inbound) if inbound.port.eq_ignore_ascii_case(port));
+
     let proxy = ProxyId { node: node.name.clone(), id: service.id.clone() };
     let mesh = &mesh.with_destinations([].into());
     plan::plan(mesh, view, &proxy, ListenerForm::default()).is_none_or(|plan| plan.parts.iter().any(is_wanted))

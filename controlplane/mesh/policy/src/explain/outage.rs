@@ -48,24 +48,30 @@ impl Outage {
             let reason = format!("the peer {peer} reports no healthy instance of {service} in its mesh");
             return Some(Self::new(reason, "Only the operators of the peer can see the cause."));
         }
+
         let name = if subset.is_empty() { service.to_string() } else { format!("the subset {subset} of {service}") };
         let checks =
             |list| format!("/v1/health/{list}/{service}?dc={datacenter} lists the instances with their checks.");
-        Some(match (behind, count.healthy, count.all) {
-            (Some(_), 0, _) => Self::new(
+
+        let outage = if behind.is_some() && count.healthy == 0 {
+            Self::new(
                 format!("{name} has no healthy terminating gateway in {datacenter}"),
                 "Start one there with \"weft connect proxy --gateway terminating --register\".",
-            ),
-            (Some(_), ..) => Self::new(
+            )
+        } else if behind.is_some() {
+            Self::new(
                 format!("{name} has no healthy instance behind its terminating gateway in {datacenter}"),
                 checks("service"),
-            ),
-            (None, _, 0) => Self::new(
+            )
+        } else if count.all == 0 {
+            Self::new(
                 format!("{name} has no instance with a sidecar in {datacenter}"),
                 "Register the service there with connect { sidecar_service {} }.",
-            ),
-            (None, ..) => Self::new(format!("{name} has no healthy instance in {datacenter}"), checks("connect")),
-        })
+            )
+        } else {
+            Self::new(format!("{name} has no healthy instance in {datacenter}"), checks("connect"))
+        };
+        Some(outage)
     }
 
     fn of_datacenter(view: &StateView<'_>, name: &Datacenter) -> Option<Self> {
