@@ -82,13 +82,17 @@ impl Routed<'_> {
         for (end, is_closed_if_isolated) in self.ends(call, tables) {
             parts.extend(parts_of(&end, is_closed_if_isolated, shows, budget));
         }
+
+        // If all routes give the same access, the summary need not tell them apart.
         let first = parts.first().map(|part| part.access.clone());
         if parts.iter().all(|part| Some(&part.access) == first.as_ref() && part.edits.is_empty()) {
             // The routes of a sidecar take all calls. Those of a gateway also tell which calls its clients can make.
             let is_gateway = tables.iter().any(|table| table.listener.is_some());
             for part in &mut parts {
                 part.target.clear();
-                part.conditions.truncate(if is_gateway { usize::MAX } else { 0 });
+                if !is_gateway {
+                    part.conditions.clear();
+                }
             }
         }
         parts.dedup();
@@ -96,6 +100,7 @@ impl Routed<'_> {
     }
 }
 
+/// The access that a caller has at one end of its routes: one part, or one for each protocol of the target's sidecars.
 fn parts_of(
     end: &End,
     is_closed_if_isolated: bool,
@@ -110,27 +115,33 @@ fn parts_of(
         Outcome::Answer(status) => return vec![part(String::new(), String::new(), Access::Answer(status))],
         Outcome::Target { target, forward, leg } => (target, forward, leg),
     };
+
     let is_shown = shows(&target.service);
     let name = if is_shown { target.service.as_str() } else { "a service that the token may not read" };
     let way = format!("{} {name}", end.way());
     if !target.peer.is_empty() {
         return vec![part(way, String::new(), Access::AtPeer(target.peer.clone()))];
     }
+    // Endpoints without a sidecar accept all calls.
     let Some(guard) = &end.guard else { return vec![part(way, String::new(), Access::Everything)] };
-    let of_policy = |policy| match Access::of(policy, budget) {
-        Access::Some(text, rule) => {
-            let edits = (&forward.rewrite, &forward.host, &forward.request_headers, &leg.request_headers);
-            let matters = Edited::by(end).matters_to(&guard.applying(&end.from));
-            let text = if is_shown { text } else { "some requests".to_owned() };
-            part(way.clone(), if matters { format!("{edits:?}") } else { String::new() }, Access::Some(text, rule))
+
+    let mut parts = Vec::new();
+    for policy in guard.policies(&end.from, end.port()) {
+        let mut access = Access::of(policy, budget);
+        let mut edits = String::new();
+        if let Access::Some(text, _) = &mut access {
+            // The edits are only compared, never shown, so their debug form will do.
+            if Edited::by(end).matters_to(&guard.applying(&end.from)) {
+                edits =
+                    format!("{:?}", (&forward.rewrite, &forward.host, &forward.request_headers, &leg.request_headers));
+            }
+            if !is_shown {
+                *text = "some requests".to_owned();
+            }
         }
-        other @ (Access::Everything
-        | Access::Nothing
-        | Access::Answer(_)
-        | Access::AnswerUnlessIsolated(_)
-        | Access::AtPeer(_)) => part(way.clone(), String::new(), other),
-    };
-    guard.policies(&end.from, end.port()).map(of_policy).collect()
+        parts.push(part(way.clone(), edits, access));
+    }
+    parts
 }
 
 /// The services of this mesh at which the tables let the calls end.
@@ -163,7 +174,7 @@ impl RoutedAccess {
     /// Whether a gateway has lost a route that `former` has.
     pub(super) fn lacks_route_of(&self, former: &Self) -> bool {
         let mut open = former.0.iter().filter(|part| part.access != Access::Nothing);
-        open.any(|part| self.0.iter().all(|own| own.conditions != part.conditions))
+        open.any(|part| self.0.iter().all(|current| current.conditions != part.conditions))
     }
 }
 
@@ -186,7 +197,7 @@ impl fmt::Display for RoutedAccess {
         let text = |Part { conditions, target, edits, access }: &Part| {
             let edited = if edits.is_empty() { "" } else { "after a rewrite" };
             let words: Vec<_> =
-                [conditions.as_str(), target, edited].into_iter().filter(|one| !one.is_empty()).collect();
+                [conditions.as_str(), target, edited].into_iter().filter(|word| !word.is_empty()).collect();
             if words.is_empty() { access.to_string() } else { format!("{}: {access}", words.join(", ")) }
         };
         if self.0.is_empty() {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use weft_mesh::authz::space::{self, Budget, Policy, Unknown};
 use weft_mesh::call::{Basis, Call, Caller, End, Outcome, Table};
+use weft_mesh::request::Request;
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Kind};
 use weft_model::intention::{Action, DefaultPolicy};
@@ -21,6 +22,9 @@ use crate::openings::Opening;
 
 /// The number of ends of each state in which examples for a change of routes are searched.
 const SEARCHED_MAX: usize = 32;
+
+/// The kinds of config entries that decide which calls the sidecars of a service accept.
+const RULE_KINDS: [Kind; 2] = [Kind::ServiceIntentions, Kind::ServiceDefaults];
 
 /// A caller and a service between which some call gets another decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +44,7 @@ pub struct AccessChange {
 }
 
 impl AccessChange {
-    fn new(from: &Caller, to: &ServiceName, way: Way, (was, is, examples): (String, String, Examples)) -> Self {
+    fn new(from: &Caller, to: &ServiceName, way: Way, Difference { was, is, examples }: Difference) -> Self {
         Self { from: from.clone(), to: to.clone(), port: None, way, while_granted: false, was, is, examples }
     }
 
@@ -52,7 +56,7 @@ impl AccessChange {
     /// Whether this change already tells that those calls are newly allowed or newly refused.
     fn covers(&self, other: &Self) -> bool {
         let lacks = |at: usize| match (&self.examples, &other.examples) {
-            (Ok(own), Ok(others)) => own[at].is_none() && others[at].is_some(),
+            (Ok(examples), Ok(others)) => examples[at].is_none() && others[at].is_some(),
             (Err(_), _) | (_, Err(_)) => false,
         };
         self.is_about(other) && !lacks(0) && !lacks(1)
@@ -73,6 +77,13 @@ pub enum Way {
 /// One of the calls that only the new rules allow, and one of those that only the former rules allow.
 type Examples = Result<[Option<String>; 2], Unknown>;
 
+/// The allowed calls before and after a change, as text, with examples of calls that differ.
+struct Difference {
+    was: String,
+    is: String,
+    examples: Examples,
+}
+
 /// The states before and after a change. All searches share one budget.
 pub(super) struct Comparison<'a> {
     pub(super) states: [Routed<'a>; 2],
@@ -84,62 +95,61 @@ pub(super) struct Comparison<'a> {
 /// way and decide alike are no change.
 #[must_use]
 pub fn access_changes(
-    (before, after): (&State, &State),
+    before: &State,
+    after: &State,
     default: DefaultPolicy,
     shows: impl Fn(&ServiceName) -> bool,
     count_max: usize,
 ) -> Vec<AccessChange> {
     let views = [before, after].map(StateView::untracked);
-    let mut all = Vec::<AccessChange>::new();
+    let mut changes = Vec::<AccessChange>::new();
+
+    // First compare the states as they will be once the unchanged grants have ended, then with those grants.
     let variants = grants::variants(&views);
     let mut after_grants = None;
     for (position, ignored) in variants.iter().enumerate() {
-        let found = compare(Comparison::new(&views, default, &shows, ignored), count_max);
-        // The direct and the routed change of a port are true only together.
-        for of_port in found.chunk_by(|one, next| one.is_about(next) && one.port == next.port) {
-            if !of_port.iter().all(|new| all.iter().any(|known| known.covers(new))) {
-                for new in Vec::from_iter(of_port.iter().filter(|new| !all.contains(new))) {
-                    let compared = || Comparison::new(&views, default, &shows, &variants[0]);
-                    let while_granted = position > 0 && !after_grants.get_or_insert_with(compared).has(new);
-                    all.push(AccessChange { while_granted, ..new.clone() });
-                }
+        let candidates = compare(Comparison::new(&views, default, &shows, ignored), count_max);
+
+        // The direct and the routed change of a port make sense only together, so they are skipped only together.
+        for of_port in candidates.chunk_by(|change, next| change.is_about(next) && change.port == next.port) {
+            if of_port.iter().all(|new| changes.iter().any(|known| known.covers(new))) {
+                continue;
+            }
+
+            let unlisted: Vec<_> = of_port.iter().filter(|new| !changes.contains(new)).collect();
+            for new in unlisted {
+                // A change that shows only in the second comparison ends with the grants.
+                let compared = || Comparison::new(&views, default, &shows, &variants[0]);
+                let while_granted = position > 0 && !after_grants.get_or_insert_with(compared).has(new);
+                changes.push(AccessChange { while_granted, ..new.clone() });
             }
         }
     }
-    all.truncate(count_max);
-    all
+
+    changes.truncate(count_max);
+    changes
 }
 
+/// The changes of access to each affected service that the reader may see. It stops once it has `count_max` of them.
 fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange> {
     let views = comparison.states.each_ref().map(|state| state.view);
     let shows = comparison.shows;
-    let kinds = [Kind::ServiceIntentions, Kind::ServiceDefaults];
-    let granted: BTreeSet<_> = views.iter().flat_map(|view| view.documents::<Grant>()).map(|it| &it.to).collect();
-    let is_guarded = |name: &ServiceName| {
+    let routed = comparison.routed_names();
+    let granted: BTreeSet<_> = views.iter().flat_map(|view| view.documents::<Grant>()).map(|grant| &grant.to).collect();
+
+    // A service without routes or rules of its own is represented by the wildcard.
+    let has_rules = |name: &ServiceName| {
         name.is_wildcard()
             || granted.contains(name)
-            || views.iter().any(|view| kinds.iter().any(|kind| view.config_entry(*kind, name.as_str()).is_some()))
+            || views.iter().any(|view| RULE_KINDS.iter().any(|kind| view.config_entry(*kind, name.as_str()).is_some()))
     };
-    let routed = comparison.routed_names();
-    let affected = Affected::by(views[0].state(), views[1].state());
-    let mut names = affected.services;
-    names.extend(comparison.states.iter().flat_map(|state| state.calls.router.gateway_calls()).map(|call| call.to));
-    if affected.is_general {
-        let entries = views.iter().flat_map(|view| kinds.into_iter().flat_map(move |kind| view.config_entries(kind)));
-        names.extend(
-            entries
-                .map(|entry| ServiceName::from(entry.value.name()))
-                .chain([WILDCARD.into()])
-                .chain(comparison.other_namespaces())
-                .chain(routed.iter().cloned()),
-        );
-        names.extend(views[0].registered_services().filter_map(|service| service.mesh_destination().cloned()));
-    }
+
     let mut changes = Vec::new();
-    for name in names.iter().filter(|name| shows(name)) {
+    for name in affected_names(&comparison, &routed).iter().filter(|name| shows(name)) {
         changes.extend(comparison.without_tls(name));
+
         let is_routed = routed.contains(name);
-        if is_routed || is_guarded(name) {
+        if is_routed || has_rules(name) {
             for caller in comparison.callers(name, is_routed) {
                 if changes.len() >= count_max {
                     break;
@@ -152,6 +162,28 @@ fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange
         }
     }
     changes
+}
+
+/// The names to which access may have changed. `routed` are those that have routes in either state.
+fn affected_names(comparison: &Comparison<'_>, routed: &BTreeSet<ServiceName>) -> BTreeSet<ServiceName> {
+    let [before, after] = comparison.states.each_ref().map(|state| state.view);
+    let affected = Affected::by(before.state(), after.state());
+    let mut names = affected.services;
+    names.extend(comparison.states.iter().flat_map(|state| state.calls.router.gateway_calls()).map(|call| call.to));
+    if !affected.is_general {
+        return names;
+    }
+
+    // A mesh-wide setting has changed, which can affect every name.
+    for view in [before, after] {
+        let entries = RULE_KINDS.into_iter().flat_map(|kind| view.config_entries(kind));
+        names.extend(entries.map(|entry| ServiceName::from(entry.value.name())));
+    }
+    names.insert(WILDCARD.into());
+    names.extend(comparison.other_namespaces());
+    names.extend(routed.iter().cloned());
+    names.extend(before.registered_services().filter_map(|service| service.mesh_destination().cloned()));
+    names
 }
 
 impl<'a> Comparison<'a> {
@@ -194,7 +226,11 @@ impl<'a> Comparison<'a> {
     fn callers(&self, to: &ServiceName, is_routed: bool) -> BTreeSet<Caller> {
         let [was, is] = self.states.each_ref().map(|state| state.calls.guard(to));
         let others = self.other_namespaces().as_ref().map(Caller::own);
-        let mut callers: BTreeSet<_> = was.callers().chain(is.callers()).chain(others).filter(|_| was != is).collect();
+        let mut callers = BTreeSet::new();
+        if was != is {
+            callers.extend(was.callers().chain(is.callers()).chain(others));
+        }
+
         if is_routed {
             let [was, is] = self.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), to));
             if was != is {
@@ -206,8 +242,10 @@ impl<'a> Comparison<'a> {
 
     /// Whether these states also have this change, even if they list its caller only as `*`.
     fn has(&mut self, change: &AccessChange) -> bool {
-        let own = self.of_caller(&change.from, &change.to, matches!(change.way, Way::Routed(_)));
-        own.iter().any(|it| it.is_about(change) && it.way == change.way && it.was == change.was && it.is == change.is)
+        let changes = self.of_caller(&change.from, &change.to, matches!(change.way, Way::Routed(_)));
+        changes.iter().any(|known| {
+            known.is_about(change) && known.way == change.way && known.was == change.was && known.is == change.is
+        })
     }
 
     /// The changes for one pair of services. They name ports only if these differ.
@@ -221,12 +259,14 @@ impl<'a> Comparison<'a> {
             }
             by_port.push((port, changes));
         }
+
         let texts = |changes: &[AccessChange]| -> Vec<_> {
             changes.iter().map(|change| (change.way.clone(), change.was.clone(), change.is.clone())).collect()
         };
         if by_port.iter().all(|(_, changes)| texts(changes) == texts(&by_port[0].1)) {
             return by_port.into_iter().take(1).flat_map(|(_, changes)| changes).collect();
         }
+
         let named = |(port, changes): (String, Vec<AccessChange>)| {
             changes.into_iter().map(move |change| AccessChange { port: Some(port.clone()), ..change })
         };
@@ -253,6 +293,7 @@ impl<'a> Comparison<'a> {
         if tables.iter().flatten().all(|table| table.listener.is_none()) && ends.all(is_direct) {
             return None;
         }
+
         let [was, is] = [0, 1].map(|at| self.states[at].access(call, &tables[at], self.shows, &mut self.budget));
         let is_same = was == is;
         let was = was.to_string();
@@ -260,15 +301,17 @@ impl<'a> Comparison<'a> {
         if (is_same && direct.is_empty()) || direct.iter().any(|change| change.was == was && change.is == is) {
             return None;
         }
+
         let examples = if is_same { Ok([None, None]) } else { self.examples(call, &tables) };
         let way =
             Way::Routed(access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect());
-        Some(AccessChange::new(&call.from, &call.to, way, (was, is, examples)))
+        Some(AccessChange::new(&call.from, &call.to, way, Difference { was, is, examples }))
     }
 
-    /// Tries the examples of the ends of both states in both states. Unlike the search between two intentions, this
-    /// can miss an example.
+    /// Looks for a call that the new routes newly allow, and for one that they newly refuse. Unlike the search between two
+    /// intentions, this only tries samples, so it can miss an example.
     fn examples(&mut self, call: &Call, tables: &[Vec<Rc<Table>>; 2]) -> Examples {
+        // Sample an allowed and a refused call for each end in each state. `None` stands for a TCP connection.
         let mut candidates = Vec::new();
         let mut answered = Vec::new();
         for (state, tables) in self.states.iter().zip(tables) {
@@ -280,23 +323,31 @@ impl<'a> Comparison<'a> {
                     continue;
                 }
                 for action in [Action::Allow, Action::Deny] {
-                    let found = state.find((call, &end), action, &Calls::default(), &mut self.budget)?;
-                    if let Found::Example(example) = found {
+                    if let Found::Example(example) =
+                        state.find(call, &end, action, &Calls::default(), &mut self.budget)?
+                    {
                         candidates.push(example.request);
                     }
                 }
             }
         }
+        candidates.append(&mut answered);
+
         Ok([Action::Allow, Action::Deny].map(|action| {
-            let example = candidates.iter().chain(&answered).map(Option::as_ref).find(|request| {
-                [false, true].into_iter().any(|is_isolated| {
-                    let [was, is] =
-                        [0, 1].map(|at| self.states[at].actions((call, is_isolated), &tables[at], *request));
-                    is.contains(&action) && !was.contains(&action)
-                })
-            });
+            let example =
+                candidates.iter().map(Option::as_ref).find(|request| self.newly_gets(call, tables, *request, action));
             example.map(text::call)
         }))
+    }
+
+    /// Whether a call can get `action` after the change but not before, from an ordinary or from an isolated sidecar.
+    fn newly_gets(&self, call: &Call, tables: &[Vec<Rc<Table>>; 2], request: Option<&Request>, action: Action) -> bool {
+        let [before, after] = &self.states;
+        [false, true].into_iter().any(|is_isolated| {
+            let old_actions = before.actions(call, is_isolated, &tables[0], request);
+            let new_actions = after.actions(call, is_isolated, &tables[1], request);
+            new_actions.contains(&action) && !old_actions.contains(&action)
+        })
     }
 
     /// The change for clients without a certificate.
@@ -310,22 +361,27 @@ impl<'a> Comparison<'a> {
             }
         };
         (was != is).then(|| {
-            let change = (text(&was), text(&is), Ok([None, None]));
+            let change = Difference { was: text(&was), is: text(&is), examples: Ok([None, None]) };
             AccessChange::new(&Caller::own(&WILDCARD.into()), to, Way::WithoutTls, change)
         })
     }
 }
 
-fn change(was: Policy<'_>, is: Policy<'_>, budget: &mut Budget) -> Option<(String, String, Examples)> {
+/// How two sets of rules for one caller differ; `None` if they decide all calls alike.
+fn change(was: Policy<'_>, is: Policy<'_>, budget: &mut Budget) -> Option<Difference> {
     if was.terms == is.terms && was.contents() == is.contents() {
         return None;
     }
+
     let has_requests = was.terms.protocol.is_http() || is.terms.protocol.is_http();
     let mut example = |allowing, denying| {
-        let found = space::difference(allowing, denying, budget)?;
-        Ok(found.map(|request| text::call(Some(&request).filter(|_| has_requests))))
+        let request = space::difference(allowing, denying, budget)?;
+        Ok(request.map(|request| text::call(has_requests.then_some(&request))))
     };
     let examples: Examples = example(is, was).and_then(|allowed| Ok([allowed, example(was, is)?]));
-    let mut access = |policy| Access::of(policy, budget).to_string();
-    (examples != Ok([None, None])).then(|| (access(was), access(is), examples))
+    if examples == Ok([None, None]) {
+        return None;
+    }
+
+    Some(Difference { was: Access::of(was, budget).to_string(), is: Access::of(is, budget).to_string(), examples })
 }

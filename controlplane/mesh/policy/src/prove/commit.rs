@@ -29,44 +29,84 @@ pub struct Breach {
 /// repair nor unrelated writes.
 #[must_use]
 pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Breach> {
-    let differences = after.differences(before);
-    let changes_rules = differences.iter().any(|one| !matches!(one.subject, Subject::Entry(Kind::Invariant, _)));
-    // The invariant of one team refuses no write of another team.
-    let binds = |invariant: &Invariant| {
-        let is_foreign = |subject: &Subject, own| matches!(subject, Subject::Entry(_, name) if ![own, namespace::DEFAULT, "*"].contains(&namespace::split(name).0));
-        invariant.namespace().is_none_or(|own| !differences.iter().all(|one| is_foreign(&one.subject, own)))
-    };
-    let before = StateView::untracked(before);
-    let after = StateView::untracked(after);
-    let first_breach = |invariant: &Invariant, is_removed: bool| {
-        let other = if is_removed { &after } else { &before }.config_entry(Kind::Invariant, &invariant.name);
-        let other = other.as_ref().and_then(|other| other.value.document::<Invariant>());
-        invariant.assertions().enumerate().find_map(|(position, assertion)| {
-            let is_kept = other.is_some_and(|other| other.assertions().any(|known| known == assertion));
-            if is_removed && is_kept {
-                return None;
+    let written: Vec<Subject> = after.differences(before).into_iter().map(|difference| difference.subject).collect();
+    let write = Write { before: StateView::untracked(before), after: StateView::untracked(after), default };
+
+    let mut breaches = Vec::new();
+    let mut check = |view: &StateView<'_>, is_removed: bool| {
+        for entry in view.config_entries(Kind::Invariant) {
+            if let Some(invariant) = entry.value.document()
+                && applies_to(invariant, &written)
+            {
+                breaches.extend(write.first_breach(invariant, is_removed));
             }
-            // The result would tell a team about the intentions of another one.
-            let leaves = |view, own| super::services_of(view, assertion.calls).iter().any(|it| it.namespace() != own);
-            let proof = match invariant.namespace().filter(|own| leaves(&after, *own)) {
-                Some(own) if is_kept && leaves(&before, own) => return None,
-                Some(own) => Proof::Unknown(Unknown::new(&format!(
-                    "the routes of {} leave the namespace {own}",
-                    assertion.calls.to
-                ))),
-                None => breach((is_kept || is_removed).then_some(&before), &after, default, assertion)?,
-            };
-            Some(Breach { invariant: invariant.name.clone(), position, is_removed, proof })
-        })
+        }
     };
-    let current = after.config_entries(Kind::Invariant).into_iter().map(|entry| (entry, false));
-    // A write of invariants alone may remove any assertion, also one that cannot be proven.
-    let former =
-        before.config_entries(Kind::Invariant).into_iter().filter(|_| changes_rules).map(|entry| (entry, true));
-    current
-        .chain(former)
-        .filter_map(|(entry, is_removed)| first_breach(entry.value.document().filter(|it| binds(it))?, is_removed))
-        .collect()
+    check(&write.after, false);
+
+    // A write of invariants alone may remove any assertion, even one that cannot be proven.
+    let changes_rules = written.iter().any(|subject| !matches!(subject, Subject::Entry(Kind::Invariant, _)));
+    if changes_rules {
+        check(&write.before, true);
+    }
+    breaches
+}
+
+/// Whether an invariant can refuse a write. That of a namespace never refuses one that stays within other teams' namespaces.
+fn applies_to(invariant: &Invariant, written: &[Subject]) -> bool {
+    let Some(home) = invariant.namespace() else { return true };
+    written.iter().any(|subject| {
+        let Subject::Entry(_, name) = subject else { return true };
+        [home, namespace::DEFAULT, "*"].contains(&namespace::split(name).0)
+    })
+}
+
+/// The states before and after a write.
+struct Write<'a> {
+    before: StateView<'a>,
+    after: StateView<'a>,
+    default: DefaultPolicy,
+}
+
+impl Write<'_> {
+    /// The first assertion of an invariant that the write breaks. With `is_removed`, `invariant` is the version before the
+    /// write, and only the assertions that the write removes are checked.
+    fn first_breach(&self, invariant: &Invariant, is_removed: bool) -> Option<Breach> {
+        let Self { before, after, default } = self;
+        let other_state = if is_removed { after } else { before };
+        let other_entry = other_state.config_entry(Kind::Invariant, &invariant.name);
+        let other_version = other_entry.as_ref().and_then(|entry| entry.value.document::<Invariant>());
+
+        for (position, assertion) in invariant.assertions().enumerate() {
+            let is_kept = other_version.is_some_and(|other| other.assertions().any(|known| known == assertion));
+            if is_removed && is_kept {
+                continue;
+            }
+
+            let proof = if let Some(home) = invariant.namespace()
+                && leaves_namespace(after, assertion, home)
+            {
+                // A proof would tell one team about the intentions of another, so such routes must not be introduced.
+                if is_kept && leaves_namespace(before, assertion, home) {
+                    continue;
+                }
+                let reason = format!("the routes of {} leave the namespace {home}", assertion.calls.to);
+                Some(Proof::Unknown(Unknown::new(&reason)))
+            } else {
+                // Only an assertion that existed before can be excused by having been broken already.
+                let baseline = (is_kept || is_removed).then_some(before);
+                breach(baseline, after, *default, assertion)
+            };
+            if let Some(proof) = proof {
+                return Some(Breach { invariant: invariant.name.clone(), position, is_removed, proof });
+            }
+        }
+        None
+    }
+}
+
+fn leaves_namespace(view: &StateView<'_>, assertion: Assertion<'_>, namespace: &str) -> bool {
+    super::services_of(view, assertion.calls).iter().any(|service| service.namespace() != namespace)
 }
 
 /// The names of the invariants that the grants of a write pass only because of `ExceptGrants`.
@@ -74,13 +114,16 @@ pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Br
 pub fn exceptions(before: &State, after: &State, default: DefaultPolicy) -> Vec<String> {
     let before = StateView::untracked(before);
     let after = StateView::untracked(after);
-    let is_passed = |one: Assertion<'_>| {
-        breach(Some(&before), &after, default, Assertion { except_grants: false, ..one }).is_some()
+    let is_passed = |assertion: Assertion<'_>| {
+        breach(Some(&before), &after, default, Assertion { except_grants: false, ..assertion }).is_some()
     };
-    let passed = after.documents::<Invariant>().filter(|one| one.except_grants && one.assertions().any(is_passed));
+    let passed = after
+        .documents::<Invariant>()
+        .filter(|invariant| invariant.except_grants && invariant.assertions().any(is_passed));
     passed.map(|invariant| invariant.name.clone()).collect()
 }
 
+/// Why an assertion is not proven in `after`, unless `before` had the same flaw.
 fn breach(
     before: Option<&StateView<'_>>,
     after: &StateView<'_>,
@@ -89,12 +132,18 @@ fn breach(
 ) -> Option<Proof> {
     let prover = |view, ignored: &Ignored| Prover::new(view, default, assertion, ignored);
     let none = Ignored::new();
-    first_new(before.map(|before| prover(before, &none)), prover(after, &none)).or_else(|| {
-        // A grant that breaks the assertion excuses neither an intention nor a further grant, which can outlast it.
-        let before = before?;
-        let former = Some(grants::names(before, |_| true)).filter(|names| !names.is_empty())?;
-        first_new(Some(prover(before, &former)), prover(after, &grants::unchanged(before, after)))
-    })
+    if let Some(proof) = first_new(before.map(|before| prover(before, &none)), prover(after, &none)) {
+        return Some(proof);
+    }
+
+    // Compare again without the existing grants. A grant that breaks the assertion excuses neither an intention nor
+    // another grant, which can outlast it.
+    let before = before?;
+    let former = grants::names(before, |_| true);
+    if former.is_empty() {
+        return None;
+    }
+    first_new(Some(prover(before, &former)), prover(after, &grants::unchanged(before, after)))
 }
 
 /// The first refutation in `after` that `before` does not excuse.
@@ -102,16 +151,22 @@ fn first_new(mut before: Option<Prover<'_>>, mut after: Prover<'_>) -> Option<Pr
     if !after.follows_chains() && before.as_ref().is_some_and(|before| before.inputs == after.inputs) {
         return None;
     }
+
     // A caller whose intention the write deletes is among the others afterwards, who may have been allowed before.
     let former: BTreeSet<_> = before.iter().flat_map(Prover::callers).collect();
     let mut callers = after.callers();
     callers.extend(&former - &callers.iter().cloned().collect());
-    let found = callers.into_iter().find_map(|caller| {
+
+    for caller in callers {
         let proof = match after.refute(&caller) {
-            Ok(found) => Proof::Broken(Box::new(found?)),
+            Ok(None) => continue,
+            Ok(Some(example)) => Proof::Broken(Box::new(example)),
             Err(unknown) => Proof::Unknown(unknown),
         };
-        (!before.as_mut().is_some_and(|before| before.excuses(&caller, &proof))).then_some(proof)
-    });
-    found.or_else(|| after.opened_since(before.as_mut()?))
+        let is_excused = before.as_mut().is_some_and(|before| before.excuses(&caller, &proof));
+        if !is_excused {
+            return Some(proof);
+        }
+    }
+    after.opened_since(before.as_mut()?)
 }

@@ -24,30 +24,26 @@ pub(super) struct Edited {
 
 /// A condition that is true for all requests that can take an end.
 pub(super) fn sent(end: &End) -> Expr {
-    let own = end.route().criteria.conditions().filter_map(expression);
-    let whole = end.earlier().take(EARLIER_MAX).map(|criteria| criteria.conditions().map(expression).collect());
-    let excluded = whole.filter_map(|parts: Option<Vec<Expr>>| Some(not(Expr::All(parts?))));
-    Expr::All(own.chain(excluded).collect())
+    let mut conditions: Vec<_> = end.route().criteria.conditions().filter_map(expression).collect();
+
+    // An earlier route's requests can be excluded only if the search understands all of its conditions.
+    for earlier in end.earlier().take(EARLIER_MAX) {
+        if let Some(parts) = earlier.conditions().map(expression).collect() {
+            conditions.push(not(Expr::All(parts)));
+        }
+    }
+    Expr::All(conditions)
 }
 
-/// `None` if the search does not know this part of requests.
+/// Translates a route's condition for the search; `None` if the search does not model this part of requests.
 fn expression(condition: Condition<'_>) -> Option<Expr> {
     let header = |name: &str, text| Expr::Header { name: name.to_owned(), text };
+
     Some(match condition {
         Condition::Methods(methods) => {
             Expr::Any(methods.iter().map(|method| header(":method", Text::of(Form::Exact, method))).collect())
         }
-        Condition::Path { path, ignore_case } => {
-            let of = |form, value: &str| Expr::Path(Text { ignore_case, ..Text::of(form, value) });
-            match path {
-                PathCriterion::Prefix(value) => of(Form::Prefix, value),
-                PathCriterion::Exact(value) => of(Form::Exact, value),
-                PathCriterion::Regex(value) => of(Form::Regex, value),
-                PathCriterion::Segments(value) => {
-                    Expr::Any(vec![of(Form::Exact, value), of(Form::Prefix, &format!("{value}/"))])
-                }
-            }
-        }
+        Condition::Path { path, ignore_case } => path_expression(path, ignore_case),
         Condition::Header(criterion) => {
             let present = Expr::HeaderPresent(criterion.name.clone());
             match (&criterion.matcher, criterion.invert) {
@@ -63,6 +59,18 @@ fn expression(condition: Condition<'_>) -> Option<Expr> {
     })
 }
 
+fn path_expression(path: &PathCriterion, ignore_case: bool) -> Expr {
+    let of = |form, value: &str| Expr::Path(Text { ignore_case, ..Text::of(form, value) });
+    match path {
+        PathCriterion::Prefix(value) => of(Form::Prefix, value),
+        PathCriterion::Exact(value) => of(Form::Exact, value),
+        PathCriterion::Regex(value) => of(Form::Regex, value),
+        PathCriterion::Segments(value) => {
+            Expr::Any(vec![of(Form::Exact, value), of(Form::Prefix, &format!("{value}/"))])
+        }
+    }
+}
+
 fn not(condition: Expr) -> Expr {
     Expr::Not(Box::new(condition))
 }
@@ -74,13 +82,16 @@ pub(super) fn completed(end: &End, mut request: Request) -> Request {
         Matcher::Text(text) => text.value.clone(),
         Matcher::Range { start, .. } => start.to_string(),
     };
+
     let Criteria { query, cookies, headers, path: _, ignore_case: _, methods: _, is_grpc: _, share: _ } =
         &end.route().criteria;
     for (position, parameter) in query.iter().enumerate() {
         let separator = if position == 0 { '?' } else { '&' };
         request.path += &format!("{separator}{}={}", parameter.name, value(&parameter.matcher));
     }
-    let cookies = cookies.iter().map(|one| ("cookie".to_owned(), format!("{}={}", one.name, value(&one.matcher))));
+
+    let cookies =
+        cookies.iter().map(|cookie| ("cookie".to_owned(), format!("{}={}", cookie.name, value(&cookie.matcher))));
     let ranges = headers.iter().filter(|header| matches!(header.matcher, Matcher::Range { .. }));
     let numbers = ranges.map(|header| (header.name.clone(), value(&header.matcher)));
     request.headers.extend(cookies.chain(numbers).map(|(name, value)| (name, value.into_bytes())));
@@ -102,8 +113,9 @@ impl Edited {
 
     /// Whether an intention has conditions for one of these parts.
     pub(super) fn matters_to(&self, intentions: &[&Intention]) -> bool {
-        let permissions =
-            intentions.iter().flat_map(|one| if let Rule::Permissions(all) = &one.rule { all.as_slice() } else { &[] });
+        let permissions = intentions.iter().flat_map(|intention| {
+            if let Rule::Permissions(permissions) = &intention.rule { permissions.as_slice() } else { &[] }
+        });
         permissions.filter_map(|permission| permission.http.as_ref()).any(|http| {
             let has_path = [&http.path_exact, &http.path_prefix, &http.path_regex].iter().any(|path| !path.is_empty());
             (self.path && has_path)
@@ -157,7 +169,8 @@ fn results(end: &End, calls: &Calls) -> Vec<Expr> {
     // Proxies evaluate commands such as `%REQ(x-user)%`, and omit headers without a value.
     let literal = edits.set.iter().filter(|(_, value)| !value.is_empty() && !value.contains('%'));
     known.extend(literal.map(|(name, value)| header(name, value)));
-    let is_written = |name: &str| edits.set.iter().chain(&edits.add).any(|(own, _)| own.eq_ignore_ascii_case(name));
+    let is_written =
+        |name: &str| edits.set.iter().chain(&edits.add).any(|(written, _)| written.eq_ignore_ascii_case(name));
     let removed = edits.remove.iter().filter(|name| !is_written(name));
     known.extend(removed.map(|name| not(Expr::HeaderPresent(header_name(name)))));
     known

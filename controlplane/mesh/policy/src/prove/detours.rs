@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_mesh::authz::space::Budget;
-use weft_mesh::call::{Basis, Call, Guard};
+use weft_mesh::call::{Basis, Call, End, Guard};
 use weft_model::ServiceName;
 use weft_model::config_entry::Calls;
 use weft_model::intention::{Action, DefaultPolicy};
@@ -33,50 +33,61 @@ pub(crate) fn refused_routes(
     shows: &dyn Fn(&ServiceName) -> bool,
 ) -> BTreeSet<RefusedRoute> {
     let state = Routed::new(view, default, Basis::Registrations, BTreeSet::new());
-    let mut found = BTreeSet::new();
+    let mut refused = BTreeSet::new();
+
     let mut declared = BTreeMap::<_, BTreeSet<_>>::new();
     for call in state.calls.router.declared().into_iter().filter(Call::uses_chain) {
         declared.entry(call.to.clone()).or_default().insert(call);
     }
+
     for to in state.calls.router.routed_names().into_iter().filter(|name| shows(name)) {
-        let own = state.calls.guard(&to);
+        let guard = state.calls.guard(&to);
         let mut budget = Budget::default();
+
+        // Transparent proxies need no upstream, so add every caller that the service allows anything.
         let mut calls = declared.remove(&to).unwrap_or_default();
         for caller in state.inputs(&WILDCARD.into(), &to).all_callers() {
-            if own.policies(&caller, "").any(|policy| Access::of(policy, &mut budget) != Access::Nothing) {
+            if guard.policies(&caller, "").any(|policy| Access::of(policy, &mut budget) != Access::Nothing) {
                 calls.insert(caller.calling(&to, ""));
             }
         }
+
         for call in calls.iter().filter(|call| call.from.service.is_wildcard() || shows(&call.from.service)) {
             let texts = refusals(&state, call, shows, &mut budget).into_iter();
-            found.extend(texts.map(|text| RefusedRoute { from: call.from.service.clone(), to: to.clone(), text }));
+            refused.extend(texts.map(|text| RefusedRoute { from: call.from.service.clone(), to: to.clone(), text }));
         }
     }
-    found
+    refused
 }
 
+/// Describes each end of a call that refuses the caller entirely, or refuses requests that the called name allows.
 fn refusals(state: &Routed<'_>, call: &Call, shows: &dyn Fn(&ServiceName) -> bool, budget: &mut Budget) -> Vec<String> {
     let caller = &call.from;
     let direct = state.calls.guard(&call.to);
-    let mut texts = Vec::new();
     let mut access = |guard: &Guard, port: &str| -> Vec<Access> {
         guard.policies(caller, port).map(|policy| Access::of(policy, budget)).collect()
     };
-    let own = access(&direct, &call.port);
+    let direct_access = access(&direct, &call.port);
+
+    // First pick the ends that may be stricter, by comparing summaries of the rules.
     let ends = state.calls.follow(call).unwrap_or_default();
     let mut suspects = Vec::new();
     for end in &ends {
         let Some(guard) = end.guard.as_ref().filter(|guard| shows(&guard.service)) else { continue };
         let target = &guard.service;
-        let theirs = access(guard, end.port());
-        let refuses_all = theirs.contains(&Access::Nothing);
+        let routed_access = access(guard, end.port());
+        let refuses_all = routed_access.contains(&Access::Nothing);
+        let may_be_stricter = routed_access != direct_access && routed_access != [Access::Everything];
         let is_detour = *target != call.to || (refuses_all && end.table.listener.is_some());
-        if is_detour && (refuses_all || (theirs != own && theirs != [Access::Everything])) {
+        if is_detour && (refuses_all || may_be_stricter) {
             suspects.push((end, target, refuses_all));
         }
     }
+
+    // Then search each of them for a refused call that really takes the route.
+    let mut texts = Vec::new();
     for (end, target, refuses_all) in suspects {
-        let what = match state.find((call, end), Action::Deny, &Calls::default(), budget) {
+        let what = match state.find(call, end, Action::Deny, &Calls::default(), budget) {
             Ok(Found::NoCall | Found::NoExample) => continue,
             _ if refuses_all => "refuses it".to_owned(),
             Ok(Found::Example(example)) => {
@@ -87,30 +98,35 @@ fn refusals(state: &Routed<'_>, call: &Call, shows: &dyn Fn(&ServiceName) -> boo
             }
             Ok(Found::Doubt(_)) | Err(_) => "may refuse some of its requests".to_owned(),
         };
-        let way = end.way();
-        let verb = if way.starts_with("failover") { "fails over to".to_owned() } else { format!("is sent {way}") };
-        let port = if call.port.is_empty() { String::new() } else { format!("the port {} of ", call.port) };
-        let route = if *target == call.to {
-            "has a route to".to_owned()
-        } else {
-            format!("calls {port}{} and {verb}", call.to)
-        };
-        texts.push(format!("{caller} {route} {target}, which {what}"));
+        texts.push(format!("{caller} {} {target}, which {what}", describe_route(call, end, target)));
     }
     texts
+}
+
+/// The words between a caller and the target of its call: `calls api and fails over to`.
+fn describe_route(call: &Call, end: &End, target: &ServiceName) -> String {
+    if *target == call.to {
+        return "has a route to".to_owned();
+    }
+
+    let way = end.way();
+    let verb = if way.starts_with("failover") { "fails over to".to_owned() } else { format!("is sent {way}") };
+    let port = if call.port.is_empty() { String::new() } else { format!("the port {} of ", call.port) };
+    format!("calls {port}{} and {verb}", call.to)
 }
 
 /// The calls that other routes would lead to a possible refusal, each as text. Sidecars can try intentions beside those in
 /// force, but no routes.
 pub(crate) fn rerouted_to_refusals(
-    (before, after): (&State, &State),
+    before: &State,
+    after: &State,
     default: DefaultPolicy,
     shows: &dyn Fn(&ServiceName) -> bool,
 ) -> Vec<String> {
     let views = [before, after].map(StateView::untracked);
-    let mut found =
+    let mut by_variant =
         grants::variants(&views).into_iter().map(|ignored| rerouted(Comparison::new(&views, default, shows, &ignored)));
-    found.find(|texts| !texts.is_empty()).unwrap_or_default()
+    by_variant.find(|texts| !texts.is_empty()).unwrap_or_default()
 }
 
 fn rerouted(mut comparison: Comparison<'_>) -> Vec<String> {
@@ -120,6 +136,7 @@ fn rerouted(mut comparison: Comparison<'_>) -> Vec<String> {
         if was.has_routes_of(&is) {
             continue;
         }
+
         let shown = was.compared_callers(&is, comparison.shows);
         for caller in was.compared_callers(&is, &|_| true) {
             for port in comparison.ports(&to) {
@@ -133,33 +150,37 @@ fn rerouted(mut comparison: Comparison<'_>) -> Vec<String> {
 }
 
 impl Comparison<'_> {
+    /// Why a trial cannot judge a call: its routes change, may lead to a refusal, and give other access than the trial sees.
     fn rerouted(&mut self, call: &Call, shows_caller: bool) -> Option<String> {
         let [former, tables] = self.tables(call);
         if former == tables {
             return None;
         }
+
         let [before, after] = &self.states;
         let budget = &mut self.budget;
-        let is = after.access(call, &tables, self.shows, budget);
-        let was = before.access(call, &former, self.shows, budget);
+        let new_access = after.access(call, &tables, self.shows, budget);
+        let old_access = before.access(call, &former, self.shows, budget);
         // The sidecars judge the new intentions for the calls that take the former routes.
         let tried = after.access(call, &former, self.shows, budget);
+
         // A new route of a gateway takes requests that another service has got so far.
         let is_gateway = former.iter().chain(&tables).any(|table| table.listener.is_some());
-        let closes = is.is_closed_if_isolated() && !tried.is_closed_if_isolated();
+        let closes = new_access.is_closed_if_isolated() && !tried.is_closed_if_isolated();
         let is_worse = if is_gateway {
-            is.may_refuse() || is.lacks_route_of(&was)
+            new_access.may_refuse() || new_access.lacks_route_of(&old_access)
         } else {
-            (is.may_refuse() || closes) && was.may_allow()
+            (new_access.may_refuse() || closes) && old_access.may_allow()
         };
-        let from = call.from.clone();
-        let to = &call.to;
-        (is_worse && is != tried).then(|| {
-            if shows_caller && (self.shows)(to) {
-                format!("a trial cannot judge the new routes of {from} for {to}, which allow {is}")
-            } else {
-                "a trial cannot judge the new routes for a service that the token may not read".to_owned()
-            }
-        })
+        if !is_worse || new_access == tried {
+            return None;
+        }
+
+        let Call { from, to, .. } = call;
+        if shows_caller && (self.shows)(to) {
+            Some(format!("a trial cannot judge the new routes of {from} for {to}, which allow {new_access}"))
+        } else {
+            Some("a trial cannot judge the new routes for a service that the token may not read".to_owned())
+        }
     }
 }

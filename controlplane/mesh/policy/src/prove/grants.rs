@@ -23,9 +23,9 @@ pub(super) fn unchanged(before: &StateView<'_>, after: &StateView<'_>) -> Ignore
 /// The grants to leave out when two states are compared: first the [`unchanged`] ones, and then none, because a write can
 /// also route calls to or from a grant.
 pub(super) fn variants([before, after]: &[StateView<'_>; 2]) -> Vec<Ignored> {
-    let mut all = vec![unchanged(before, after), Ignored::new()];
-    all.dedup();
-    all
+    let mut variants = vec![unchanged(before, after), Ignored::new()];
+    variants.dedup();
+    variants
 }
 
 pub(super) fn names(view: &StateView<'_>, selects: impl Fn(&Grant) -> bool) -> Ignored {

@@ -41,6 +41,7 @@ use routed::{Found, Inputs, Routed};
 pub use changes::{AccessChange, Way, access_changes};
 pub use commit::{Breach, breaches, exceptions};
 pub(crate) use detours::{refused_routes, rerouted_to_refusals};
+pub use same_callers::CallerMismatch;
 pub(crate) use same_callers::same_callers;
 pub use text::statement;
 
@@ -201,30 +202,37 @@ impl<'a> Prover<'a> {
                 Err(reason) => unknown = unknown.or(Some(reason)),
             }
         }
-        let unknown = unknown.or_else(|| {
-            let all = self.openings();
-            let widest = Opening::Permissive.to_string();
-            all.iter().find(|text| text.ends_with(&widest)).or(all.first()).map(|opening| Unknown::new(opening))
-        });
-        unknown.map_or(Proof::Holds { rests_on: self.rests_on }, Proof::Unknown)
+        if let Some(reason) = unknown {
+            return Proof::Unknown(reason);
+        }
+
+        // The intentions hold, but clients without a certificate may bypass them. Name the widest opening.
+        let openings = self.openings();
+        let widest = Opening::Permissive.to_string();
+        match openings.iter().find(|text| text.ends_with(&widest)).or(openings.first()) {
+            Some(opening) => Proof::Unknown(Unknown::new(opening)),
+            None => Proof::Holds { rests_on: self.rests_on },
+        }
     }
 
-    /// One caller for each decision that the assertion depends on. Nobody promises the services of peers anything, so
-    /// they count only for `never`.
+    /// The callers to check: one for each group that the rules and routes treat alike. Services of peers are never
+    /// promised access, so they count only for `never`.
     fn callers(&self) -> Vec<Caller> {
         let Assertion { mode, calls, .. } = self.assertion;
         if !calls.from.is_wildcard() {
             return vec![Caller::own(&calls.from)];
         }
+
         // Like an intention that denies, `Never` with `*` is about the other namespaces too.
         let is_about_all = mode != AssertionMode::Always && (calls.from == WILDCARD || calls.from == ALL);
-        let counts = |caller: &Caller| {
+        let is_covered = |caller: &Caller| {
             if caller.peer.is_empty() {
                 (is_about_all || calls.from.covers(&caller.service)) && !calls.except.contains(&caller.service)
             } else {
                 is_about_all
             }
         };
+
         let of_sidecars: Vec<_> = self.guard.callers().collect();
         let mut others = self.inputs.all_callers();
         others.insert(Caller::own(&calls.from));
@@ -234,8 +242,10 @@ impl<'a> Prover<'a> {
             others.extend(self.state.grants().map(|grant| Caller::own(&grant.from)));
             others.extend(named.iter().map(|intention| Caller::own(&intention.source)));
         }
+
+        // The callers that the destination's own intentions name come first.
         let of_routes = &others - &of_sidecars.iter().cloned().collect();
-        of_sidecars.into_iter().chain(of_routes).filter(counts).collect()
+        of_sidecars.into_iter().chain(of_routes).filter(is_covered).collect()
     }
 
     /// A call of this caller that refutes the assertion.
@@ -244,9 +254,9 @@ impl<'a> Prover<'a> {
         let is_open = direct.as_ref().map_or_else(|reason| self.doubts.contains(reason), Option::is_none);
         if is_open
             && self.follows_chains()
-            && let Some(found) = self.chain(caller)?
+            && let Some(example) = self.chain(caller)?
         {
-            return Ok(Some(found));
+            return Ok(Some(example));
         }
         direct
     }
@@ -266,33 +276,37 @@ impl<'a> Prover<'a> {
         }
         match self.at_sidecars(caller)? {
             None => self.routed(caller, Action::Allow),
-            found => Ok(found),
+            example => Ok(example),
         }
     }
 
     /// A call that the sidecars of the destination allow.
     fn at_sidecars(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
         space::check_conditions(self.assertion.calls, &mut self.budget)?;
-        let found = search::allowed(&self.guard, caller, self.assertion.calls, &mut self.budget)?;
-        if found.is_none() {
+        let example = search::allowed(&self.guard, caller, self.assertion.calls, &mut self.budget)?;
+        if example.is_none() {
             self.rests_on.extend(search::deciders(&self.guard, caller));
         }
-        Ok(found)
+        Ok(example)
     }
 
-    /// A call for the destination that gets `action` where its routes let it end.
+    /// Finds a call for the destination that gets `action` at the end of its routes. Without such an example, the result is
+    /// unknown if some end is in doubt, or if `always` is asserted for calls that no route takes.
     fn routed(&mut self, caller: &Caller, action: Action) -> Result<Option<Counterexample>, Unknown> {
         let calls = self.assertion.calls;
         let mut doubts = Vec::new();
         let mut has_call = false;
+
         for port in self.ports(action) {
             let call = caller.calling(&calls.to, &port);
             for end in self.state.calls.follow(&call).map_err(|why| Unknown::new(&why))? {
+                // `at_sidecars` has already searched the allowed calls that arrive unchanged.
                 let is_direct = end.service() == Some(&call.to) && Edited::by(&end) == Edited::default();
                 if action == Action::Allow && is_direct {
                     continue;
                 }
-                match self.state.find((&call, &end), action, calls, &mut self.budget)? {
+
+                match self.state.find(&call, &end, action, calls, &mut self.budget)? {
                     Found::NoCall => continue,
                     Found::NoExample => {
                         self.rests_on.extend(end.guard.iter().flat_map(|guard| search::deciders(guard, caller)));
@@ -304,14 +318,17 @@ impl<'a> Prover<'a> {
                 has_call = true;
             }
         }
+
         if action == Action::Deny && !has_call {
             if !self.state.calls.router.is_gateway(&caller.service) {
                 return Err(Unknown::only_ambiguous());
             }
-            // A gateway is among all callers only with the routes that it has.
-            let lacking = || format!("no route of the gateway {caller} takes these calls to {}", calls.to);
-            doubts.extend((!calls.from.is_wildcard()).then(lacking));
+            // A wildcard covers a gateway only for the routes that it has. A gateway that is named must have one.
+            if !calls.from.is_wildcard() {
+                doubts.push(format!("no route of the gateway {caller} takes these calls to {}", calls.to));
+            }
         }
+
         if doubts.is_empty() {
             return Ok(None);
         }
@@ -331,37 +348,41 @@ impl<'a> Prover<'a> {
         ports.names().filter(counts).cloned().collect()
     }
 
-    /// The ways on which clients without a certificate pass a `never`, each as text.
+    /// Describes each way in which clients without a certificate can make the calls that a `never` forbids.
     fn openings(&mut self) -> BTreeSet<String> {
         let Assertion { mode, calls, .. } = self.assertion;
-        let mut found = BTreeSet::new();
+        let mut texts = BTreeSet::new();
         if mode == AssertionMode::Always {
-            return found;
+            return texts;
         }
         let text = |service: &ServiceName, opening: &Opening| {
             format!("{} is open: any client without a certificate can call {opening}", Caller::own(service))
         };
+
         let matching = space::matching(calls, Action::Allow, false);
         for opening in &self.state.openings(&calls.to) {
+            // Skip an exposed path that none of the assertion's requests has.
             if let Opening::Exposed(path) = opening {
                 let within = Expr::All(vec![matching.clone(), Expr::Path(Text::of(Form::Exact, path))]);
                 if space::request(&within, Action::Allow, false, &mut self.budget) == Ok(None) {
                     continue;
                 }
             }
-            found.insert(text(&calls.to, opening));
+            texts.insert(text(&calls.to, opening));
         }
         if !self.follows_chains() {
-            return found;
+            return texts;
         }
+
+        // An open service in a chain is a way in, too. The search fills `links` as a side effect.
         if self.links.is_empty() {
             drop(self.chain(&Caller::own(&calls.from)));
         }
         let may_be_open = self.may_be_open();
         for link in self.links.iter().filter(|link| may_be_open(link.as_str())) {
-            found.extend(self.state.openings(link).iter().map(|opening| text(link, opening)));
+            texts.extend(self.state.openings(link).iter().map(|opening| text(link, opening)));
         }
-        found
+        texts
     }
 
     /// The first opening that the state of `before` does not have.
@@ -373,7 +394,7 @@ impl<'a> Prover<'a> {
     /// Whether this state has already had what a later one is refused for. A chain that was open excuses other chains, and
     /// no direct call; a route to another service excuses no call that the sidecars of the destination allow.
     fn excuses(&mut self, caller: &Caller, proof: &Proof) -> bool {
-        let found = match proof {
+        let refutation = match proof {
             Proof::Broken(example) if !example.via.is_empty() => self.refute(caller),
             Proof::Broken(example) if example.routed.is_none() && self.assertion.mode != AssertionMode::Always => {
                 self.at_sidecars(caller)
@@ -382,6 +403,6 @@ impl<'a> Prover<'a> {
             Proof::Unknown(_) | Proof::Holds { .. } => self.refute(caller),
         };
         let is_same_doubt = |reason: Unknown| self.doubts.contains(&reason) && *proof == Proof::Unknown(reason);
-        found.map_or_else(is_same_doubt, |example| example.is_some())
+        refutation.map_or_else(is_same_doubt, |example| example.is_some())
     }
 }

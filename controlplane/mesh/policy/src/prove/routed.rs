@@ -56,6 +56,16 @@ pub(super) enum Found {
     Doubt(String),
 }
 
+/// Who decides whether the calls that take one end get the action that a search looks for.
+enum Decider<'a> {
+    /// The intentions of this target.
+    Intentions(&'a Target),
+    /// Nobody: the calls cannot get the action.
+    Irrelevant,
+    /// Something that the proof cannot see. The text completes a sentence about the calls.
+    Doubtful(String),
+}
+
 impl<'a> Routed<'a> {
     pub(super) fn new(view: &'a StateView<'a>, default: DefaultPolicy, basis: Basis, ignored: Ignored) -> Self {
         Self { view, calls: CallView::new(Router::new(view), default, basis, ignored) }
@@ -74,40 +84,49 @@ impl<'a> Routed<'a> {
     pub(super) fn inputs(&self, from: &ServiceName, to: &ServiceName) -> Inputs {
         let callers =
             if from.is_wildcard() { self.calls.router.routing_callers(to) } else { BTreeSet::from([from.clone()]) };
-        let own = self.calls.guard(to);
-        let calls = callers.iter().flat_map(|from| own.ports.names().map(move |port| (from, port)));
-        let tables = calls.map(|(from, port)| {
-            ((from.clone(), port.clone()), self.calls.router.tables(&Caller::own(from).calling(to, port)))
-        });
-        let tables: BTreeMap<_, _> = tables.collect();
-        let mut services = BTreeSet::from([to]);
-        let own_tables =
-            tables.iter().flat_map(|((caller, _), own)| own.iter().flatten().map(move |one| (caller, one)));
-        for (caller, table) in own_tables {
-            // The table of `*` is also that of the callers that its routes name.
-            let named = table.routing.routes.iter().flat_map(|route| &route.callers).filter(|_| *caller == WILDCARD);
-            let callers = named.chain([caller]);
-            let outcomes = callers.collect::<BTreeSet<_>>().into_iter().flat_map(|from| table.outcomes(from, to));
-            services.extend(outcomes.filter_map(Outcome::service));
+        let guard = self.calls.guard(to);
+        let mut tables = BTreeMap::new();
+        for caller in &callers {
+            for port in guard.ports.names() {
+                let call = Caller::own(caller).calling(to, port);
+                tables.insert((caller.clone(), port.clone()), self.calls.router.tables(&call));
+            }
         }
-        let peers = self.view.consumers_of(to).into_iter().filter(|_| from.is_wildcard());
-        let of_peer = |peer| self.calls.router.tables(&Caller { peer, service: from.clone() }.calling(to, ""));
-        let of_peers: BTreeMap<_, _> = peers.map(|peer| (peer.clone(), of_peer(peer).unwrap_or_default())).collect();
-        let outcomes = of_peers.values().flatten().flat_map(|table| table.outcomes(from, to));
-        services.extend(outcomes.filter_map(Outcome::service));
-        let any = ServiceName::from(WILDCARD);
-        let can_close = |table: &&Rc<Table>| {
-            let answers = |route: &Route| !matches!(&route.action, routing::Action::Forward(to) if to.fault.is_none());
-            table.listener.is_none()
-                && closed_service(&table.routing, &|target| can_be_hidden(&any, target)).is_some()
-                && table.routing.routes.iter().any(answers)
-        };
-        let targets = tables.values().flatten().flatten().filter(can_close).flat_map(|it| it.routing.targets.keys());
+        let of_peers = self.peer_tables(from, to);
+
+        // Collect the services at which any of these tables lets a call end.
+        let mut services = BTreeSet::from([to]);
+        for ((caller, _), caller_tables) in &tables {
+            for table in caller_tables.iter().flatten() {
+                services.extend(reached_services(table, caller, to));
+            }
+        }
+        for table in of_peers.values().flatten() {
+            services.extend(table.outcomes(from, to).filter_map(Outcome::service));
+        }
+
+        // The rules of the other targets matter only where they decide whether an isolated sidecar refuses all requests.
+        let closable = tables.values().flatten().flatten().filter(|table| can_close_if_isolated(table));
+        let targets = closable.flat_map(|table| table.routing.targets.keys());
         let unreached = targets.map(|target| &target.service).filter(|name| !services.contains(name));
         let unreached = unreached.map(|name| (name.clone(), self.calls.guard(name))).collect();
+
         let rules = |name| (self.calls.guard(name), self.openings(name));
         let services = services.into_iter().map(|name| (name.clone(), rules(name))).collect();
         Inputs { tables, of_peers, services, unreached }
+    }
+
+    /// The tables of each peer to which `to` is exported. Only a wildcard covers the services of peers.
+    fn peer_tables(&self, from: &ServiceName, to: &ServiceName) -> BTreeMap<String, Vec<Rc<Table>>> {
+        let peers = self.view.consumers_of(to);
+        let mut tables = BTreeMap::new();
+        if from.is_wildcard() {
+            for peer in peers {
+                let call = Caller { peer: peer.clone(), service: from.clone() }.calling(to, "");
+                tables.insert(peer, self.calls.router.tables(&call).unwrap_or_default());
+            }
+        }
+        tables
     }
 
     /// Whether an isolated sidecar refuses all requests of a table. Such a sidecar can register at any time. A service that
@@ -122,118 +141,143 @@ impl<'a> Routed<'a> {
 
     /// The ends of a call, each with whether it is an answer that an isolated sidecar replaces with a refusal.
     pub(super) fn ends(&self, call: &Call, tables: &[Rc<Table>]) -> Vec<(End, bool)> {
-        let mut all = Vec::new();
+        let mut ends = Vec::new();
         for table in tables {
             let is_closed = LazyCell::new(|| self.is_closed_if_isolated(&call.from, table, &|_| true));
-            all.extend(self.calls.ends(call, slice::from_ref(table)).into_iter().map(|end| {
+            ends.extend(self.calls.ends(call, slice::from_ref(table)).into_iter().map(|end| {
                 let is_replaced = matches!(end.outcome(), Outcome::Answer(status) if status != REFUSED) && *is_closed;
                 (end, is_replaced)
             }));
         }
-        all
+        ends
     }
 
     /// A request that takes an end.
     pub(super) fn request(&self, call: &Call, end: &End, budget: &mut Budget) -> Result<Option<Request>, Unknown> {
         let guard_paths = self.calls.guard(&call.to).guard_paths;
-        let found = space::request(&conditions::sent(end), Action::Deny, guard_paths, budget)?;
-        Ok(found.map(|request| conditions::completed(end, request)))
+        let example = space::request(&conditions::sent(end), Action::Deny, guard_paths, budget)?;
+        Ok(example.map(|request| conditions::completed(end, request)))
     }
 
     /// Finds a call among `calls` that takes an end, and for which the target decides on `action`. An error of the
     /// caller's own proxy counts as a refusal.
     pub(super) fn find(
         &self,
-        (call, end): (&Call, &End),
+        call: &Call,
+        end: &End,
         action: Action,
         calls: &Calls,
         budget: &mut Budget,
     ) -> Result<Found, Unknown> {
         let caller = &call.from;
         let guard_paths = self.calls.guard(&call.to).guard_paths;
+
+        // Does any of the calls take this end? On TCP, all do.
         let within = Expr::All(vec![space::matching(calls, action, guard_paths), conditions::sent(end)]);
         let mut sent = None;
         if end.table.is_http {
             let Some(request) = space::request(&within, action, guard_paths, budget)? else { return Ok(Found::NoCall) };
             sent = Some(request);
         }
-        let doubt = |what: String| {
-            let example = sent.clone().map(|request| conditions::completed(end, request));
-            let example = text::call(example.as_ref());
-            Ok(Found::Doubt(format!("calls of {caller} for {}, such as {example}, {what}", call.to)))
+        let doubt = |what: String| doubt(call, end, sent.as_ref(), &what);
+
+        let target = match self.decider(call, end, action) {
+            Decider::Intentions(target) => target,
+            Decider::Irrelevant => return Ok(Found::NoExample),
+            Decider::Doubtful(what) => return Ok(doubt(what)),
         };
-        // A proof is repeated only after a change of its inputs, so it relies on no other service.
-        let is_input = |service: &ServiceName| {
-            *service == call.to || end.table.outcomes(&caller.service, &call.to).any(|it| it.service() == Some(service))
-        };
-        let target = match end.outcome() {
-            Outcome::Answer(status) if action == Action::Deny && call::is_error(status) => {
-                return doubt(format!("get status {status} from the route {}", end.route().name));
-            }
-            Outcome::Answer(_)
-                if action == Action::Deny && self.is_closed_if_isolated(caller, &end.table, &is_input) =>
-            {
-                return doubt(format!("get status {REFUSED} from an isolated proxy"));
-            }
-            Outcome::Answer(_) => return Ok(Found::NoExample),
-            Outcome::Target { target, .. } if !target.peer.is_empty() => {
-                return doubt(format!("can end at the peer {}, whose intentions are not known", target.peer));
-            }
-            Outcome::Target { target, .. } if target.is_plain() => {
-                if action == Action::Deny || target.selection.iter().all(|it| it.backend.endpoints.is_empty()) {
-                    return Ok(Found::NoExample);
-                }
-                return doubt(format!("can end at endpoints of {} that have no sidecar", target.service));
-            }
-            // Proxies skip a failover target in an unknown datacenter.
-            Outcome::Target { target, leg, .. }
-                if action == Action::Deny
-                    && *target == leg.target
-                    && call::is_unknown(self.view, &target.datacenter) =>
-            {
-                return doubt(format!("are sent to the unknown datacenter {}", target.datacenter));
-            }
-            Outcome::Target { target, .. } => target,
-        };
+
+        // The target's intentions see the request after the route has rewritten it.
         let guard = self.calls.guard(&target.service);
         let edited = Edited::by(end);
         let matters = edited.matters_to(&guard.applying(caller));
         let within = if matters { edited.received(end, &within, calls) } else { within };
+
         for protocol in guard.ports.protocols(end.port()) {
-            let Some(mut example) = search::within((&guard, protocol), caller, action, &within, budget)? else {
+            let Some(mut example) = search::within(&guard, protocol, caller, action, &within, budget)? else {
                 continue;
             };
+
+            // The search only approximates routes. Turn its example back into a request that the caller sends, and
+            // confirm that this one takes the route and gets the action.
             if let Some(sent) = &sent {
                 let received = example.request.take();
                 let is_judged = received.is_some();
                 let request = received.map(|request| if matters { edited.undone(request, sent) } else { request });
                 let request = conditions::completed(end, request.unwrap_or_else(|| sent.clone()));
                 let policy = guard.policy(caller, if is_judged { Protocol::Http } else { protocol });
-                match policy
-                    .rule(Some(&end.received(&request)))
-                    .filter(|rule| rule.verdict.action == action && end.takes(&request))
-                {
-                    Some(rule) => (example.request, example.rule) = (Some(request), rule),
-                    None => {
-                        let verb = if action == Action::Allow { "allow" } else { "refuse" };
-                        return doubt(format!("are routed to {}, which may {verb} some of them", target.service));
-                    }
-                }
+
+                let rule = policy.rule(Some(&end.received(&request)));
+                let Some(rule) = rule.filter(|rule| rule.verdict.action == action && end.takes(&request)) else {
+                    let verb = if action == Action::Allow { "allow" } else { "refuse" };
+                    return Ok(doubt(format!("are routed to {}, which may {verb} some of them", target.service)));
+                };
+                example.request = Some(request);
+                example.rule = rule;
             }
+
             let routed = (target.service != call.to).then(|| (end.way(), target.service.clone()));
             let example = Counterexample { destination: call.to.clone(), port: call.port.clone(), routed, ..example };
             return Ok(Found::Example(Box::new(example)));
         }
-        if let Some(required) = end.tokens().first().filter(|_| action == Action::Deny) {
-            return doubt(format!("need a {required} on the route {}", end.route().name));
+
+        // A gateway can still refuse a request that lacks a JWT.
+        if action == Action::Deny
+            && let Some(required) = end.tokens().first()
+        {
+            return Ok(doubt(format!("need a {required} on the route {}", end.route().name)));
         }
         Ok(Found::NoExample)
+    }
+
+    /// Says who decides whether the calls that take an end get `action`.
+    fn decider<'e>(&self, call: &Call, end: &'e End, action: Action) -> Decider<'e> {
+        let (target, leg) = match end.outcome() {
+            Outcome::Target { target, leg, .. } => (target, leg),
+            Outcome::Answer(status) if action == Action::Deny => return self.refusal_by_proxy(call, end, status),
+            Outcome::Answer(_) => return Decider::Irrelevant,
+        };
+
+        if !target.peer.is_empty() {
+            return Decider::Doubtful(format!("can end at the peer {}, whose intentions are not known", target.peer));
+        }
+        if target.is_plain() {
+            if action == Action::Deny || target.selection.iter().all(|selection| selection.backend.endpoints.is_empty())
+            {
+                return Decider::Irrelevant;
+            }
+            return Decider::Doubtful(format!("can end at endpoints of {} that have no sidecar", target.service));
+        }
+
+        // Proxies skip a failover target in an unknown datacenter, so only a leg's first target fails calls that way.
+        if action == Action::Deny && *target == leg.target && call::is_unknown(self.view, &target.datacenter) {
+            return Decider::Doubtful(format!("are sent to the unknown datacenter {}", target.datacenter));
+        }
+        Decider::Intentions(target)
+    }
+
+    /// Whether a route that answers with `status` may amount to a refusal.
+    fn refusal_by_proxy(&self, call: &Call, end: &End, status: u32) -> Decider<'static> {
+        if call::is_error(status) {
+            return Decider::Doubtful(format!("get status {status} from the route {}", end.route().name));
+        }
+
+        // A proof is repeated only after a change of its inputs, so it relies on no other service.
+        let is_input = |service: &ServiceName| {
+            *service == call.to
+                || end.table.outcomes(&call.from.service, &call.to).any(|other| other.service() == Some(service))
+        };
+        if self.is_closed_if_isolated(&call.from, &end.table, &is_input) {
+            return Decider::Doubtful(format!("get status {REFUSED} from an isolated proxy"));
+        }
+        Decider::Irrelevant
     }
 
     /// The actions that a call can get from the targets of its tables; `None` is a TCP connection.
     pub(super) fn actions(
         &self,
-        (call, is_isolated): (&Call, bool),
+        call: &Call,
+        is_isolated: bool,
         tables: &[Rc<Table>],
         request: Option<&Request>,
     ) -> Vec<Action> {
@@ -244,6 +288,32 @@ impl<'a> Routed<'a> {
         };
         ends.iter().flat_map(actions).collect()
     }
+}
+
+/// A doubt about the calls that take an end. `sent` is one of them, and `what` says what happens to them.
+fn doubt(call: &Call, end: &End, sent: Option<&Request>, what: &str) -> Found {
+    let example = sent.map(|request| conditions::completed(end, request.clone()));
+    let example = text::call(example.as_ref());
+    Found::Doubt(format!("calls of {} for {}, such as {example}, {what}", call.from, call.to))
+}
+
+/// The services at which a caller's table lets the calls for `to` end.
+fn reached_services<'t>(table: &'t Table, caller: &ServiceName, to: &ServiceName) -> Vec<&'t ServiceName> {
+    let mut callers = BTreeSet::from([caller]);
+    // The table of `*` is also that of the callers that its routes name.
+    if *caller == WILDCARD {
+        callers.extend(table.routing.routes.iter().flat_map(|route| &route.callers));
+    }
+    callers.into_iter().flat_map(|from| table.outcomes(from, to)).filter_map(Outcome::service).collect()
+}
+
+/// Whether a sidecar's table answers some requests itself, which an isolated sidecar may refuse instead.
+fn can_close_if_isolated(table: &Table) -> bool {
+    let any = ServiceName::from(WILDCARD);
+    let answers = |route: &Route| !matches!(&route.action, routing::Action::Forward(to) if to.fault.is_none());
+    table.listener.is_none()
+        && closed_service(&table.routing, &|target| can_be_hidden(&any, target)).is_some()
+        && table.routing.routes.iter().any(answers)
 }
 
 impl Inputs {
@@ -261,17 +331,21 @@ impl Inputs {
     fn callers(&self, with_unreached: bool, shows: &dyn Fn(&ServiceName) -> bool) -> BTreeSet<Caller> {
         let routes = self.tables.values().flatten().flatten().flat_map(|table| &table.routing.routes);
         let of_routes = routes.flat_map(|route| &route.callers).chain(self.tables.keys().map(|(from, _)| from));
-        let mut all: BTreeSet<_> = of_routes.map(Caller::own).collect();
-        let unreached = self.unreached.values().filter(|_| with_unreached);
-        for guard in self.services.values().map(|(guard, _)| guard).chain(unreached) {
+        let mut callers: BTreeSet<_> = of_routes.map(Caller::own).collect();
+
+        let mut guards: Vec<_> = self.services.values().map(|(guard, _)| guard).collect();
+        if with_unreached {
+            guards.extend(self.unreached.values());
+        }
+        for guard in guards {
             let is_readable = shows(&guard.service);
             let is_shown = |Caller { peer, service }: &Caller| {
                 is_readable || *service == WILDCARD || *service == ALL || (peer.is_empty() && shows(service))
             };
             let can_call = |caller: &Caller| caller.peer.is_empty() || self.of_peers.contains_key(&caller.peer);
-            all.extend(guard.callers().filter(can_call).filter(is_shown));
+            callers.extend(guard.callers().filter(can_call).filter(is_shown));
         }
-        all
+        callers
     }
 
     pub(super) fn has_routes_of(&self, other: &Self) -> bool {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_mesh::authz::space::{self, Budget};
+use weft_mesh::authz::space::{self, Budget, Unknown};
 use weft_mesh::call::{Basis, Guard, Router};
 use weft_model::ServiceName;
 use weft_model::config_entry::{Grant, Protocol};
@@ -11,6 +11,19 @@ use weft_state::StateView;
 
 use super::text;
 
+/// Why the service `new` cannot take over the calls of the service `old`.
+#[derive(Debug, thiserror::Error)]
+pub enum CallerMismatch {
+    #[error("{new} lacks the port {port} of {old}")]
+    MissingPort { old: ServiceName, new: ServiceName, port: String },
+    #[error("it is not known whether {new} admits {caller} as {old} does: {why}")]
+    Unknown { old: ServiceName, new: ServiceName, caller: String, why: Unknown },
+    #[error("{new} refuses {caller}, which {old} admits (for example {call}): give {new} the intentions of {old}")]
+    Refuses { old: ServiceName, new: ServiceName, caller: String, call: String },
+    #[error("{new} admits {caller}, which {old} refuses (for example {call}): give {new} the intentions of {old}")]
+    Admits { old: ServiceName, new: ServiceName, caller: String, call: String },
+}
+
 /// Checks that the service `new` decides about the calls for `called` as `old` does. It may admit further callers that have
 /// nothing to do with `called`. The views are those of the states in which each service gets the calls.
 pub(crate) fn same_callers(
@@ -18,47 +31,52 @@ pub(crate) fn same_callers(
     default: DefaultPolicy,
     called: &str,
     [old, new]: [&ServiceName; 2],
-) -> Result<(), String> {
+) -> Result<(), CallerMismatch> {
     let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called && call.uses_chain());
     let declared = declared.map(|call| call.from.service).collect();
     let is_granted = before.documents::<Grant>().next().is_some();
-    // The services must agree now, and after the end of all grants.
-    [true].into_iter().chain(is_granted.then_some(false)).try_for_each(|has_grants| {
+    let compare_rules = |has_grants: bool| {
         let was = Guard::of(before, default, (old, Basis::Registrations), &|_| has_grants);
         let is = Guard::of(after, default, (new, Basis::Registrations), &|_| has_grants);
-        compare((old, &was), (new, &is), &declared)
-    })
+        compare(&was, &is, &declared)
+    };
+
+    // The services must agree now, and after the end of all grants.
+    compare_rules(true)?;
+    if is_granted {
+        compare_rules(false)?;
+    }
+    Ok(())
 }
 
-fn compare(
-    (old, was): (&ServiceName, &Guard),
-    (new, is): (&ServiceName, &Guard),
-    declared: &BTreeSet<ServiceName>,
-) -> Result<(), String> {
-    if let Some(port) = was.ports.names().find(|port| is.ports.names().all(|other| other != *port)) {
-        return Err(format!("{new} lacks the port {port} of {old}"));
+/// Checks that the new service has the ports of the old one, and decides alike about each caller. It may allow more
+/// only to callers that the old rules do not name, and that have not `declared` an upstream or a route.
+fn compare(old_guard: &Guard, new_guard: &Guard, declared: &BTreeSet<ServiceName>) -> Result<(), CallerMismatch> {
+    let old = old_guard.service.clone();
+    let new = new_guard.service.clone();
+    if let Some(port) = old_guard.ports.names().find(|port| new_guard.ports.names().all(|other| other != *port)) {
+        return Err(CallerMismatch::MissingPort { old, new, port: port.clone() });
     }
-    let known = BTreeSet::from_iter(was.callers());
+
+    let known = BTreeSet::from_iter(old_guard.callers());
     let mut budget = Budget::default();
-    for caller in &known | &is.callers().collect() {
-        let [of_old, of_new] = [was, is].map(|guard| guard.policy(&caller, Protocol::Http));
-        let mut difference = |allowing, denying| {
-            let found = space::difference(allowing, denying, &mut budget);
-            let found =
-                found.map_err(|why| format!("it is not known whether {new} admits {caller} as {old} does: {why}"))?;
-            Ok::<_, String>(found.map(|request| text::call(Some(&request))))
+    for caller in &known | &new_guard.callers().collect() {
+        let old_policy = old_guard.policy(&caller, Protocol::Http);
+        let new_policy = new_guard.policy(&caller, Protocol::Http);
+        let mut difference = |allowing, denying| match space::difference(allowing, denying, &mut budget) {
+            Ok(example) => Ok(example.map(|request| text::call(Some(&request)))),
+            Err(why) => {
+                Err(CallerMismatch::Unknown { old: old.clone(), new: new.clone(), caller: caller.to_string(), why })
+            }
         };
-        if let Some(call) = difference(of_old, of_new)? {
-            return Err(format!(
-                "{new} refuses {caller}, which {old} admits (for example {call}): give {new} the intentions of {old}"
-            ));
+
+        if let Some(call) = difference(old_policy, new_policy)? {
+            return Err(CallerMismatch::Refuses { old, new, caller: caller.to_string(), call });
         }
         if (known.contains(&caller) || declared.contains(&caller.service))
-            && let Some(call) = difference(of_new, of_old)?
+            && let Some(call) = difference(new_policy, old_policy)?
         {
-            return Err(format!(
-                "{new} admits {caller}, which {old} refuses (for example {call}): give {new} the intentions of {old}"
-            ));
+            return Err(CallerMismatch::Admits { old, new, caller: caller.to_string(), call });
         }
     }
     Ok(())

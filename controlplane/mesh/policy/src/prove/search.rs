@@ -17,22 +17,24 @@ pub(super) fn allowed(
 ) -> Result<Option<Counterexample>, Unknown> {
     let condition = space::matching(calls, Action::Allow, guard.guard_paths);
     let protocol = guard.ports.protocols("").first().copied().unwrap_or(Protocol::Tcp);
-    within((guard, protocol), caller, Action::Allow, &condition, budget)
+    within(guard, protocol, caller, Action::Allow, &condition, budget)
 }
 
 /// Finds a call of `caller` that meets a condition, and for which the rules decide on `action`. The registration of a
 /// sidecar can change the protocol, so a search for an allowed call also tries HTTP, which allows all that TCP allows.
 pub(super) fn within(
-    (guard, protocol): (&Guard, Protocol),
+    guard: &Guard,
+    protocol: Protocol,
     caller: &Caller,
     action: Action,
     condition: &Expr,
     budget: &mut Budget,
 ) -> Result<Option<Counterexample>, Unknown> {
     let with_http = (action == Action::Allow && !protocol.is_http()).then_some(Protocol::Http);
+
     for tried in [protocol].into_iter().chain(with_http) {
-        let found = space::find_within(guard.policy(caller, tried), action, condition, budget)?;
-        if let Some(Example { request, rule }) = found {
+        let example = space::find_within(guard.policy(caller, tried), action, condition, budget)?;
+        if let Some(Example { request, rule }) = example {
             return Ok(Some(Counterexample {
                 caller: caller.clone(),
                 via: Vec::new(),

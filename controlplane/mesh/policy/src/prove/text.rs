@@ -16,6 +16,7 @@ pub fn statement(Assertion { mode, calls, except_grants }: Assertion<'_>) -> Str
     let word = if mode == AssertionMode::Always { "always" } else { "never" };
     let requests = authz::requests_text(Some(&calls.http()), calls.jwt.as_ref());
     let text = format!("{} {word} {} {requests}", calls.from, calls.to);
+
     let except: Vec<_> = calls.except.iter().map(ServiceName::as_str).collect();
     let through = (mode == AssertionMode::NeverThrough).then(|| "also through other services".to_owned());
     let except = (!except.is_empty()).then(|| format!("except {}", except.join(", ")));

@@ -148,7 +148,7 @@ fn the_work_for_one_write_is_equal_in_a_mesh_of_ten_times_the_size() {
             let mut counts = Vec::new();
             for after in [intentions("s3", &[("s1", "deny")]), resolver("s3")].map(|entry| with(&state, &entry)) {
                 counts.push(predicted(default, [&state, &after]).1);
-                counts.push(count_queries(|| prove::access_changes((&state, &after), default, |_| true, 9)).1);
+                counts.push(count_queries(|| prove::access_changes(&state, &after, default, |_| true, 9)).1);
             }
             let written = Written::Instance { node: "n0".into(), id: "s0-sidecar-proxy".into() };
             counts
