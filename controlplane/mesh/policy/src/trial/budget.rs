@@ -41,11 +41,13 @@ impl Budget {
             Limit::Count(count) => judged.refused > count,
             Limit::Percent(percent) => judged.refused as f64 * 100.0 > judged.requests as f64 * percent,
         };
+
         let (refused, whose) = if self.is_per_pair {
             (pairs.find(|judged| exceeds(judged))?.refused, " for one pair")
         } else {
             (exceeds(total).then_some(total.refused)?, "")
         };
+
         let limit = match self.refused_max {
             Limit::Count(count) => count.to_string(),
             Limit::Percent(percent) => format!("{percent}%"),

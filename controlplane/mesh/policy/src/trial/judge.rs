@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use weft_calls::ServersAsked;
 use weft_mesh::call::{CallView, Caller};
-use weft_model::trial::Trial;
+use weft_model::trial::{Trial, TrialService};
 use weft_model::{ServiceName, Timestamp};
 use weft_state::StateView;
 
@@ -56,8 +56,8 @@ struct Observed {
     reporting_plain: BTreeSet<(String, String)>,
     /// Whether a TCP service has no connections, which the budget accepts.
     has_idle_service: bool,
-    /// Whether a caller has not reported its connections.
-    has_silent_caller: bool,
+    /// Whether some proxy has not reported yet.
+    lacks_reports: bool,
     /// The reasons why calls may be missing.
     gaps: Vec<String>,
 }
@@ -66,94 +66,154 @@ struct Observed {
 #[must_use]
 pub fn judge(
     calls: &CallView<'_>,
-    (trial, coverage): (&Trial, &BTreeMap<ServiceName, Coverage>),
+    trial: &Trial,
+    coverage: &BTreeMap<ServiceName, Coverage>,
     budget: &Budget,
     reports: Reports,
 ) -> Judgement {
     let view = calls.router.view;
+
     let mut observed = Observed::default();
     observed.add_requests(reports.counts);
     if let Some(summary) = &reports.edges {
-        if summary.omitted > 0 || !summary.servers.unreported.is_empty() {
-            observed.gaps.push("the reports about connections are incomplete".to_owned());
-        }
-        let ports = TcpPorts::new(calls, trial, summary, reports.now);
-        for (name, service) in coverage.iter().filter(|(_, service)| service.has_tcp) {
-            observed.add_connections(&ports, name, service, budget);
-        }
-        let narrows = coverage.values().any(|service| service.narrows_connections);
-        if observed.has_idle_service || (trial.default_policy.is_some() && narrows) {
-            observed.add_silent(ports.silent_callers());
-        }
+        observed.add_edges(&TcpPorts::new(calls, trial, summary, reports.now), summary, coverage, budget);
     }
     if let Some((answers, servers)) = &reports.outside {
-        let (pairs, gaps) = super::outside::judge(view, (trial, calls.default_policy()), answers, reports.now);
+        let (pairs, gaps) = super::outside::judge(view, trial, calls.default_policy(), answers, reports.now);
         observed.connections.extend(pairs);
         observed.gaps.extend(gaps);
-        observed
-            .gaps
-            .extend(servers.unreported.iter().map(|server| format!("the server {server} has not named its hosts")));
+        for server in &servers.unreported {
+            observed.gaps.push(format!("the server {server} has not named its hosts"));
+        }
     }
-    let Observed { requests, connections, reporting, reporting_plain, mut gaps, has_silent_caller, .. } = observed;
-    let permissive: usize = trial.strict_services().map(|name| trial::sidecars(view, name)).sum();
-    if reporting_plain.len() < permissive {
-        gaps.push(format!("only {} of {permissive} proxies report their callers without TLS", reporting_plain.len()));
-    }
-    let has_joined = |name: &ServiceName| {
-        let is_new = view.connect_instances(name).iter().all(|one| one.service.create_index > trial.based_on);
-        is_new && weft_mesh::plan::is_permissive(view, name)
-    };
-    if permissive > 0 && in_mesh(view).into_iter().any(|name| !trial.services.contains_key(name) && has_joined(name)) {
-        gaps.push("a permissive service has joined the mesh during the trial".to_owned());
-    }
-    if permissive > 0 && reports.now.since(trial.since) < PLAIN_REPORT_DELAY {
-        gaps.push(format!("it takes {PLAIN_REPORT_DELAY:?} to see all open connections without TLS"));
-    }
-    let pairs = || {
-        let of_tcp = connections.iter().map(|(pair, judged)| (pair, judged, "tcp"));
-        requests.iter().map(|(pair, judged)| (pair, judged, "http")).chain(of_tcp)
-    };
+
+    let pairs = observed.pairs();
     let mut total = JudgedRequests::default();
-    pairs().for_each(|(_, judged, _)| total.add(judged.clone()));
+    for (_, judged, _) in &pairs {
+        total.add(judged.clone());
+    }
+    let excess = budget.excess(&total, pairs.iter().map(|(_, judged, _)| judged));
+
+    // Collect the other reasons why the trial may have missed calls.
     let proxies: usize = trial.http_services().map(|name| view.connect_instances(name).len()).sum();
-    if reporting.len() < proxies {
-        gaps.push(format!("only {} of {proxies} proxies report their requests", reporting.len()));
-    }
-    let is_unseen = |name: &&ServiceName| {
-        let narrows = coverage.get(*name).is_some_and(|service| service.narrows_requests && service.needs_calls);
-        narrows && budget.requests_min > 0 && !requests.keys().any(|pair| pair.to == **name)
-    };
-    gaps.extend(trial.http_services().filter(is_unseen).map(|name| format!("no request to {name} was judged")));
-    if trial.default_policy.is_some()
-        && in_mesh(view)
-            .into_iter()
-            .any(|name| !trial.services.contains_key(name) && trial::depends_on_default(view, name))
-    {
-        gaps.push("a service that is not in the trial depends on the default policy now".to_owned());
-    }
-    if trial::is_outdated(view.state(), trial) {
-        gaps.push("the policy of its services has changed during the trial".to_owned());
-    }
+    observed.check_plain_callers(view, trial, reports.now);
+    observed.check_requests(trial, coverage, budget, proxies);
+    observed.check_policy_is_unchanged(view, trial);
     if total.requests < budget.requests_min {
-        gaps.push(format!("{} calls were judged, and {} are needed", total.requests, budget.requests_min));
+        observed.gaps.push(format!("{} calls were judged, and {} are needed", total.requests, budget.requests_min));
     }
-    let excess = budget.excess(&total, pairs().map(|(_, judged, _)| judged));
-    let pairs = pairs().map(|(pair, judged, protocol)| (pair.clone(), judged.clone(), protocol)).collect();
-    let lacks_reports = has_silent_caller || reporting_plain.len() < permissive || reporting.len() < proxies;
-    let is_new = |name| view.connect_instances(name).iter().any(|one| one.service.create_index > trial.based_on);
-    let awaits_new_proxies = lacks_reports && in_mesh(view).into_iter().any(is_new);
-    Judgement { pairs, total, proxies, reporting: reporting.len(), excess, gaps, awaits_new_proxies }
+
+    let has_new_proxy =
+        |name| view.connect_instances(name).iter().any(|proxy| proxy.service.create_index > trial.based_on);
+    let awaits_new_proxies = observed.lacks_reports && in_mesh(view).into_iter().any(has_new_proxy);
+    Judgement {
+        pairs,
+        total,
+        proxies,
+        reporting: observed.reporting.len(),
+        excess,
+        gaps: observed.gaps,
+        awaits_new_proxies,
+    }
 }
 
 fn in_mesh<'a>(view: &'a StateView<'a>) -> BTreeSet<&'a ServiceName> {
-    view.registered_services().filter_map(|one| one.mesh_destination()).collect()
+    view.registered_services().filter_map(|service| service.mesh_destination()).collect()
 }
 
 impl Observed {
-    fn add_silent(&mut self, gaps: impl Iterator<Item = String>) {
-        let count = self.gaps.len();
-        self.gaps.extend(gaps);
-        self.has_silent_caller |= self.gaps.len() > count;
+    /// Records a gap that the report of a proxy would close.
+    fn add_missing_report(&mut self, gap: String) {
+        self.gaps.push(gap);
+        self.lacks_reports = true;
+    }
+
+    fn pairs(&self) -> Vec<(TrialPair, JudgedRequests, &'static str)> {
+        let http = self.requests.iter().map(|(pair, judged)| (pair.clone(), judged.clone(), "http"));
+        let tcp = self.connections.iter().map(|(pair, judged)| (pair.clone(), judged.clone(), "tcp"));
+        http.chain(tcp).collect()
+    }
+
+    /// If the trial makes services strict, checks that all their callers without TLS can have been seen.
+    fn check_plain_callers(&mut self, view: &StateView<'_>, trial: &Trial, now: Timestamp) {
+        let permissive: usize = trial.strict_services().map(|name| trial::sidecars(view, name)).sum();
+        if permissive == 0 {
+            return;
+        }
+
+        let reporting = self.reporting_plain.len();
+        if reporting < permissive {
+            self.add_missing_report(format!(
+                "only {reporting} of {permissive} proxies report their callers without TLS"
+            ));
+        }
+
+        let has_joined = |name: &ServiceName| {
+            let is_new = view.connect_instances(name).iter().all(|proxy| proxy.service.create_index > trial.based_on);
+            is_new && weft_mesh::plan::is_permissive(view, name)
+        };
+        if in_mesh(view).into_iter().any(|name| !trial.services.contains_key(name) && has_joined(name)) {
+            self.gaps.push("a permissive service has joined the mesh during the trial".to_owned());
+        }
+        if now.since(trial.since) < PLAIN_REPORT_DELAY {
+            self.gaps.push(format!("it takes {PLAIN_REPORT_DELAY:?} to see all open connections without TLS"));
+        }
+    }
+
+    /// Checks that all `proxies` of the HTTP services report, and that each service with narrower rules has had requests.
+    fn check_requests(
+        &mut self,
+        trial: &Trial,
+        coverage: &BTreeMap<ServiceName, Coverage>,
+        budget: &Budget,
+        proxies: usize,
+    ) {
+        let reporting = self.reporting.len();
+        if reporting < proxies {
+            self.add_missing_report(format!("only {reporting} of {proxies} proxies report their requests"));
+        }
+
+        for name in trial.http_services() {
+            let narrows = coverage.get(name).is_some_and(|service| service.narrows_requests && service.needs_calls);
+            if narrows && budget.requests_min > 0 && !self.requests.keys().any(|pair| pair.to == *name) {
+                self.gaps.push(format!("no request to {name} was judged"));
+            }
+        }
+    }
+
+    fn check_policy_is_unchanged(&mut self, view: &StateView<'_>, trial: &Trial) {
+        let is_left_out =
+            |name: &ServiceName| !trial.services.contains_key(name) && trial::depends_on_default(view, name);
+        if trial.default_policy.is_some() && in_mesh(view).into_iter().any(is_left_out) {
+            self.gaps.push("a service that is not in the trial depends on the default policy now".to_owned());
+        }
+        if trial::is_outdated(view.state(), trial) {
+            self.gaps.push("the policy of its services has changed during the trial".to_owned());
+        }
+    }
+
+    /// Adds the connections to all services of the trial that have a TCP port.
+    fn add_edges(
+        &mut self,
+        ports: &TcpPorts<'_, '_>,
+        summary: &EdgeSummary,
+        coverage: &BTreeMap<ServiceName, Coverage>,
+        budget: &Budget,
+    ) {
+        if summary.omitted > 0 || !summary.servers.unreported.is_empty() {
+            self.gaps.push("the reports about connections are incomplete".to_owned());
+        }
+        for (name, service) in coverage.iter().filter(|(_, service)| service.has_tcp) {
+            self.add_connections(ports, name, service, budget);
+        }
+
+        // The absence of connections is evidence only if every possible caller has reported.
+        let narrows = coverage.values().any(|service| service.narrows_connections);
+        if self.has_idle_service || (ports.trial.default_policy.is_some() && narrows) {
+            for gap in ports.silent_callers() {
+                self.add_missing_report(gap);
+            }
+        }
     }
 
     fn add_requests(&mut self, (answers, servers): (Vec<TrialCounts>, ServersAsked)) {
@@ -161,6 +221,7 @@ impl Observed {
         if answers.iter().any(|counts| counts.has_lost) {
             self.gaps.push("a server has restarted, or has had no room for all pairs".to_owned());
         }
+
         for counts in answers {
             self.reporting.extend(counts.reporting);
             self.reporting_plain.extend(counts.reporting_plain);
@@ -169,7 +230,9 @@ impl Observed {
                 let judged = JudgedRequests { requests, refused: requests, ..JudgedRequests::default() };
                 self.connections.entry(TrialPair { to, from: None, peer: None }).or_default().add(judged);
             }
-            counts.pairs.into_iter().for_each(|(pair, judged)| self.requests.entry(pair).or_default().add(judged));
+            for (pair, judged) in counts.pairs {
+                self.requests.entry(pair).or_default().add(judged);
+            }
         }
     }
 
@@ -180,12 +243,14 @@ impl Observed {
         let Some(service) = trial.services.get(name) else { return };
         let guards = trial::guards(ports.calls, trial, name);
         let decisions = |from| guards.each_ref().map(|guard| guard.allows_connections(&Caller::own(from)));
-        let mut seen = BTreeSet::new();
+
         let edges = ports.edges.get(name).into_iter().flatten().copied();
         let (forwarded, direct): (Vec<_>, Vec<_>) = edges.partition(|edge| ports.mesh_gateways.contains(&edge.from));
         if coverage.narrows_connections && !forwarded.is_empty() && !view.datacenters().is_empty() {
             self.gaps.push(format!("a mesh gateway does not report whose connections it forwards to {name}"));
         }
+
+        let mut seen = BTreeSet::new();
         for edge in direct {
             let from = &edge.from;
             let [was_allowed, would_allow] = decisions(&edge.from);
@@ -194,37 +259,52 @@ impl Observed {
                 continue;
             }
             seen.insert(from);
-            if uses_http {
-                let gap =
-                    || format!("the connections of {from} to TCP ports of {name} cannot be told from its requests");
-                self.gaps.extend((was_allowed && !would_allow).then(gap));
-                continue;
+
+            if !uses_http {
+                self.count_connections(edge, was_allowed, would_allow);
+            } else if was_allowed && !would_allow {
+                let gap = format!("the connections of {from} to TCP ports of {name} cannot be told from its requests");
+                self.gaps.push(gap);
             }
-            let requests = edge.figures.connections_opened.max(edge.figures.connections.unwrap_or(0));
-            let count = |applies: bool| if applies { requests } else { 0 };
-            let refused = count(was_allowed && !would_allow);
-            let allowed = count(!was_allowed && would_allow);
-            let pair = TrialPair { to: name.clone(), from: Some(from.clone()), peer: None };
-            let judged = JudgedRequests { requests, refused, allowed, examples: Vec::new() };
-            self.connections.entry(pair).or_default().add(judged);
         }
-        let is_unseen = seen.is_empty() && coverage.needs_calls;
-        let is_idle = is_unseen && !service.is_http && !service.keeps_intentions;
-        self.has_idle_service |= is_idle && budget.requests_min == 0;
-        if is_idle && budget.requests_min > 0 {
-            self.gaps.push(format!("no proxy has reported a connection to the TCP service {name}"));
-        } else if is_unseen && coverage.narrows_connections && budget.requests_min > 0 {
-            self.gaps.push(format!("no proxy has reported a connection to a TCP port of {name}"));
+
+        if seen.is_empty() && coverage.needs_calls {
+            self.add_uncalled(name, service, coverage, budget);
         }
         if coverage.changes_peers {
             self.gaps.push(format!("peers do not report their connections to TCP ports of {name}"));
         }
-        let silent =
-            coverage.tcp_callers.iter().filter(|from| !seen.contains(from) && decisions(from) == [true, false]);
-        let unsure = silent.filter(|from| !ports.has_reported(from));
-        self.add_silent(
-            unsure.map(|from| format!("the proxies of {from} have not reported yet whether it connects to {name}")),
-        );
+
+        // A caller that would lose access, and was not seen, must have reported that it makes no connections.
+        for from in coverage.tcp_callers.iter().filter(|from| !seen.contains(from)) {
+            let [was_allowed, would_allow] = decisions(from);
+            if was_allowed && !would_allow && !ports.has_reported(from) {
+                let gap = format!("the proxies of {from} have not reported yet whether it connects to {name}");
+                self.add_missing_report(gap);
+            }
+        }
+    }
+
+    fn count_connections(&mut self, edge: &ObservedEdge, was_allowed: bool, would_allow: bool) {
+        let requests = edge.figures.connections_opened.max(edge.figures.connections.unwrap_or(0));
+        let refused = if was_allowed && !would_allow { requests } else { 0 };
+        let allowed = if !was_allowed && would_allow { requests } else { 0 };
+
+        let pair = TrialPair { to: edge.to.clone(), from: Some(edge.from.clone()), peer: None };
+        let judged = JudgedRequests { requests, refused, allowed, examples: Vec::new() };
+        self.connections.entry(pair).or_default().add(judged);
+    }
+
+    /// Records a service whose TCP ports have had no connection. That is a gap unless the budget asks for no calls.
+    fn add_uncalled(&mut self, name: &ServiceName, service: &TrialService, coverage: &Coverage, budget: &Budget) {
+        let is_changed_tcp_service = !service.is_http && !service.keeps_intentions;
+        if budget.requests_min == 0 {
+            self.has_idle_service |= is_changed_tcp_service;
+        } else if is_changed_tcp_service {
+            self.gaps.push(format!("no proxy has reported a connection to the TCP service {name}"));
+        } else if coverage.narrows_connections {
+            self.gaps.push(format!("no proxy has reported a connection to a TCP port of {name}"));
+        }
     }
 }
 
@@ -255,7 +335,7 @@ impl<'a, 'b> TcpPorts<'a, 'b> {
 
     /// A gap for each service that can connect to any other one without an upstream, and has not reported its connections.
     fn silent_callers(&self) -> impl Iterator<Item = String> {
-        let is_native = |name| self.view.connect_instances(name).iter().any(|one| one.service.value.native);
+        let is_native = |name| self.view.connect_instances(name).iter().any(|instance| instance.service.value.native);
         let callers = in_mesh(self.view)
             .into_iter()
             .filter(move |name| trial::is_transparent(self.view, name) || is_native(name));
@@ -266,9 +346,9 @@ impl<'a, 'b> TcpPorts<'a, 'b> {
 
     /// Whether the reports of all proxies of a caller cover the beginning of the trial.
     fn has_reported(&self, caller: &ServiceName) -> bool {
-        let covers = |own: &&ObservedService| {
-            own.reporting >= self.view.connect_instances(caller).len().max(1)
-                && own.reported_until > Some(self.trial.since)
+        let covers = |service: &&ObservedService| {
+            service.reporting >= self.view.connect_instances(caller).len().max(1)
+                && service.reported_until > Some(self.trial.since)
         };
         self.reporting.get(caller).is_some_and(covers) && self.now.since(self.trial.since) >= REPORT_DELAY
     }

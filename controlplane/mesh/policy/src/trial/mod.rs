@@ -3,38 +3,48 @@
 mod budget;
 mod judge;
 mod outside;
+mod unjudged;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_mesh::call::{self, Basis, CallView, Caller, Guard, Ports};
+use weft_mesh::call::{Basis, CallView, Caller, End, Guard, Ports};
 use weft_mesh::{authz, effective, plan};
-use weft_model::catalog::{Meta, Service, ServiceKind};
-use weft_model::config_entry::{Grant, JwtProvider, Kind, Protocol, ServiceDefaults, ServiceResolver};
+use weft_model::catalog::ServiceKind;
+use weft_model::config_entry::{Kind, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::{ALL, WILDCARD};
 use weft_model::trial::{Trial, TrialService};
 use weft_model::{ServiceName, Topic};
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
-use crate::openings::{self, Opening};
-use crate::prove;
-
 pub use budget::{Budget, Limit};
 pub use judge::{Judgement, PLAIN_REPORT_DELAY, Reports, judge};
 pub use outside::outside_callers;
+pub use unjudged::unjudged;
+
+/// A change that sidecars cannot try beside the rules that they enforce.
+#[derive(Debug, thiserror::Error)]
+pub enum UntriableChange {
+    #[error("a trial cannot judge the change of protocol of {0}: apply that first")]
+    Protocol(ServiceName),
+    #[error("a trial cannot judge JWTs of a provider that the sidecars of {0} do not verify yet")]
+    JwtProvider(ServiceName),
+}
 
 /// The services with instances in the mesh that enforce other intentions in `after` than in `before`, depend on a
 /// default policy that differs, or stop being permissive.
 ///
 /// # Errors
 /// The candidate changes something else that decides about calls, and that sidecars cannot try beside their rules.
-pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, TrialService>, String> {
+pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, TrialService>, UntriableChange> {
     let before = StateView::new(before);
     let after = StateView::new(after);
     let registered = before.registered_services();
-    let names: BTreeSet<_> = registered.flat_map(|one| one.proxy_identity().into_iter().chain([&one.name])).collect();
+    let names: BTreeSet<_> =
+        registered.flat_map(|service| service.proxy_identity().into_iter().chain([&service.name])).collect();
     let has_other_default = before.default_policy() != after.default_policy();
+
     let mut services = BTreeMap::new();
     for name in names {
         let was = enforced(&before, name);
@@ -45,17 +55,16 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
         if is_same || before.connect_instances(name).is_empty() {
             continue;
         }
-        let [ports, later] = [&before, &after].map(|view| Ports::of(view, name, Basis::Registrations));
-        let kinds = |ports: &Ports, port| Vec::from_iter(ports.of_sidecars(port).iter().map(|one| one.is_http()));
+
+        let ports = Ports::of(&before, name, Basis::Registrations);
+        if switches_between_tcp_and_http(&ports, &Ports::of(&after, name, Basis::Registrations)) {
+            return Err(UntriableChange::Protocol(name.clone()));
+        }
         let is_http = ports.has_http();
-        if ports.names().chain(later.names()).any(|port| kinds(&ports, port) != kinds(&later, port)) {
-            return Err(format!("a trial cannot judge the change of protocol of {name}: apply that first"));
-        }
         if is_http && !authz::jwt_providers(&intentions).is_subset(&authz::jwt_providers(&was)) {
-            return Err(format!(
-                "a trial cannot judge JWTs of a provider that the sidecars of {name} do not verify yet"
-            ));
+            return Err(UntriableChange::JwtProvider(name.clone()));
         }
+
         let keeps_intentions = was == intentions;
         if !keeps_intentions || becomes_strict || (has_other_default && depends_on_default(&before, name)) {
             let intentions = if keeps_intentions { Vec::new() } else { intentions };
@@ -65,8 +74,14 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
     Ok(services)
 }
 
+fn switches_between_tcp_and_http(before: &Ports, after: &Ports) -> bool {
+    let speak_http =
+        |ports: &Ports, port| Vec::from_iter(ports.of_sidecars(port).iter().map(|protocol| protocol.is_http()));
+    before.names().chain(after.names()).any(|port| speak_http(before, port) != speak_http(after, port))
+}
+
 fn sidecars(view: &StateView<'_>, service: &ServiceName) -> usize {
-    view.mesh_registrations(service).filter(|(_, one)| one.kind == ServiceKind::ConnectProxy).count()
+    view.mesh_registrations(service).filter(|(_, registration)| registration.kind == ServiceKind::ConnectProxy).count()
 }
 
 /// Whether the default policy can decide about a call to a service.
@@ -78,83 +93,6 @@ pub fn depends_on_default(view: &StateView<'_>, service: &ServiceName) -> bool {
 
 fn without_grants(view: &StateView<'_>, default: DefaultPolicy, service: &ServiceName) -> Guard {
     Guard::of(view, default, (service, Basis::Entries), &|_| false)
-}
-
-/// Why the candidate can make calls fail in a way that no sidecar can try; empty if it cannot. `shows` tells the services
-/// that the reasons may name.
-#[must_use]
-pub fn unjudged(
-    (before, after): (&State, &State),
-    default: DefaultPolicy,
-    shows: &dyn Fn(&ServiceName) -> bool,
-) -> Vec<String> {
-    let mut reasons = prove::rerouted_to_refusals((before, after), default, shows);
-    let views = [before, after].map(StateView::new);
-    let [was, is] = views.each_ref().map(|view| view.default_policy().unwrap_or(default));
-    if was != is && is == DefaultPolicy::Deny {
-        let outside = views[0]
-            .documents::<ServiceDefaults>()
-            .filter(|own| own.destination.as_ref().is_some_and(|it| !it.direct))
-            .map(|own| ServiceName::from(&own.name));
-        for name in outside.filter(|name| views[0].connect_instances(name).is_empty()) {
-            if depends_on_default(&views[0], &name) {
-                let shown = if shows(&name) { name.as_str() } else { "a service that the token may not read" };
-                reasons.push(format!("a trial cannot judge the direct calls to the Destination of {shown}: first give it an intention with the source *"));
-            }
-        }
-    }
-    if views[0].documents::<Grant>().any(|grant| views[1].document(&grant.name) != Some(grant)) {
-        reasons.push("a trial cannot judge the change or removal of a grant".to_owned());
-    }
-    for grant in views[0].documents::<Grant>().filter(|grant| hides_refusals(&views, grant, default)) {
-        let name = if shows(&grant.to) { grant.name.as_str() } else { "that the token may not read" };
-        reasons.push(format!("the grant {name} hides calls that would be refused after its end: try again then"));
-    }
-    let [was, is] = views.each_ref().map(redirects_to_nowhere);
-    if !is.is_subset(&was) {
-        reasons.push("a trial cannot judge a redirect to an unknown datacenter, whose calls fail".to_owned());
-    }
-    for provider in views[0].config_entries(Kind::JwtProvider) {
-        let [was, is] = views.each_ref().map(|view| view.jwt_provider(provider.value.name()));
-        let without_meta = |provider: JwtProvider| JwtProvider { meta: Meta::new(), ..provider };
-        if was.map(without_meta) != is.map(without_meta) {
-            reasons.push("a trial cannot judge the change of a jwt-provider".to_owned());
-            break;
-        }
-    }
-    let names: BTreeSet<_> = views[0].registered_services().filter_map(|one| one.mesh_destination()).collect();
-    for name in names {
-        let shown = if shows(name) { name.as_str() } else { "a service that the token may not read" };
-        let [was, is] = views.each_ref().map(|view| openings::of(view, name, Basis::Registrations));
-        if was.difference(&is).any(|closed| *closed != Opening::Permissive) {
-            reasons.push(format!(
-                "a trial cannot judge the calls without TLS to a path that {shown} would no longer expose"
-            ));
-        }
-        let [was, is] = views.each_ref().map(|view| weft_mesh::peers::consumers(view, name));
-        if was.iter().any(|peer| !is.contains(peer)) {
-            reasons.push(format!("a trial cannot judge the calls of peers to which {shown} is no longer exported"));
-        }
-        let [was, is] = views.each_ref().map(|view| {
-            let extensions =
-                effective::proxy(view, &Service { name: name.clone(), ..Service::default() }).envoy_extensions;
-            (view.service_defaults(name.as_str()).and_then(|defaults| defaults.ext_authz), extensions)
-        });
-        if (is.0.is_some() && was.0 != is.0) || is.1.iter().any(|extension| !was.1.contains(extension)) {
-            reasons.push(format!("a trial cannot judge the new ExtAuthz or EnvoyExtensions of {shown}"));
-        }
-    }
-    reasons
-}
-
-/// The services whose resolvers redirect to an unknown datacenter.
-fn redirects_to_nowhere(view: &StateView<'_>) -> BTreeSet<String> {
-    let entries = view.config_entries(Kind::ServiceResolver);
-    let resolvers = entries.iter().filter_map(|entry| entry.value.document::<ServiceResolver>());
-    let is_lost = |resolver: &&ServiceResolver| {
-        resolver.redirect.as_ref().is_some_and(|to| call::is_unknown(view, &to.datacenter.as_str().into()))
-    };
-    resolvers.filter(is_lost).map(|resolver| resolver.name.clone()).collect()
 }
 
 /// A service in a trial, with what tells whether its calls are all judged.
@@ -178,52 +116,82 @@ pub struct Coverage {
 /// The coverage of each service of a trial.
 #[must_use]
 pub fn coverage(calls: &CallView<'_>, trial: &Trial) -> BTreeMap<ServiceName, Coverage> {
-    let view = calls.router.view;
-    let ends = OnceCell::new();
-    let ends_at = |name: &ServiceName| {
-        let by_service = ends.get_or_init(|| {
-            let mut all = BTreeMap::<_, Vec<_>>::new();
-            for end in calls.declared_ends() {
-                all.entry(end.service().cloned()).or_default().push(end);
+    let declared = DeclaredEnds { calls, by_service: OnceCell::new() };
+    trial.services.keys().map(|name| (name.clone(), coverage_of(calls, trial, name, &declared))).collect()
+}
+
+/// Compares the current and the tried rules of one service, to learn which of its calls the trial must see.
+fn coverage_of(calls: &CallView<'_>, trial: &Trial, name: &ServiceName, declared: &DeclaredEnds<'_, '_>) -> Coverage {
+    let [current, tried] = guards(calls, trial, name);
+    let lasting = [&current, &tried].map(|guard| guard.clone().without_grants());
+    let sources = named_sources(calls.router.view, &lasting, &current.peers);
+
+    // The empty peer name stands for this mesh.
+    let narrows = |peer: &str| {
+        sources.iter().any(|from| may_narrow(&lasting, &Caller { peer: peer.to_owned(), service: from.clone() }))
+    };
+    let narrows_for_peers = current.peers.iter().any(|peer| narrows(peer));
+    let loses_connections = |from: Caller| current.allows_connections(&from) && !tried.allows_connections(&from);
+
+    // The callers of each kind of port matter only if there is a TCP port.
+    let has_tcp = current.ports.has_tcp();
+    let mut tcp_callers = BTreeSet::new();
+    let mut http_callers = BTreeSet::new();
+    if has_tcp {
+        for end in declared.at(name) {
+            for protocol in current.ports.protocols(end.port()) {
+                let callers = if protocol.is_http() { &mut http_callers } else { &mut tcp_callers };
+                callers.insert(end.from.service.clone());
             }
-            all
+        }
+    }
+
+    Coverage {
+        narrows_requests: narrows_for_peers || narrows(""),
+        needs_calls: !trial.services[name].keeps_intentions
+            || narrows_for_peers
+            || declared.at(name).iter().any(|end| may_narrow(&lasting, &end.from)),
+        narrows_connections: has_tcp && sources.iter().map(Caller::own).any(loses_connections),
+        changes_peers: narrows_for_peers
+            || current.peers.iter().any(|peer| current.intentions(peer) != tried.intentions(peer)),
+        has_tcp,
+        tcp_callers,
+        http_callers,
+    }
+}
+
+/// The sources that the intentions of these guards name, in this mesh or at `peers`, and `*` for all others.
+fn named_sources(view: &StateView<'_>, guards: &[Guard], peers: &[String]) -> BTreeSet<ServiceName> {
+    let mut sources = BTreeSet::from([WILDCARD.into()]);
+    for peer in peers.iter().map(String::as_str).chain([""]) {
+        for intention in guards.iter().flat_map(|guard| guard.intentions(peer)) {
+            if !intention.is_implied() || view.state().uses_namespaces() {
+                sources.insert(intention.source.clone());
+            }
+        }
+    }
+    sources
+}
+
+/// Where the upstreams and gateway routes of the whole mesh end. Following them is costly, so it happens on first use.
+struct DeclaredEnds<'a, 'b> {
+    calls: &'a CallView<'b>,
+    by_service: OnceCell<BTreeMap<ServiceName, Vec<End>>>,
+}
+
+impl DeclaredEnds<'_, '_> {
+    fn at(&self, service: &ServiceName) -> &[End] {
+        let by_service = self.by_service.get_or_init(|| {
+            let mut by_service = BTreeMap::<_, Vec<_>>::new();
+            for end in self.calls.declared_ends() {
+                if let Some(service) = end.service() {
+                    by_service.entry(service.clone()).or_default().push(end);
+                }
+            }
+            by_service
         });
-        by_service.get(&Some(name.clone())).into_iter().flatten()
-    };
-    let of_service = |name: &ServiceName| {
-        let [was, tried] = guards(calls, trial, name);
-        let ports = &was.ports;
-        let lasting = [&was, &tried].map(|guard| guard.clone().without_grants());
-        let peers = || was.peers.iter().map(String::as_str);
-        let all = lasting.iter().flat_map(|guard| peers().chain([""]).flat_map(|peer| guard.intentions(peer)));
-        let sources: BTreeSet<ServiceName> = all
-            .filter(|one| !one.is_implied() || view.state().uses_namespaces())
-            .map(|one| one.source.clone())
-            .chain([WILDCARD.into()])
-            .collect();
-        let narrows = |peer: &str| {
-            sources.iter().any(|from| may_narrow(&lasting, &Caller { peer: peer.to_owned(), service: from.clone() }))
-        };
-        let callers = |is_http: bool| {
-            let ends = ports.has_tcp().then(|| ends_at(name)).into_iter().flatten();
-            let speaks = |port: &str| ports.protocols(port).iter().any(|protocol| protocol.is_http() == is_http);
-            ends.filter(|end| speaks(end.port())).map(|end| end.from.service.clone()).collect()
-        };
-        let loses = |from: Caller| was.allows_connections(&from) && !tried.allows_connections(&from);
-        let coverage = Coverage {
-            narrows_requests: peers().chain([""]).any(narrows),
-            needs_calls: !trial.services[name].keeps_intentions
-                || peers().any(narrows)
-                || ends_at(name).any(|end| may_narrow(&lasting, &end.from)),
-            narrows_connections: ports.has_tcp() && sources.iter().map(Caller::own).any(loses),
-            changes_peers: peers().any(|peer| was.intentions(peer) != tried.intentions(peer) || narrows(peer)),
-            has_tcp: ports.has_tcp(),
-            tcp_callers: callers(false),
-            http_callers: callers(true),
-        };
-        (name.clone(), coverage)
-    };
-    trial.services.keys().map(of_service).collect()
+        by_service.get(service).map_or(&[], Vec::as_slice)
+    }
 }
 
 /// The rules that a service enforces, and those that it would enforce.
@@ -236,36 +204,32 @@ pub fn guards(calls: &CallView<'_>, trial: &Trial, service: &ServiceName) -> [Gu
     [guard.with(&was, guard.default), guard.with(tried, trial.default_policy.unwrap_or(guard.default))]
 }
 
-/// Whether a caller of a grant may lose access that would have outlasted the grant. A caller that the grant names, and that
-/// has no intention, is meant to lose it.
-fn hides_refusals(views: &[StateView<'_>; 2], grant: &Grant, default: DefaultPolicy) -> bool {
-    let guards = views.each_ref().map(|view| without_grants(view, default, &grant.to));
-    let named = guards.iter().flat_map(|guard| guard.intentions("")).map(|one| &one.source);
-    let mut callers = named.filter(|from| grant.from.covers(from)).chain([&grant.from]).map(Caller::own);
-    (grant.from.is_wildcard() || guards[0].deciding(&Caller::own(&grant.from)).is_some())
-        && !views[0].connect_instances(&grant.to).is_empty()
-        && callers.any(|from| may_narrow(&guards, &from))
-}
-
 /// Whether the second guard may refuse a request of a caller that the first one allows.
 fn may_narrow(guards: &[Guard; 2], from: &Caller) -> bool {
-    let [was, is] = guards.each_ref().map(|guard| {
+    let [(old_rule, old_jwt), (new_rule, new_jwt)] = guards.each_ref().map(|guard| {
         let usual = if guard.default == DefaultPolicy::Allow { Action::Allow } else { Action::Deny };
         let deciding = guard.written(from, Protocol::Http).deciding();
-        deciding.map_or((Rule::Action(usual), None), |one| (one.rule.clone(), one.jwt.clone()))
+        deciding.map_or((Rule::Action(usual), None), |intention| (intention.rule.clone(), intention.jwt.clone()))
     });
+    if old_rule == Rule::Action(Action::Deny) || (new_rule == Rule::Action(Action::Allow) && new_jwt.is_none()) {
+        return false;
+    }
+
+    // The default policy decides about the requests that match no permission.
     let defaults = guards.each_ref().map(|guard| guard.default);
     let loses_unmatched =
-        matches!(is.0, Rule::Permissions(_)) && defaults == [DefaultPolicy::Allow, DefaultPolicy::Deny];
-    (was != is || loses_unmatched) && was.0 != Rule::Action(Action::Deny) && is != (Rule::Action(Action::Allow), None)
+        matches!(new_rule, Rule::Permissions(_)) && defaults == [DefaultPolicy::Allow, DefaultPolicy::Deny];
+    old_rule != new_rule || old_jwt != new_jwt || loses_unmatched
 }
 
 /// Whether a caller can reach any port of any service without an upstream.
 #[must_use]
 pub fn is_transparent(view: &StateView<'_>, caller: &ServiceName) -> bool {
     let instances = view.connect_instances(caller);
-    let mut sidecars =
-        instances.iter().map(|one| &one.service.value).filter(|one| one.kind == ServiceKind::ConnectProxy);
+    let mut sidecars = instances
+        .iter()
+        .map(|instance| &instance.service.value)
+        .filter(|service| service.kind == ServiceKind::ConnectProxy);
     sidecars.any(|sidecar| effective::proxy(view, sidecar).is_transparent())
 }
 
@@ -273,8 +237,14 @@ pub fn is_transparent(view: &StateView<'_>, caller: &ServiceName) -> bool {
 fn enforced(view: &StateView<'_>, service: &ServiceName) -> Vec<Intention> {
     // Older servers would read an implied intention as a stored one.
     let any = view.any_caller();
-    let is_known = |one: &Intention| !one.is_implied() || any != WILDCARD;
-    let bare = |one| Intention { description: String::new(), legacy: None, create_index: 0, modify_index: 0, ..one };
+    let is_known = |intention: &Intention| !intention.is_implied() || any != WILDCARD;
+    let bare = |intention| Intention {
+        description: String::new(),
+        legacy: None,
+        create_index: 0,
+        modify_index: 0,
+        ..intention
+    };
     Guard::stored(view, service).into_iter().filter(is_known).map(bare).collect()
 }
 
@@ -290,10 +260,10 @@ pub fn is_outdated(state: &State, trial: &Trial) -> bool {
         Topic::ConfigKind(Kind::ProxyDefaults),
         Topic::ConfigKind(Kind::ClusterDefaults),
     ];
-    let topics = trial.services.keys().flat_map(of_service).chain(general);
-    let of_outside = [Kind::Mesh, Kind::ServiceDefaults, Kind::ServiceIntentions].map(Topic::ConfigKind);
-    topics
-        .chain(of_outside.into_iter().filter(|_| !trial.outside.is_empty()))
-        .chain(ROUTE_TOPICS)
-        .any(|topic| state.touched_at(&topic) > trial.based_on)
+
+    let mut topics: Vec<_> = trial.services.keys().flat_map(of_service).chain(general).chain(ROUTE_TOPICS).collect();
+    if !trial.outside.is_empty() {
+        topics.extend([Kind::Mesh, Kind::ServiceDefaults, Kind::ServiceIntentions].map(Topic::ConfigKind));
+    }
+    topics.iter().any(|topic| state.touched_at(topic) > trial.based_on)
 }

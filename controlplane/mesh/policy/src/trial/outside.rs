@@ -18,8 +18,9 @@ use crate::observed::{JudgedRequests, OutsideCall, OutsideCalls, TrialPair};
 pub fn outside_callers(before: &State, after: &State, default: DefaultPolicy) -> BTreeMap<ServiceName, String> {
     let sides = [before, after].map(StateView::new).map(|view| (Destinations::of(&view), view));
     let changed = outside::callers(&sides[0].1, true).into_iter().filter_map(|caller| {
-        let [was, is] =
-            sides.each_ref().map(|(all, view)| all.rules(view, view.default_policy().unwrap_or(default), &caller));
+        let [was, is] = sides
+            .each_ref()
+            .map(|(destinations, view)| destinations.rules(view, view.default_policy().unwrap_or(default), &caller));
         (was != is && !(was.allows_all() && is.allows_all())).then(|| (caller, is.to_string()))
     });
     changed.collect()
@@ -39,7 +40,8 @@ fn passes(rules: &Rules, call: &OutsideCall) -> bool {
 /// The connections of each caller to each host, and the reasons why some may be missing.
 pub(super) fn judge(
     view: &StateView<'_>,
-    (trial, default): (&Trial, DefaultPolicy),
+    trial: &Trial,
+    default: DefaultPolicy,
     answers: &[OutsideCalls],
     now: Timestamp,
 ) -> (BTreeMap<TrialPair, JudgedRequests>, Vec<String>) {
@@ -47,44 +49,73 @@ pub(super) fn judge(
     let mut gaps = Vec::new();
     let destinations = Destinations::of(view);
     let calls = OutsideCall::merge(answers);
+
     for (from, tried) in &trial.outside {
-        let was = destinations.rules(view, default, from);
+        let current = destinations.rules(view, default, from);
         let tried = Rules::parse(tried).unwrap_or_default();
         if OutsideCalls::lacks_proxy(answers, view, from) {
             gaps.push(format!("not all proxies of {from} report their connections to hosts outside the mesh"));
         }
+
         for call in calls.iter().filter(|call| call.from == *from) {
             let Some(host) = call.host() else {
                 gaps.push(format!("{from} has called more hosts outside the mesh than a server keeps"));
                 continue;
             };
-            // A proxy reports an address by its name once a destination has that name.
-            let may_be_named = call.name.is_none() && was.at(call.port).any(|rule| rule.pattern.is_name());
-            let has_address = |other: &OutsideCall| {
-                (&other.from, other.port) == (from, call.port)
-                    && other.name.is_some()
-                    && other.addresses.is_superset(&call.addresses)
-            };
-            if may_be_named && call.last < trial.since && calls.iter().any(has_address) {
+            // Skip an address that was last called before the trial, and is now reported by its name.
+            if may_have_name(&current, call) && call.last < trial.since && has_named_row(&calls, call) {
                 continue;
             }
+
             let by_name = tried.deciding(Called { name: call.name.as_deref(), address: None, port: call.port });
             let has_networks = tried.at(call.port).any(|rule| !rule.pattern.is_name());
             if by_name.is_none() && has_networks && call.addresses.len() >= OutsideCall::ADDRESSES_MAX {
                 gaps.push(format!("{host} has more addresses than a server keeps, and no destination has its name"));
             }
-            let would_pass = passes(&tried, call);
-            let is_open = call.connections > 0 && (may_be_named || passes(&was, call));
-            let refused = if is_open && !would_pass { call.connections } else { 0 };
-            let allowed = if would_pass && !passes(&was, call) { call.refused } else { 0 };
-            let to = host
-                .parse()
-                .map_or_else(|_| format!("{host}:{}", call.port), |ip| SocketAddr::new(ip, call.port).to_string());
-            let judged =
-                JudgedRequests { requests: call.connections + call.refused, refused, allowed, examples: Vec::new() };
-            pairs.insert(TrialPair { to: to.into(), from: Some(from.clone()), peer: None }, judged);
+
+            let to = match host.parse() {
+                Ok(ip) => SocketAddr::new(ip, call.port).to_string(),
+                Err(_) => format!("{host}:{}", call.port),
+            };
+            let pair = TrialPair { to: to.into(), from: Some(from.clone()), peer: None };
+            pairs.insert(pair, compare(&current, &tried, call));
         }
     }
+
+    gaps.extend(general_gaps(view, trial, answers, now));
+    (pairs, gaps)
+}
+
+/// Whether a row without a name may belong to a named destination. A proxy reports an address by its name only once a
+/// destination has that name.
+fn may_have_name(rules: &Rules, call: &OutsideCall) -> bool {
+    call.name.is_none() && rules.at(call.port).any(|rule| rule.pattern.is_name())
+}
+
+/// Whether a row with a host name covers the caller, port and addresses of `call`.
+fn has_named_row(calls: &[OutsideCall], call: &OutsideCall) -> bool {
+    calls.iter().any(|other| {
+        other.from == call.from
+            && other.port == call.port
+            && other.name.is_some()
+            && other.addresses.is_superset(&call.addresses)
+    })
+}
+
+/// Counts the connections of a row that the tried rules would newly refuse or newly allow.
+fn compare(current: &Rules, tried: &Rules, call: &OutsideCall) -> JudgedRequests {
+    let passes_now = passes(current, call);
+    let would_pass = passes(tried, call);
+    let may_pass_now = passes_now || may_have_name(current, call);
+
+    let refused = if may_pass_now && !would_pass { call.connections } else { 0 };
+    let allowed = if would_pass && !passes_now { call.refused } else { 0 };
+    JudgedRequests { requests: call.connections + call.refused, refused, allowed, examples: Vec::new() }
+}
+
+/// The reasons why connections of any caller may be missing.
+fn general_gaps(view: &StateView<'_>, trial: &Trial, answers: &[OutsideCalls], now: Timestamp) -> Vec<String> {
+    let mut gaps = Vec::new();
     if answers.iter().any(|answer| answer.since > trial.since) {
         gaps.push("a server has restarted".to_owned());
     }
@@ -93,10 +124,12 @@ pub(super) fn judge(
     {
         gaps.push(format!("it takes {PLAIN_REPORT_DELAY:?} to see all open connections to hosts outside the mesh"));
     }
-    let has_joined =
-        |name: &ServiceName| view.connect_instances(name).iter().all(|one| one.service.create_index > trial.based_on);
+
+    let has_joined = |name: &ServiceName| {
+        view.connect_instances(name).iter().all(|proxy| proxy.service.create_index > trial.based_on)
+    };
     if outside::callers(view, true).iter().any(|name| !trial.outside.contains_key(name) && has_joined(name)) {
         gaps.push("a transparent service has joined the mesh during the trial".to_owned());
     }
-    (pairs, gaps)
+    gaps
 }

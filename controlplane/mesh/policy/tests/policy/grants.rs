@@ -79,7 +79,7 @@ fn a_grant_excuses_no_later_write() {
         assert!(breaks(&open, grant(&json!({"Name": "second"}))));
         assert!(breaks(&open, grant(&json!({"Until": "1970-01-09T00:00:00Z"}))));
         assert!(!breaks(&open, intentions("payments", &json!([{"Name": "cart", "Action": "allow"}]))));
-        let plan = access_changes((&open, &after(&open, for_good())), Deny, |_| true, 10);
+        let plan = access_changes(&open, &after(&open, for_good()), Deny, |_| true, 10);
         assert!(plan.iter().any(|change| change.from.service == "web" && change.was == "nothing"));
     }
 }

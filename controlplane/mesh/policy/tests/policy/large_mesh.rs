@@ -213,7 +213,7 @@ fn a_trial_waits_until_an_idle_caller_has_reported_after_its_beginning() {
             Budget { refused_max: Limit::Count(0), is_per_pair: false, requests_min: 0, is_primary_only: false };
         let view = StateView::new(&state);
         let calls = CallView::of(&mesh(), &view, None);
-        trial::judge(&calls, (&trial, &trial::coverage(&calls, &trial)), &budget, reports).gaps
+        trial::judge(&calls, &trial, &trial::coverage(&calls, &trial), &budget, reports).gaps
     };
     assert!(gaps(90).contains(&"the proxies of web have not reported yet whether it connects to db".to_owned()));
     assert_eq!(gaps(120), [""; 0]);

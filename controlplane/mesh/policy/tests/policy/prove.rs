@@ -166,7 +166,7 @@ fn a_plan_lists_only_the_callers_whose_access_changes() {
     ]);
     let before = shop();
     let after = after(&shop(), intentions("payments", &sources));
-    let changes = access_changes((&before, &after), Deny, |_| true, 10).into_iter();
+    let changes = access_changes(&before, &after, Deny, |_| true, 10).into_iter();
     let lines: Vec<_> =
         changes.map(|one| format!("{}: {} => {}, {:?}", one.from, one.was, one.is, one.examples.unwrap())).collect();
     let rest = "deny requests that no permission matches";
@@ -175,7 +175,7 @@ fn a_plan_lists_only_the_callers_whose_access_changes() {
         format!("web: nothing => allow /prices; {rest}, [Some(\"GET /prices\"), None]"),
     ];
     assert_eq!(lines, expected);
-    assert_eq!(access_changes((&before, &after), Deny, |name| *name != "payments", 10), []);
+    assert_eq!(access_changes(&before, &after, Deny, |name| *name != "payments", 10), []);
 }
 
 #[test]

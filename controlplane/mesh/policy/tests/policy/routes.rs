@@ -79,7 +79,7 @@ fn a_plan_has_an_example_of_each_answer_that_becomes_a_refusal() {
         (&open, answering(503), plain, "status 503"),
         (&closed, answering(503), both, "status 503, or 403 from an isolated proxy"),
     ] {
-        let all = access_changes((before, &with(before, [write])), Deny, |_| true, 100);
+        let all = access_changes(before, &with(before, [write]), Deny, |_| true, 100);
         let change = all.iter().find(|it| it.from.service == "web" && it.to == "b/db");
         let change = change.unwrap_or_else(|| panic!("{all:?}"));
         assert_eq!((&*change.was, &*change.is), (was, is));
@@ -100,7 +100,7 @@ fn a_trial_is_refused_if_only_the_new_routes_make_an_isolated_proxy_refuse_an_an
     for (former, caller) in
         [(json!([of_other("v2"), answer]), "any other service"), (json!([answer, of_other("b/v2")]), "web")]
     {
-        let reasons = trial::unjudged((&routed(former), &routed(json!([answer]))), Deny, &|_| true);
+        let reasons = trial::unjudged(&routed(former), &routed(json!([answer])), Deny, &|_| true);
         let expected = format!("{caller} for b/db, which allow status 200, or 403 from an isolated proxy");
         assert!(reasons.iter().any(|reason| reason.ends_with(&expected)), "{reasons:?}");
     }
@@ -112,9 +112,9 @@ fn plans_and_trials_name_no_caller_from_the_unreadable_intentions_of_a_target() 
     let after = with(&before, [redirect()]);
     for (readable, is_named) in [(&["api"][..], false), (&["api", "v2"], true), (&["api", "secret"], true)] {
         let shows = |name: &ServiceName| readable.contains(&name.as_str());
-        let plan = format!("{:?}", access_changes((&before, &after), Deny, shows, 100));
+        let plan = format!("{:?}", access_changes(&before, &after, Deny, shows, 100));
         assert!(plan.contains("nothing") && plan.contains("secret") == is_named, "{readable:?}: {plan}");
-        let reasons = trial::unjudged((&before, &after), Deny, &shows).join("; ");
+        let reasons = trial::unjudged(&before, &after, Deny, &shows).join("; ");
         assert!(!reasons.is_empty() && reasons.contains("secret") == is_named, "{readable:?}: {reasons}");
     }
 }
@@ -125,7 +125,7 @@ fn a_trial_starts_if_an_isolated_proxy_refuses_the_former_and_the_new_answer() {
         let routes = json!([{"Match": {"HTTP": {"PathPrefix": "/"}}, "Respond": {"Status": status}}]);
         with(&shop(), [json!({"Kind": "service-router", "Name": "b/db", "Routes": routes})])
     };
-    assert_eq!(trial::unjudged((&answering(200), &answering(204)), Deny, &|_| true), [""; 0]);
+    assert_eq!(trial::unjudged(&answering(200), &answering(204), Deny, &|_| true), [""; 0]);
 }
 
 #[test]
@@ -164,12 +164,12 @@ fn each_kind_of_route_to_a_refusal_is_seen_by_all_guards() {
         assert_eq!(breaches(&before, &after, Deny).len(), 1, "{example}");
         assert_eq!(lines(&before, &after)[0], format!("web -> api routed: everything => {access}"));
         assert_eq!(findings(&after), [format!("refused-route: web calls api and {finding}, which refuses it")]);
-        assert_eq!(trial::unjudged((&before, &after), Deny, &|_| true).len(), 1, "{example}");
+        assert_eq!(trial::unjudged(&before, &after, Deny, &|_| true).len(), 1, "{example}");
 
         let allowed = with(&after, [allow("v2", "web")]);
         assert_eq!(proven(&allowed, always()), "holds");
         assert_eq!(lines(&before, &allowed), ["web -> v2: nothing => everything"]);
-        assert!(findings(&allowed).is_empty() && trial::unjudged((&before, &allowed), Deny, &|_| true).is_empty());
+        assert!(findings(&allowed).is_empty() && trial::unjudged(&before, &allowed, Deny, &|_| true).is_empty());
         assert_eq!(breaches(&allowed, &after, Deny).len(), 1, "the intentions of the target are guarded too");
     }
 }
@@ -256,7 +256,7 @@ fn the_routes_of_a_gateway_count() {
             "{:?}",
             findings(&after)
         );
-        assert!(!trial::unjudged((&before, &after), Deny, &|_| true).is_empty());
+        assert!(!trial::unjudged(&before, &after, Deny, &|_| true).is_empty());
         assert_ne!(explained(&after, "edge", None, &[]), "allow");
     }
 }
@@ -291,7 +291,7 @@ fn tokens_and_hosts_of_gateways_and_exports_are_not_passed_in_silence() {
         (&open, export("west"), None),
     ] {
         let after = with(before, [change.clone()]);
-        assert!(!trial::unjudged((before, &after), Deny, &|_| true).is_empty(), "{change}");
+        assert!(!trial::unjudged(before, &after, Deny, &|_| true).is_empty(), "{change}");
         let lines = lines(before, &after).join("\n");
         assert!(shown.is_none_or(|text| lines.contains(text)), "{change}: {lines}");
     }
@@ -305,7 +305,7 @@ fn an_unknown_datacenter_and_an_outbound_authorizer_give_no_yes() {
     let after = with(&before, [redirect("dc9")]);
     assert!(proven(&after, always()).ends_with("are sent to the unknown datacenter dc9"));
     assert_eq!(explained(&after, "web", None, &[]), "fails: calls are sent to the unknown datacenter dc9");
-    assert!(!trial::unjudged((&before, &after), Deny, &|_| true).is_empty());
+    assert!(!trial::unjudged(&before, &after, Deny, &|_| true).is_empty());
 
     let arguments = json!({"ListenerType": "outbound", "Config": {"HttpService": {"Target": {"URI": "127.0.0.1:9"}}}});
     let extensions = json!([{"Name": "builtin/ext-authz", "Arguments": arguments}]);
@@ -345,7 +345,7 @@ fn permissions_refuse_the_callers_of_a_tcp_port() {
     let all = lint::lint(&mesh(), &StateView::new(&after), &lint::OtherCatalogs::new(), &|_| true);
     assert!(all.iter().all(|finding| finding.code != "ignored-setting"), "the HTTP port enforces them: {all:?}");
     let as_http = with(&before, [json!({"Kind": "service-defaults", "Name": "api"})]);
-    assert!(trial::services(&before, &as_http).unwrap_err().contains("change of protocol"));
+    assert!(trial::services(&before, &as_http).unwrap_err().to_string().contains("change of protocol"));
 }
 
 #[test]
@@ -371,7 +371,7 @@ fn an_open_service_is_named() {
             );
             assert_eq!(breaches(&before, &after, Deny).len(), 1);
             assert_eq!(breaches(&after, &with(&after, [allow("api", "web"), allow("v2", "web")]), Deny), []);
-            let unjudged = trial::unjudged((&after, &before), Deny, &|_| true).concat();
+            let unjudged = trial::unjudged(&after, &before, Deny, &|_| true).concat();
             let is_tried = trial::services(&after, &before).unwrap().values().any(|tried| tried.becomes_strict);
             assert_eq!((unjudged.contains("calls without TLS"), is_tried), (key == "Expose", key != "Expose"));
         }
@@ -428,7 +428,7 @@ fn proven(state: &State, document: Value) -> String {
 }
 
 fn lines(before: &State, after: &State) -> Vec<String> {
-    let changes = access_changes((before, after), Deny, |_| true, 100).into_iter().map(|change| {
+    let changes = access_changes(before, after, Deny, |_| true, 100).into_iter().map(|change| {
         let way = match change.way {
             Way::Direct => "",
             Way::Routed(_) => " routed",
