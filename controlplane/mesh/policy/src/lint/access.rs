@@ -22,12 +22,14 @@ pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
     let shows = |name: &ServiceName| {
         context.may_see(name) && (context.allows)(&Permission::Intention(name.to_string(), AccessLevel::Read))
     };
+
     for route in prove::refused_routes(view, context.mesh.default_policy(view), &shows) {
         let of_gateway = GATEWAY_KINDS.map(|kind| (kind, route.from.as_str()));
         let places = of_gateway.into_iter().chain(CHAIN_KINDS.map(|kind| (kind, route.to.as_str())));
         findings.extend(in_first(context, places, Code::RefusedRoute, route.text));
     }
     findings.extend(on_tcp_ports(context, &shows));
+
     let with_entry = view.config_entries(Kind::ServiceDefaults).into_iter().map(|entry| entry.value.name().into());
     let in_mesh = context.registered().iter().filter(|name| view.is_in_mesh(name));
     let services: BTreeSet<ServiceName> = in_mesh.map(|name| (*name).clone()).chain(with_entry).collect();
@@ -48,31 +50,34 @@ fn in_first<'a>(
     code.in_entry(&entry.value, message)
 }
 
-/// Callers with an upstream to a TCP port, whose intention needs requests. If the service itself has the protocol TCP, a
-/// notice says so already.
+/// Finds callers whose upstream ends at a TCP port although their intention needs HTTP. If the whole service uses TCP,
+/// a notice says so already.
 fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Finding> {
     let view = context.view;
     let mut findings = Vec::new();
     let mut seen = BTreeSet::new();
+
     for end in context.calls.declared_ends().iter().filter(|end| context.may_see(&end.from.service)) {
         let Some(guard) = end.guard.as_ref().filter(|guard| shows(&guard.service)) else { continue };
         let Some(intention) = guard.deciding(&end.from) else { continue };
         let from = &end.from.service;
         let to = &guard.service;
         let port = end.port();
-        if intention.needs_http()
+
+        let is_affected = intention.needs_http()
             && (guard.ports.strictest("").is_http() || Protocol::parse(&protocol(view, to.as_str())).is_http())
-            && guard.ports.protocols(port).contains(&Protocol::Tcp)
-            && seen.insert((from.clone(), to.clone(), port.to_owned()))
-        {
-            let port = if port.is_empty() { "default port".to_owned() } else { format!("port {port}") };
-            let about = authz::about(&intention.source, &intention.destination);
-            let message = format!(
-                "{from} calls the {port} of {to}, which uses tcp: the {about} needs HTTP, and refuses all these connections"
-            );
-            let place = (Kind::ServiceIntentions, intention.destination.as_str());
-            findings.extend(in_first(context, [place], Code::PermissionsOnTcp, message));
+            && guard.ports.protocols(port).contains(&Protocol::Tcp);
+        if !is_affected || !seen.insert((from.clone(), to.clone(), port.to_owned())) {
+            continue;
         }
+
+        let port = if port.is_empty() { "default port".to_owned() } else { format!("port {port}") };
+        let about = authz::about(&intention.source, &intention.destination);
+        let message = format!(
+            "{from} calls the {port} of {to}, which uses tcp: the {about} needs HTTP, and refuses all these connections"
+        );
+        let place = (Kind::ServiceIntentions, intention.destination.as_str());
+        findings.extend(in_first(context, [place], Code::PermissionsOnTcp, message));
     }
     findings
 }
@@ -87,8 +92,10 @@ fn is_guarded(context: &Context<'_>, service: &ServiceName) -> bool {
         || intentions.iter().any(|intention| intention.rule != Rule::Action(Action::Allow) || intention.jwt.is_some())
 }
 
+/// A finding for each way around the intentions of a service, attached to the entry or registration that opens it.
 fn open(context: &Context<'_>, service: &ServiceName) -> Vec<Finding> {
     let view = context.view;
+
     let mut findings = Vec::new();
     let of_entries = openings::of(view, service, Basis::Entries);
     for opening in openings::of(view, service, Basis::Registrations) {

@@ -18,29 +18,32 @@ const NAMED_REPLICAS_MAX: usize = 3;
 /// The findings about the addresses of the instances on a node that the reader may see, and about Connect-native ones.
 pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut ports = BTreeMap::new();
+    let mut first_at_address = BTreeMap::new();
     let services = context.view.node_services(&node.name);
     let services: Vec<_> =
-        services.iter().map(|it| &*it.value).filter(|service| context.may_see(&service.name)).collect();
+        services.iter().map(|stored| &*stored.value).filter(|service| context.may_see(&service.name)).collect();
     let neighbours = Neighbours::new(services.iter().copied());
+
     for service in services {
-        let mut found: Vec<_> =
-            neighbours.clashes(service).iter().map(|it| (Code::PortClash, it.to_string())).collect();
-        found.extend(of_address(node, service).map(|notice| (Code::IgnoredSetting, notice.to_string())));
-        found.extend(fault_of_rules(service).map(|fault| (Code::MissingRules, format!("on {}, {fault}", node.name))));
+        let mut problems: Vec<_> =
+            neighbours.clashes(service).iter().map(|clash| (Code::PortClash, clash.to_string())).collect();
+        problems.extend(of_address(node, service).map(|notice| (Code::IgnoredSetting, notice.to_string())));
+        problems
+            .extend(fault_of_rules(service).map(|fault| (Code::MissingRules, format!("on {}, {fault}", node.name))));
         if service.kind == ServiceKind::Typical && service.native {
-            found.extend([ignored(context, &node.name, service), of_calls(context, &node.name, service)].concat());
+            problems.extend([ignored(context, &node.name, service), of_calls(context, &node.name, service)].concat());
         }
+
         // One application can be registered under several names, but no application shares the port of a proxy.
         let address = if service.address.is_empty() { &node.address } else { &service.address };
-        let first: &Service = ports.entry((address, service.port)).or_insert(service);
+        let first: &Service = first_at_address.entry((address, service.port)).or_insert(service);
         let port = service.port;
         let has_one_proxy = first.proxy_identity().is_some() != service.proxy_identity().is_some();
         if port != 0 && has_one_proxy {
             let message = format!("{} and {} on {} both have the port {port}", first.id, service.id, node.name);
-            found.push((Code::PortClash, message));
+            problems.push((Code::PortClash, message));
         }
-        findings.extend(about(context, service, found));
+        findings.extend(about(context, service, problems));
     }
     findings
 }
@@ -51,42 +54,44 @@ pub(super) fn of_replicas(context: &Context<'_>, group: &[Replica<'_>]) -> BTree
     let mut has_notices = true;
     let mut findings = BTreeSet::new();
     for (position, proxy) in group.iter().enumerate() {
-        // Notices name their proxy.
-        let own = if has_notices { ignored(context, proxy.node, proxy.registration) } else { Vec::new() };
-        let is_empty = own.is_empty();
-        let own = about(context, proxy.registration, own);
-        has_notices = !is_empty && (own.is_empty() || position + 1 < NAMED_REPLICAS_MAX);
-        findings.extend(own.into_iter().chain(about(context, proxy.registration, shared.clone())));
+        // Notices name their proxy, so they are computed for each replica, but only until a few have been listed.
+        let notices = if has_notices { ignored(context, proxy.node, proxy.registration) } else { Vec::new() };
+        let is_clean = notices.is_empty();
+        let listed = about(context, proxy.registration, notices);
+        has_notices = !is_clean && (listed.is_empty() || position + 1 < NAMED_REPLICAS_MAX);
+
+        findings.extend(listed);
+        findings.extend(about(context, proxy.registration, shared.clone()));
     }
     findings
 }
 
-fn about(context: &Context<'_>, service: &Service, found: Vec<(Code, String)>) -> Vec<Finding> {
+fn about(context: &Context<'_>, service: &Service, problems: Vec<(Code, String)>) -> Vec<Finding> {
     let name = service.proxy_identity().filter(|name| context.may_see(name)).unwrap_or(&service.name).as_str();
-    found.into_iter().filter_map(|(code, message)| code.finding("service", name, &service.meta, message)).collect()
+    problems.into_iter().filter_map(|(code, message)| code.finding("service", name, &service.meta, message)).collect()
 }
 
 fn ignored(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
     let notices = of_settings(context.mesh, context.view, node, proxy).into_iter();
-    let own = notices.filter(|notice| !notice.is_advisory && !context.inherited.contains(&notice.reason));
-    own.map(|notice| (Code::IgnoredSetting, notice.to_string())).collect()
+    let uninherited = notices.filter(|notice| !notice.is_advisory && !context.inherited.contains(&notice.reason));
+    uninherited.map(|notice| (Code::IgnoredSetting, notice.to_string())).collect()
 }
 
 fn of_calls(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
-    let mut found = remote::of_proxy(context, node, proxy);
+    let mut problems = remote::of_proxy(context, node, proxy);
     let extensions = proxy.proxy.iter().flat_map(|proxy| upgrade::of_extensions(&proxy.envoy_extensions));
-    found.extend(extensions.map(|message| (Code::ChangedByUpgrade, message)));
+    problems.extend(extensions.map(|message| (Code::ChangedByUpgrade, message)));
     if proxy.kind == ServiceKind::ConnectProxy && hides_callers(context.view, proxy) {
         let risk = "the application sees 127.0.0.1 for every caller, and may trust that address without a password";
-        found.push((Code::LocalhostCaller, risk.to_owned()));
+        problems.push((Code::LocalhostCaller, risk.to_owned()));
     }
-    found.extend(of_upstreams(context, proxy));
-    found
+    problems.extend(of_upstreams(context, proxy));
+    problems
 }
 
 /// The findings about the upstreams of a proxy in this datacenter.
 pub(super) fn of_upstreams(context: &Context<'_>, proxy: &Service) -> Vec<(Code, String)> {
-    let mut found = Vec::new();
+    let mut problems = Vec::new();
     let local = &context.mesh.scope().datacenter;
     for upstream in effective::proxy(context.view, proxy).upstreams {
         let is_here =
@@ -95,27 +100,30 @@ pub(super) fn of_upstreams(context: &Context<'_>, proxy: &Service) -> Vec<(Code,
             && upstream.destination_type == DestinationType::Service
             && context.may_see(&upstream.destination_name)
         {
-            found.extend(unknown_services::of_upstream(context, &upstream.destination_name));
-            found.extend(protocols(context, &upstream));
+            problems.extend(unknown_services::of_upstream(context, &upstream.destination_name));
+            problems.extend(protocols(context, &upstream));
         }
     }
-    found
+    problems
 }
 
 /// Compares the protocol of an upstream with those of the called service's sidecars. Named ports have their own.
 fn protocols(context: &Context<'_>, upstream: &Upstream) -> Vec<(Code, String)> {
     let callee = &upstream.destination_name;
-    let own = protocol_in(&upstream.config);
+    let upstream_protocol = protocol_in(&upstream.config);
     let mut known = context.protocols.borrow_mut();
     let theirs = known.entry(callee.clone()).or_insert_with(|| {
-        let sidecars = context.view.mesh_registrations(callee).filter_map(|one| Replica::of(one)?.sidecar());
+        let sidecars =
+            context.view.mesh_registrations(callee).filter_map(|registration| Replica::of(registration)?.sidecar());
         let mut sidecars: Vec<_> = sidecars.collect();
-        sidecars.dedup_by(|one, other| one.config == other.config);
+        sidecars.dedup_by(|sidecar, other| sidecar.config == other.config);
         sidecars.into_iter().map(|sidecar| effective::protocol(context.view, sidecar)).collect()
     });
+
     let others: BTreeSet<_> =
-        theirs.iter().filter(|theirs| **theirs != own && upstream.destination_port.is_empty()).collect();
-    let message =
-        |theirs: &str| format!("the upstream {callee} uses {}, but a sidecar of {callee} uses {theirs}", own.as_str());
+        theirs.iter().filter(|theirs| **theirs != upstream_protocol && upstream.destination_port.is_empty()).collect();
+    let message = |theirs: &str| {
+        format!("the upstream {callee} uses {}, but a sidecar of {callee} uses {theirs}", upstream_protocol.as_str())
+    };
     others.into_iter().map(|theirs| (Code::ProtocolMismatch, message(theirs.as_str()))).collect()
 }

@@ -117,6 +117,7 @@ impl Code {
     /// The code's name, its severity, and what to do.
     const fn row(self) -> (&'static str, Severity, &'static str) {
         use Severity::{Error, Info, Warning};
+
         match self {
             Self::Refused => ("refused", Error, "Change the entry, or add the entries that it depends on"),
             Self::BrokenInvariant => ("broken-invariant", Error, "Change the entries, or write them with --override"),
@@ -293,8 +294,8 @@ impl<'a> Context<'a> {
     }
 
     fn notices(&self, written: &Written) -> Vec<Notice> {
-        let all = review(self.mesh, self.view, written, &|service| self.may_see(service));
-        all.into_iter().filter(|notice| !notice.is_advisory).collect()
+        let notices = review(self.mesh, self.view, written, &|service| self.may_see(service));
+        notices.into_iter().filter(|notice| !notice.is_advisory).collect()
     }
 }
 
@@ -308,6 +309,8 @@ pub fn lint(
     allows: &dyn Fn(&Permission) -> bool,
 ) -> BTreeSet<Finding> {
     let reads = |resource, name: &str| allows(&Permission::Named(resource, name.to_owned(), AccessLevel::Read));
+
+    // Proxies with equal settings are checked once, and transparent ones only with a sample of their destinations.
     let proxies = view.registrations().filter_map(Replica::of).filter(|proxy| {
         reads(NamedResource::Node, proxy.node.as_str())
             && reads(NamedResource::Service, proxy.registration.name.as_str())
@@ -315,29 +318,14 @@ pub fn lint(
     let groups = replicas::groups(&[view], proxies);
     let sampling = Mesh::sampling(mesh.scope(), sample(view, &groups));
     let mut context = Context::new(&sampling, view, others, allows);
+
     let mut findings = BTreeSet::from_iter(remote::not_checked(&context));
     for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {
-        if entry.kind().permission(entry.name(), AccessLevel::Read).is_some_and(|need| !allows(&need)) {
-            continue;
+        if entry.kind().permission(entry.name(), AccessLevel::Read).is_none_or(|need| allows(&need)) {
+            findings.extend(of_entry(&mut context, &entry));
         }
-        let notices = context.notices(&Written::Entry { kind: entry.kind(), name: entry.name().to_owned() });
-        if entry.kind() == Kind::ProxyDefaults {
-            context.inherited.extend(notices.iter().map(|notice| notice.reason.clone()));
-        }
-        let subject = format!("{} {}", entry.kind().as_str(), entry.name());
-        let message = |notice: Notice| if notice.about == subject { notice.reason } else { notice.to_string() };
-        let canary = view.document::<weft_model::config_entry::Canary>(entry.name());
-        let unwritten = canary.and_then(|canary| canary.unwritten(view.state().written_routes(entry.name())));
-        let code = |notice: &Notice| {
-            if unwritten.as_ref() == Some(&notice.reason) { Code::UnwrittenPromotion } else { Code::IgnoredSetting }
-        };
-        let mut found: Vec<_> = notices.into_iter().map(|notice| (code(&notice), message(notice))).collect();
-        found.extend(unknown_services::of_entry(&context, &entry));
-        found.extend(remote::of_entry(&context, &entry));
-        found.extend(shadows::of_entry(&context, &entry));
-        found.extend(upgrade::of_entry(&context, &entry));
-        findings.extend(found.into_iter().filter_map(|(code, message)| code.in_entry(&entry, message)));
     }
+
     findings.extend(access::findings(&context));
     for node in view.nodes().into_iter().map(|node| node.value) {
         if reads(NamedResource::Node, node.name.as_str()) {
@@ -351,20 +339,53 @@ pub fn lint(
     findings
 }
 
+/// The findings about one config entry. For `proxy-defaults`, it also records the notices that all proxies inherit.
+fn of_entry(context: &mut Context<'_>, entry: &ConfigEntry) -> Vec<Finding> {
+    let view = context.view;
+    let notices = context.notices(&Written::Entry { kind: entry.kind(), name: entry.name().to_owned() });
+    if entry.kind() == Kind::ProxyDefaults {
+        context.inherited.extend(notices.iter().map(|notice| notice.reason.clone()));
+    }
+
+    // Each notice becomes a finding. The one about a promoted canary has a code of its own.
+    let subject = format!("{} {}", entry.kind().as_str(), entry.name());
+    let canary = view.document::<weft_model::config_entry::Canary>(entry.name());
+    let unwritten = canary.and_then(|canary| canary.unwritten(view.state().written_routes(entry.name())));
+    let mut problems = Vec::new();
+    for notice in notices {
+        let code =
+            if unwritten.as_ref() == Some(&notice.reason) { Code::UnwrittenPromotion } else { Code::IgnoredSetting };
+        let message = if notice.about == subject { notice.reason } else { notice.to_string() };
+        problems.push((code, message));
+    }
+
+    problems.extend(unknown_services::of_entry(context, entry));
+    problems.extend(remote::of_entry(context, entry));
+    problems.extend(shadows::of_entry(context, entry));
+    problems.extend(upgrade::of_entry(context, entry));
+    problems.into_iter().filter_map(|(code, message)| code.in_entry(entry, message)).collect()
+}
+
 /// The destinations of the transparent sidecars. A mistake that all callers of a destination share needs only one of them.
 fn sample(view: &StateView<'_>, groups: &[Vec<Replica<'_>>]) -> DestinationSample {
-    let callers: Vec<_> =
-        groups.iter().map(|group| group[0]).filter(|it| effective::is_transparent(view, it.registration)).collect();
+    let callers: Vec<_> = groups
+        .iter()
+        .map(|group| group[0])
+        .filter(|proxy| effective::is_transparent(view, proxy.registration))
+        .collect();
     let mut sample = DestinationSample::default();
     if let Some(first) = callers.first() {
         sample.add(view, &view.mesh_destinations(), &callers);
         sample.add_all(view, first.service);
+
         // The first caller may be one that reaches nothing.
         let to_all = Guard::stored(view, &WILDCARD.into());
         let is_allowed = |name| {
-            to_all
-                .iter()
-                .any(|it| &it.source == name && it.source_peer.is_empty() && it.rule == Rule::Action(Action::Allow))
+            to_all.iter().any(|intention| {
+                &intention.source == name
+                    && intention.source_peer.is_empty()
+                    && intention.rule == Rule::Action(Action::Allow)
+            })
         };
         if let Some(caller) = callers.iter().find(|caller| is_allowed(caller.service)) {
             sample.add_all(view, caller.service);

@@ -21,18 +21,18 @@ pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
 
 fn of_settings(context: &Context<'_>) -> Vec<Finding> {
     let view = context.view;
-    let mut all = defaults::of_cluster(view);
+    let mut in_force = defaults::of_cluster(view);
 
     // Asking for a permission that the reader lacks marks the answer as filtered, so ask only if there is something to hide.
     let mut of_charts = defaults::of_installations(view);
     of_charts.retain(|setting| setting.risk().is_some());
     if !of_charts.is_empty() && (context.allows)(&Permission::Global(GlobalResource::Operator, AccessLevel::Read)) {
-        all.extend(of_charts);
+        in_force.extend(of_charts);
     }
 
     let entry = view.document::<ClusterDefaults>(CLUSTER_DEFAULTS_NAME).cloned().unwrap_or_default();
     let mut findings = Vec::new();
-    for setting in all {
+    for setting in in_force {
         let Some(risk) = setting.risk() else {
             continue;
         };

@@ -12,9 +12,10 @@ use crate::verdicts::protocol::{common, detected};
 pub fn undeclared_protocol(view: &StateView<'_>, service: &ObservedService) -> Vec<Finding> {
     let name = service.name.as_str();
     let sidecars = view.connect_instances(&service.name);
-    let ports = sidecars.iter().map(|one| &one.service.value.ports).find(|ports| ports.len() > 1);
+    let ports = sidecars.iter().map(|sidecar| &sidecar.service.value.ports).find(|ports| ports.len() > 1);
     let default = ports.and_then(|ports| ports.iter().find(|port| port.default)).map_or("", |port| &port.name);
     let defaults = view.service_defaults(name);
+
     let finding = |(port, protocol): (&str, Protocol)| {
         let port = if port.is_empty() { default } else { port };
         let protocol = protocol.as_str();
@@ -29,5 +30,5 @@ pub fn undeclared_protocol(view: &StateView<'_>, service: &ObservedService) -> V
         let meta = defaults.as_ref().map(|defaults| defaults.meta.clone()).unwrap_or_default();
         Code::UndeclaredProtocol.finding("service", name, &meta, format!("its callers speak {protocol}: {fix}"))
     };
-    detected(view, service).into_iter().filter_map(|(port, all)| finding((port, common(&all)?))).collect()
+    detected(view, service).into_iter().filter_map(|(port, protocols)| finding((port, common(&protocols)?))).collect()
 }

@@ -78,14 +78,18 @@ pub(super) fn of_proxy(context: &Context<'_>, node: &NodeName, proxy: &Service) 
     if view.datacenters().is_empty() && view.peerings().is_empty() {
         return Vec::new();
     }
+
     let id = ProxyId { node: node.clone(), id: proxy.id.clone() };
     let effective = effective::proxy(view, proxy);
     let parts = plan(mesh, view, &id, ListenerForm::default()).map(|plan| plan.parts).unwrap_or_default();
-    let mut found = Vec::new();
+
+    let mut problems = Vec::new();
     for part in &parts {
         let Part::Cluster(cluster) = part.inner() else { continue };
         let target = &cluster.id.target;
         let service = &cluster.id.target.service;
+
+        // Skip targets that the reader may not see, and those that a transparent sidecar has without naming them.
         let is_named = effective.upstreams.iter().any(|upstream| upstream.destination_name == *service);
         let is_shown = match view.peer(&target.peer) {
             // A service that is not exported has a notice.
@@ -95,48 +99,60 @@ pub(super) fn of_proxy(context: &Context<'_>, node: &NodeName, proxy: &Service) 
         if !is_shown || (proxy.kind == ServiceKind::ConnectProxy && effective.is_transparent() && !is_named) {
             continue;
         }
+
         let outage = Outage::on_way(mesh, view, target, cluster.id.gateway);
-        let message = |outage: Outage| format!("calls to {} fail: {}", described(target), outage.reason);
-        found.extend(outage.map(|outage| (Code::Unreachable, message(outage))));
-        // Upstreams and config entries have the findings about this datacenter, unless the service runs in another one.
+        if let Some(outage) = outage {
+            problems.push((Code::Unreachable, format!("calls to {} fail: {}", described(target), outage.reason)));
+        }
+
+        // A missing local service is reported at its upstream or config entry, unless it runs in another datacenter.
         let is_misplaced = !is_named && !cluster.id.is_member && context.may_run_elsewhere(service);
         if target.peer.is_empty() && (target.datacenter != mesh.scope().datacenter || is_misplaced) {
-            found.extend(unknown_services::of_target(context, "target", target));
+            problems.extend(unknown_services::of_target(context, "target", target));
         }
     }
-    found
+    problems
 }
 
 /// The findings about the peers that intentions and exports name.
 pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
     let view = context.view;
-    let mut found = Vec::new();
+    let mut problems = Vec::new();
     let mut named = BTreeSet::new();
+
+    // An intention for a peer has no effect unless the service is exported to that peer.
     let intentions = entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0));
-    for intention in intentions.filter(|one| !one.source_peer.is_empty() && context.reads_peerings()) {
+    for intention in intentions.filter(|intention| !intention.source_peer.is_empty() && context.reads_peerings()) {
         let peer = intention.source_peer;
         let service = &intention.destination;
         let is_idle = intention.rule != Rule::Action(Action::Deny)
             && !service.is_wildcard()
             && view.peer(&peer).is_some()
             && !peers::consumers(view, service).contains(&peer);
-        let message = format!("{peer}/{} may call {service}, which is not exported to {peer}", intention.source);
-        found.extend(is_idle.then_some((Code::NotExported, message)));
+        if is_idle {
+            let message = format!("{peer}/{} may call {service}, which is not exported to {peer}", intention.source);
+            problems.push((Code::NotExported, message));
+        }
         named.insert(peer);
     }
+
+    // An export needs a mesh gateway through which the peer can call.
     let exported = entry.document::<ExportedServices>().into_iter().flat_map(|entry| &entry.services);
     let consumers: BTreeSet<_> = exported.flat_map(|service| &service.consumers).map(|to| &to.peer).collect();
     for peer in consumers.into_iter().filter(|peer| !peer.is_empty() && context.reads_peerings()) {
         // Services outside the mesh are exported for discovery, which needs no gateway.
         let is_in_mesh = |service: &ServiceName| context.may_see(service) && view.is_in_mesh(service);
-        if view.peer(peer).is_some() && view.exported_to(peer).iter().any(is_in_mesh) {
-            let message = |outage: Outage| format!("calls from the peer {peer} fail: {}", outage.reason);
-            found.extend(Outage::for_peer(context.mesh, view, peer).map(|outage| (Code::Unreachable, message(outage))));
+        if view.peer(peer).is_some()
+            && view.exported_to(peer).iter().any(is_in_mesh)
+            && let Some(outage) = Outage::for_peer(context.mesh, view, peer)
+        {
+            problems.push((Code::Unreachable, format!("calls from the peer {peer} fail: {}", outage.reason)));
         }
         named.insert(peer.clone());
     }
-    // In a federation, the peering may be that of another datacenter.
+
+    // Each named peer needs a peering, except in a federation, where another datacenter may have it.
     named.retain(|peer| context.members.is_empty() && view.peering(peer).is_none());
-    found.extend(named.into_iter().map(|peer| (Code::UnknownPeer, format!("no peering has the name {peer}"))));
-    found
+    problems.extend(named.into_iter().map(|peer| (Code::UnknownPeer, format!("no peering has the name {peer}"))));
+    problems
 }

@@ -11,31 +11,42 @@ use super::{Code, Context};
 /// The number of rules of a list that are compared, each with all earlier ones.
 const RULES_MAX: usize = 1000;
 
+/// The findings about the permissions or routes of an entry that can never match.
 pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
-    let mut found = Vec::new();
+    let mut problems = Vec::new();
     for intention in entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0)) {
         let Rule::Permissions(permissions) = &intention.rule else { continue };
-        found.extend(shadowed(permissions, permission_covers).map(|(earlier, later)| {
+        for (earlier, later) in shadowed(permissions, permission_covers) {
             let source = &intention.source;
             let message = format!("permission {earlier} of {source} matches the requests of permission {later} first");
-            (Code::ShadowedPermission, message)
-        }));
+            problems.push((Code::ShadowedPermission, message));
+        }
     }
+
     if entry.kind() == Kind::ServiceRouter
         && let Ok(routing) = chain::chain(context.view, &entry.name().into(), &context.mesh.scope().datacenter).requests
     {
-        let routes = &routing.routes;
-        // Of the routes that are compiled from one written route, the last one has its match.
-        let is_last = |at: usize| routes.get(at + 1).is_none_or(|next| next.name != routes[at].name);
-        let pairs = shadowed(routes, route_covers).filter(|(_, later)| is_last(*later));
-        let pairs = pairs.map(|(earlier, later)| (&routes[earlier].name, &routes[later].name));
-        // The user has not written the last route.
-        let written = pairs.filter(|(_, later)| routes.last().is_some_and(|default| default.name != **later));
-        found.extend(written.map(|(earlier, later)| {
-            (Code::ShadowedRoute, format!("route {earlier} matches the requests of route {later} first"))
-        }));
+        problems.extend(of_routes(&routing.routes));
     }
-    found
+    problems
+}
+
+fn of_routes(routes: &[Route]) -> Vec<(Code, String)> {
+    let mut problems = Vec::new();
+    for (covering, position) in shadowed(routes, route_covers) {
+        let earlier = &routes[covering].name;
+        let later = &routes[position].name;
+
+        // A written route can compile to several with the same name. Only the last of them has the written match.
+        let has_written_match = routes.get(position + 1).is_none_or(|next| next.name != *later);
+        // The final route is the default one, which the user has not written.
+        let is_default = routes.last().is_some_and(|default| default.name == *later);
+        if has_written_match && !is_default {
+            problems
+                .push((Code::ShadowedRoute, format!("route {earlier} matches the requests of route {later} first")));
+        }
+    }
+    problems
 }
 
 /// The position of each shadowed rule, after that of the first rule that covers it.

@@ -19,6 +19,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
         let first = CHAIN_KINDS.into_iter().find(|kind| context.view.config_entry(*kind, name.as_str()).is_some());
         return if first == Some(entry.kind()) { of_chain(context, &name) } else { Vec::new() };
     }
+
     let canary = entry.document::<Canary>().filter(|canary| !canary.phase().has_ended());
     let versions = canary.into_iter().flat_map(|canary| crate::canary::versions(context.view, canary));
     let unknown = named(entry)
@@ -35,8 +36,8 @@ fn named(entry: &ConfigEntry) -> Vec<(&'static str, ServiceName)> {
         names.push(("service", entry.name().into()));
     }
     if let Some(intentions) = entry.document::<ServiceIntentions>() {
-        let own = intentions.intentions(0, 0).filter(|intention| intention.source_peer.is_empty());
-        names.extend(own.map(|intention| ("source", intention.source)));
+        let local = intentions.intentions(0, 0).filter(|intention| intention.source_peer.is_empty());
+        names.extend(local.map(|intention| ("source", intention.source)));
     }
     if let Some(grant) = entry.document::<Grant>() {
         names.extend([("source", grant.from.clone()), ("destination", grant.to.clone())]);
@@ -44,10 +45,11 @@ fn named(entry: &ConfigEntry) -> Vec<(&'static str, ServiceName)> {
     for assertion in entry.document::<Invariant>().into_iter().flat_map(Invariant::assertions) {
         names.extend([("source", assertion.calls.from.clone()), ("destination", assertion.calls.to.clone())]);
     }
+
     let listeners = entry.document::<IngressGateway>().into_iter().flat_map(|gateway| &gateway.listeners);
     let exposed = listeners.flat_map(|listener| &listener.services).map(|service| &service.name);
     let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
-    let exported = entry.document::<ExportedServices>().into_iter().flat_map(|all| &all.services);
+    let exported = entry.document::<ExportedServices>().into_iter().flat_map(|exports| &exports.services);
     let listed = exposed.chain(linked.map(|linked| &linked.name)).chain(exported.map(|service| &service.name));
     names.extend(listed.map(ServiceName::from).chain(gateway::route_services(entry)).map(|name| ("service", name)));
     names
@@ -70,8 +72,8 @@ pub(super) fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Cod
     }
     let Ok(routing) = chain::chain(context.view, service, local).requests else { return Vec::new() };
     let is_checked = |target: &&Target| target.datacenter != *local || !context.may_run_elsewhere(&target.service);
-    let own = routing.all_targets().filter(|target| target.is_guarded()).filter(is_checked);
-    own.filter_map(|target| of_target(context, "target", target)).collect()
+    let checked = routing.all_targets().filter(|target| target.is_guarded()).filter(is_checked);
+    checked.filter_map(|target| of_target(context, "target", target)).collect()
 }
 
 /// Why a target has no instance at all, healthy or not.
@@ -80,12 +82,15 @@ pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> O
     if !context.may_see(service) || is_external(context, service) {
         return None;
     }
+
     let is_here = *datacenter == context.mesh.scope().datacenter;
     let (is_registered, is_in_mesh) = if is_here {
         (context.is_registered(service), context.view.is_in_mesh(service))
     } else {
-        context.catalog(datacenter).map(|it| (it.registered.contains(service), it.in_mesh.contains(service)))?
+        let catalog = context.catalog(datacenter)?;
+        (catalog.registered.contains(service), catalog.in_mesh.contains(service))
     };
+
     let place = if context.members.is_empty() { String::new() } else { format!(" in {datacenter}") };
     if !is_registered {
         return Some((Code::UnknownService, format!("the {role} {service} is not registered{place}")));
@@ -94,6 +99,7 @@ pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> O
         let proxy = if context.view.is_linked(service) { "terminating gateway" } else { "sidecar" };
         return Some((Code::NotInMesh, format!("the {role} {service} has no {proxy}{place}, so calls to it fail")));
     }
+
     // The instances of another datacenter are copied only once a stored entry or an upstream leads to them.
     let count = |target: &Target| endpoints::count(context.view, &context.mesh.scope().datacenter, target).all;
     let is_copied = is_here || count(&Target { subset: String::new(), ..target.clone() }) > 0;

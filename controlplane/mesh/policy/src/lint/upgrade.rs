@@ -49,20 +49,21 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
 
 /// The findings about names of services, cluster peers, prepared queries, binding rules and tokens.
 pub(super) fn of_cluster(context: &Context<'_>) -> impl Iterator<Item = Finding> {
-    let mut found = [names(context), foreign_gateways(context)].concat();
+    let mut changes = [names(context), foreign_gateways(context)].concat();
     let of_acls = [binding_rules(context), gateway_tokens(context), query_tokens(context), policies(context)].concat();
     for (resource, more) in [(GlobalResource::Peering, peer_gateways(context)), (GlobalResource::Acl, of_acls)] {
         // A permission that the reader lacks marks the answer as filtered.
         if !more.is_empty() && (context.allows)(&Permission::Global(resource, AccessLevel::Read)) {
-            found.extend(more);
+            changes.extend(more);
         }
     }
-    let finding = |(kind, name, message): Found| Code::ChangedByUpgrade.finding(kind, &name, &Meta::new(), message);
-    found.into_iter().filter_map(finding)
+    let finding =
+        |(kind, name, message): ChangedObject| Code::ChangedByUpgrade.finding(kind, &name, &Meta::new(), message);
+    changes.into_iter().filter_map(finding)
 }
 
 /// The kind and the name of an object, and what has changed for it.
-type Found = (&'static str, String, String);
+type ChangedObject = (&'static str, String, String);
 
 fn sentence_if(is_concerned: bool, sentence: &str) -> Vec<String> {
     Vec::from_iter(is_concerned.then(|| sentence.to_owned()))
@@ -75,11 +76,12 @@ fn full_names(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
 }
 
 fn new_listeners(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
-    let own = entry.document::<ServiceDefaults>();
-    let exposes =
-        own.is_some_and(|it| it.expose.checks) || entry.document::<ProxyDefaults>().is_some_and(|it| it.expose.checks);
-    let has_destination =
-        own.and_then(|it| it.destination.as_ref()).is_some_and(|it| !it.direct && it.ports.is_empty());
+    let service_defaults = entry.document::<ServiceDefaults>();
+    let exposes = service_defaults.is_some_and(|defaults| defaults.expose.checks)
+        || entry.document::<ProxyDefaults>().is_some_and(|defaults| defaults.expose.checks);
+    let has_destination = service_defaults
+        .and_then(|defaults| defaults.destination.as_ref())
+        .is_some_and(|destination| !destination.direct && destination.ports.is_empty());
     [
         sentence_if(exposes, "Expose.Checks has an effect: sidecars get a listener for each check"),
         sentence_if(has_destination, "Destination has an effect: the listeners of all transparent proxies change"),
@@ -105,19 +107,20 @@ pub(super) fn of_extensions(extensions: &[Value]) -> Vec<String> {
 
 fn listener_claims(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     let Some(gateway) = entry.document::<ApiGateway>() else { return Vec::new() };
-    let mut found = Vec::new();
+    let mut changes = Vec::new();
     for bound in gateway::bind(context.mesh, context.view, gateway) {
         let rules =
             bound.routes.iter().filter_map(|route| route.document::<HttpRoute>()).flat_map(|route| &route.rules);
-        let mut filters = rules.flat_map(|rule| rule.services.iter().map(|one| &one.filters).chain([&rule.filters]));
+        let mut filters =
+            rules.flat_map(|rule| rule.services.iter().map(|service| &service.filters).chain([&rule.filters]));
         let policies = bound.listener.overrides.iter().chain(&bound.listener.default);
         let of_routes = usize::from(filters.any(|filters| filters.jwt.is_some()));
         if policies.filter(|policy| policy.jwt.is_some()).count() + of_routes > 1 {
             let name = &bound.listener.name;
-            found.push(format!("on the listener {name}, the claims of Override, Default and the routes all hold"));
+            changes.push(format!("on the listener {name}, the claims of Override, Default and the routes all hold"));
         }
     }
-    found
+    changes
 }
 
 fn caller_limits(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
@@ -133,15 +136,19 @@ fn grpc_timeouts(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     let of_service = routes.flat_map(|route| &route.destination).any(|to| to.request_timeout.limit().is_some())
         || entry.document::<ServiceResolver>().is_some_and(|resolver| resolver.request_timeout.limit().is_some())
         || entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.local_request_timeout_ms > 0);
+
     let mut rules = entry.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
     let of_gateway = rules.any(|rule| {
         let filters = rule.services.iter().map(|service| &service.filters).chain([&rule.filters]);
         filters.flat_map(|filters| &filters.timeout_filter).any(|filter| filter.request_timeout.limit().is_some())
             && rule.services.iter().any(|service| is_grpc(&service.name))
     });
-    let of_all =
-        entry.document::<ProxyDefaults>().is_some_and(|all| all.config.contains_key("local_request_timeout_ms"))
-            && context.registered().iter().any(|service| context.may_see(service) && is_grpc(service.as_str()));
+
+    let of_all = entry
+        .document::<ProxyDefaults>()
+        .is_some_and(|defaults| defaults.config.contains_key("local_request_timeout_ms"))
+        && context.registered().iter().any(|service| context.may_see(service) && is_grpc(service.as_str()));
+
     let is_concerned = (of_service && is_grpc(entry.name())) || of_gateway || of_all;
     sentence_if(is_concerned, "the request timeout ends gRPC calls and streams on all proxies")
 }
@@ -149,18 +156,18 @@ fn grpc_timeouts(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
 fn tls_parameters(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     let tls = entry.document::<Mesh>().and_then(|mesh| mesh.tls.as_ref());
     let mut directions = tls.into_iter().flat_map(|tls| tls.incoming.iter().chain(&tls.outgoing));
-    let is_concerned =
-        directions.any(|one| !one.cipher_suites.is_empty() || one.tls_max_version.starts_with("TLSv1_2"));
+    let is_concerned = directions
+        .any(|direction| !direction.cipher_suites.is_empty() || direction.tls_max_version.starts_with("TLSv1_2"));
     sentence_if(is_concerned, "the built-in proxy obeys CipherSuites and TLSMaxVersion")
 }
 
 fn token_locations(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     let Some(provider) = entry.document::<JwtProvider>() else { return Vec::new() };
     let in_query = provider.locations.iter().any(|location| location.query_param.is_some());
-    let mut found = sentence_if(in_query, "the built-in proxy removes the token from the query, as Envoy does");
+    let mut changes = sentence_if(in_query, "the built-in proxy removes the token from the query, as Envoy does");
     let has_headers = !provider.claim_headers.is_empty();
-    found.extend(sentence_if(has_headers, "the built-in proxy encodes lists in ClaimHeaders as Envoy does"));
-    found
+    changes.extend(sentence_if(has_headers, "the built-in proxy encodes lists in ClaimHeaders as Envoy does"));
+    changes
 }
 
 fn certificate_keys(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
@@ -173,10 +180,15 @@ fn certificate_keys(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
 
 /// Proofs tell about any service, so only a reader of all services gets these findings.
 fn assertions(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
-    let reads_all = || (context.allows)(&context.view.state().to_read_all_services());
-    let mut all = entry.document::<Invariant>().filter(|_| reads_all()).into_iter().flat_map(Invariant::assertions);
     let default = context.mesh.default_policy(context.view);
-    let is_concerned = all.any(|one| !matches!(prove_with_sidecars(context.view, default, one), Proof::Holds { .. }));
+    let Some(invariant) = entry.document::<Invariant>() else { return Vec::new() };
+    if !(context.allows)(&context.view.state().to_read_all_services()) {
+        return Vec::new();
+    }
+
+    let is_concerned = invariant
+        .assertions()
+        .any(|assertion| !matches!(prove_with_sidecars(context.view, default, assertion), Proof::Holds { .. }));
     sentence_if(
         is_concerned,
         "with routes, all ports and calls without TLS, an assertion is not proven: see weft prove",
@@ -184,18 +196,18 @@ fn assertions(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
 }
 
 /// Mesh gateways with the name of another service, whose token has probably registered them.
-fn foreign_gateways(context: &Context<'_>) -> Vec<Found> {
+fn foreign_gateways(context: &Context<'_>) -> Vec<ChangedObject> {
     let gateways = context.view.instances_of(ServiceKind::MeshGateway);
     let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect();
     let is_shared = |name: &&ServiceName| {
         let mut instances = context.view.instances(name).into_iter().chain(context.view.connect_instances(name));
-        context.may_see(name) && instances.any(|one| one.service.value.kind != ServiceKind::MeshGateway)
+        context.may_see(name) && instances.any(|instance| instance.service.value.kind != ServiceKind::MeshGateway)
     };
     let message = "a mesh gateway has the name of this service, whose tokens can register more: deregister the gateway";
     names.into_iter().filter(is_shared).map(|name| ("service", name.to_string(), message.to_owned())).collect()
 }
 
-fn names(context: &Context<'_>) -> Vec<Found> {
+fn names(context: &Context<'_>) -> Vec<ChangedObject> {
     let is_renamed = |name: &str| {
         let is_visible = |(_, parent): (&str, &str)| context.may_see(&parent.into());
         context.may_see(&name.into()) && name.split_once('.').is_none_or(is_visible) && is_ambiguous(context.view, name)
@@ -206,22 +218,22 @@ fn names(context: &Context<'_>) -> Vec<Found> {
     names.map(|name| ("service", name.to_owned(), message(name))).collect()
 }
 
-fn peer_gateways(context: &Context<'_>) -> Vec<Found> {
+fn peer_gateways(context: &Context<'_>) -> Vec<ChangedObject> {
     let is_local = |ip: IpAddr| match ip.to_canonical() {
         IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local() || ip.is_unspecified(),
         IpAddr::V6(ip) => ip.is_loopback() || ip.is_unicast_link_local() || ip.is_unspecified(),
     };
-    let mut found = Vec::new();
+    let mut changes = Vec::new();
     for peer in context.view.peers().into_keys() {
         for gateway in mesh_gateways::instances(context.view, Some(&Origin::Peer(peer.clone()))) {
             let (address, _) = gateway.service.value.wan_address(&gateway.node.value);
             if address.parse().ok().is_none_or(is_local) {
                 let message = format!("its mesh gateway at {address} is called only if that address is allowed");
-                found.push(("peering", peer.clone(), message));
+                changes.push(("peering", peer.clone(), message));
             }
         }
     }
-    found
+    changes
 }
 
 /// Whether the result of a selector depends on whether a claim is absent or empty.
@@ -249,23 +261,26 @@ fn of_binding_rule(rule: &BindingRule, kind: &str) -> Option<String> {
 }
 
 /// The binding rules and auth methods that grant less or more than before, and the tokens of these methods.
-fn binding_rules(context: &Context<'_>) -> Vec<Found> {
-    let mut found = Vec::new();
-    let mut methods = BTreeSet::new();
+fn binding_rules(context: &Context<'_>) -> Vec<ChangedObject> {
+    let mut changes = Vec::new();
+    let mut methods_with_changed_rules = BTreeSet::new();
     for rule in context.view.binding_rules().into_iter().map(|rule| rule.value) {
         let method = context.view.auth_method(&rule.auth_method);
         if let Some(message) = method.and_then(|method| of_binding_rule(&rule, &method.value.kind)) {
-            found.push(("binding-rule", rule.id.to_string(), message));
-            methods.insert(rule.auth_method.clone());
+            changes.push(("binding-rule", rule.id.to_string(), message));
+            methods_with_changed_rules.insert(rule.auth_method.clone());
         }
     }
+
     for method in context.view.auth_methods().into_iter().map(|method| method.value) {
         if method.config.iter().any(|(key, value)| key.eq_ignore_ascii_case("MapNamespaces") && *value == true) {
-            found.push(("auth-method", method.name.clone(), "with MapNamespaces, all logins are refused".to_owned()));
+            changes.push(("auth-method", method.name.clone(), "with MapNamespaces, all logins are refused".to_owned()));
         }
     }
+
+    // Tokens that were issued under the old reading of a rule keep their rights.
     let tokens = context.view.tokens();
-    for method in methods {
+    for method in methods_with_changed_rules {
         let mut of_method: Vec<_> = tokens.iter().filter(|token| token.value.auth_method == method).collect();
         of_method.sort_by_key(|token| token.value.created);
         if let Some(oldest) = of_method.first() {
@@ -275,21 +290,24 @@ fn binding_rules(context: &Context<'_>) -> Vec<Found> {
                 "tokens from logins with version 0.1.0 may have rights for claims that their JWTs lacked; the method \
                  has {count} tokens, and the oldest is {oldest}"
             );
-            found.push(("auth-method", method, message));
+            changes.push(("auth-method", method, message));
         }
     }
-    found
+    changes
 }
 
 /// The tokens that may write a registered mesh gateway, but cannot register its name anew.
-fn gateway_tokens(context: &Context<'_>) -> Vec<Found> {
+fn gateway_tokens(context: &Context<'_>) -> Vec<ChangedObject> {
     let gateways = context.view.instances_of(ServiceKind::MeshGateway);
     let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect();
     let tokens = if names.is_empty() { Vec::new() } else { context.view.tokens() };
+
     // The join token of a machine has allowed its gateways.
     let machines = context.view.machines().values();
-    let joined: BTreeSet<_> = machines.flat_map(|one| one.service_tokens.values().chain([&one.agent_token])).collect();
-    let found = tokens.iter().filter(|token| !joined.contains(&token.value.accessor)).filter_map(|token| {
+    let joined: BTreeSet<_> =
+        machines.flat_map(|machine| machine.service_tokens.values().chain([&machine.agent_token])).collect();
+
+    let changes = tokens.iter().filter(|token| !joined.contains(&token.value.accessor)).filter_map(|token| {
         let grant = context.view.state().grant(&token.value.secret, context.mesh.scope().datacenter.as_str())?;
         let rights = Authorizer::new(grant.rules?, Fallback::Deny);
         let write = |name: &str| Permission::Named(NamedResource::Service, name.to_owned(), AccessLevel::Write);
@@ -299,7 +317,7 @@ fn gateway_tokens(context: &Context<'_>) -> Vec<Found> {
         let lacks_mesh = !rights.allows(&Permission::Global(GlobalResource::Mesh, AccessLevel::Write));
         lacks_mesh.then(|| ("token", grant.accessor.to_string(), message))
     });
-    found.collect()
+    changes.collect()
 }
 
 /// The settings in `proxy-defaults` that earlier versions may have ignored for their spelling.
@@ -308,7 +326,7 @@ fn spellings(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
         return Vec::new();
     };
 
-    let mut found = Vec::new();
+    let mut changes = Vec::new();
     for (key, written) in &defaults.config {
         let Some(row) = settings::find(key).filter(|row| Place::ProxyDefaults.takes(row.about().scope)) else {
             continue;
@@ -321,32 +339,32 @@ fn spellings(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
         let was_read = *written == value || written.as_str() == Some(&value.to_string());
         let was_found = key == usual_key || usual_key != REVOCABLE_LEAVES.about.key;
         if !was_read || !was_found {
-            found.push(format!("{key} = {written} means {usual_key} = {value}, but did not before version 0.4.0"));
+            changes.push(format!("{key} = {written} means {usual_key} = {value}, but did not before version 0.4.0"));
         }
     }
-    found
+    changes
 }
 
 /// The rules that version 0.2.0 has applied only to services of `default`.
-fn policies(context: &Context<'_>) -> Vec<Found> {
+fn policies(context: &Context<'_>) -> Vec<ChangedObject> {
     let state = context.view.state();
     if !state.may_have(Legacy::InertFullNameRules) {
         return Vec::new();
     }
 
-    let mut found = Vec::new();
+    let mut changes = Vec::new();
     for policy in context.view.policies().into_iter().map(|policy| policy.value) {
         let Ok(rules) = Rules::parse(&policy.rules) else { continue };
         let placed = Vec::from_iter(rules.of_full_names().to_string().split_whitespace().map(str::to_owned)).join(" ");
         let of_names = (!placed.is_empty()).then(|| format!("its rules with full names also mean: {placed}"));
         let of_grants = (rules.denies_all_grants() && state.uses_namespaces())
             .then(|| "its deny of grant_prefix \"\" applies to all namespaces".to_owned());
-        found.extend(of_names.into_iter().chain(of_grants).map(|message| ("policy", policy.name.clone(), message)));
+        changes.extend(of_names.into_iter().chain(of_grants).map(|message| ("policy", policy.name.clone(), message)));
     }
-    found
+    changes
 }
 
-fn query_tokens(context: &Context<'_>) -> Vec<Found> {
+fn query_tokens(context: &Context<'_>) -> Vec<ChangedObject> {
     let queries = context.view.queries();
     let with_token = queries.iter().filter(|query| !query.value.token.reveal().is_empty());
     let message = "with version 0.1.0, everyone with query:read could read its Token";

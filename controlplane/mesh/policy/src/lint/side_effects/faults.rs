@@ -63,13 +63,13 @@ fn missing_targets(context: &Context<'_>, kind: Kind, name: &str) -> Vec<(Code, 
     }
 
     // The router, the splitter and the resolver of a service share their targets, whichever of them exist.
-    let (about, found) = if CHAIN_KINDS.contains(&kind) {
+    let (about, problems) = if CHAIN_KINDS.contains(&kind) {
         (format!("calls to {name}"), unknown_services::of_chain(context, &name.into()))
     } else {
         let Some(entry) = context.view.config_entry(kind, name) else { return Vec::new() };
         (format!("{} {name}", kind.as_str()), unknown_services::of_entry(context, &entry.value))
     };
-    found.into_iter().map(|(code, message)| (code, Notice::new(&about, message))).collect()
+    problems.into_iter().map(|(code, message)| (code, Notice::new(&about, message))).collect()
 }
 
 /// A wildcard skips the services with another protocol. That is a fault only when it is new, so no other report has it.

@@ -209,7 +209,8 @@ impl<'a> Comparison<'a> {
                 && kind.is_of_service()
                 && !self.may_read_entry(Kind::ServiceDefaults, &name)
             {
-                let destination = view.document::<ServiceDefaults>(&name).and_then(|own| own.destination.as_ref());
+                let destination =
+                    view.document::<ServiceDefaults>(&name).and_then(|defaults| defaults.destination.as_ref());
                 names.extend(destination.into_iter().flat_map(|destination| destination.addresses.clone()));
                 names.insert(name);
             }
