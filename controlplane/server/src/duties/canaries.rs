@@ -86,7 +86,9 @@ async fn commit(
     observed: &Observation,
     change: &Transition,
 ) -> Result<(), String> {
-    let ops = situation(host, &StateView::untracked(state), canary, observed).operations(change)?;
+    let ops = situation(host, &StateView::untracked(state), canary, observed)
+        .operations(change)
+        .map_err(|error| error.to_string())?;
     if let Some(error) = state.with(&ops, weft_host::now()).err().and_then(|errors| errors.into_iter().next()) {
         return Err(error.what);
     }

@@ -32,14 +32,21 @@ const CHANCE: f64 = 1.5;
 const ERROR_INCREASE: f64 = 1.0;
 const CLIENT_ERROR_INCREASE: f64 = 10.0;
 
-/// The default ratio of the latencies, and the milliseconds by which the new version may always be slower. With all calls,
-/// it is compared with an earlier window, in which the old version had less load.
-const LATENCY: (f64, f64) = (2.0, 25.0);
-const LATENCY_WITH_ALL_CALLS: (f64, f64) = (4.0, 100.0);
+/// How much slower than the old version the new one may be. It is too slow only if it exceeds both limits.
+#[derive(Clone, Copy)]
+struct LatencyBound {
+    ratio: f64,
+    slack_ms: f64,
+}
+
+const LATENCY: LatencyBound = LatencyBound { ratio: 2.0, slack_ms: 25.0 };
+
+/// With all calls, the new version is compared with an earlier window, in which the old version had less load.
+const LATENCY_WITH_ALL_CALLS: LatencyBound = LatencyBound { ratio: 4.0, slack_ms: 100.0 };
 
 const RECENT: Duration = Duration::from_secs(10);
 
-/// These milliseconds for a chosen ratio: Envoy reports whole ones.
+/// The slack for a ratio that the user has chosen. Envoy reports whole milliseconds.
 const SLACK: f64 = 2.0;
 
 pub(super) struct Judge<'a> {
@@ -58,8 +65,11 @@ struct Excess {
 
 impl<'a> Judge<'a> {
     pub(super) fn new(situation: &'a Situation<'a>) -> Self {
-        let routes =
-            situation.view.document::<ServiceRouter>(&situation.canary.name).into_iter().flat_map(|it| &it.routes);
+        let routes = situation
+            .view
+            .document::<ServiceRouter>(&situation.canary.name)
+            .into_iter()
+            .flat_map(|router| &router.routes);
         Self {
             situation,
             counts_retries: routes.flat_map(|route| &route.destination).all(|to| to.hedge_after.is_zero()),
@@ -69,16 +79,33 @@ impl<'a> Judge<'a> {
     /// Why the new version is bad, if the figures show it.
     pub(super) fn failure(&self) -> Option<String> {
         let windows = &self.situation.observed.windows;
-        let clear = |samples: &Samples, least: f64| {
-            let of_few = (samples.new.errors as f64 > BAD_MIN).then_some(CLEAR_FEW);
-            let least = self.is_large(&samples.new).then_some(least).or(of_few)?;
-            let mut all = self.excesses(samples).into_iter();
-            all.find(|excess| excess.evidence >= excess.clear.max(least)).map(|excess| excess.text)
+        if let Some(why) = self.clear_excess(&windows.all, 0.0) {
+            return Some(why);
+        }
+        if let Some(why) = self.clear_excess(&windows.recent, CLEAR_BURST) {
+            return Some(format!("in the last seconds, {why}"));
+        }
+
+        if let Some(why) = self.hanging(&windows.enforced, self.situation.observed.covered) {
+            return Some(why);
+        }
+        let why = self.hanging(&windows.recent, self.recent_span()?)?;
+        Some(format!("in the last seconds, {why}"))
+    }
+
+    /// The first bound that the new version clearly exceeds. A small sample needs several errors and stronger evidence.
+    fn clear_excess(&self, samples: &Samples, evidence_min: f64) -> Option<String> {
+        let evidence_min = if self.is_large(&samples.new) {
+            evidence_min
+        } else if samples.new.errors as f64 > BAD_MIN {
+            CLEAR_FEW
+        } else {
+            return None;
         };
-        clear(&windows.all, 0.0)
-            .or_else(|| Some(format!("in the last seconds, {}", clear(&windows.recent, CLEAR_BURST)?)))
-            .or_else(|| self.hanging(&windows.enforced, self.situation.observed.covered))
-            .or_else(|| Some(format!("in the last seconds, {}", self.hanging(&windows.recent, self.recent_span()?)?)))
+
+        let excess =
+            self.excesses(samples).into_iter().find(|excess| excess.evidence >= excess.clear.max(evidence_min))?;
+        Some(excess.text)
     }
 
     /// Why the step cannot pass yet.
@@ -87,6 +114,8 @@ impl<'a> Judge<'a> {
         let samples = &observed.windows.enforced;
         let old = &canary.from;
         let new = &canary.to;
+
+        // The step needs complete reports, enough requests, and enough time.
         if observed.gap.is_some() {
             return observed.gap.clone();
         }
@@ -102,6 +131,8 @@ impl<'a> Judge<'a> {
             let covered = GoDuration::from_secs(observed.covered.as_secs());
             return Some(format!("the reports cover {covered} of {}", GoDuration(canary.interval())));
         }
+
+        // The configured bounds need something to compare.
         if canary.needs_comparison() && self.reference(samples).is_none() {
             return Some(format!(
                 "too few requests: {old} has had {}, which allow no comparison",
@@ -111,9 +142,12 @@ impl<'a> Judge<'a> {
         if samples.new.finished() == 0.0 && (canary.max_latency.is_some() || canary.max_latency_ratio.is_some()) {
             return Some(format!("no proxy has reported the latency of {new}"));
         }
-        self.excesses(samples).into_iter().next().map(|excess| excess.text).or_else(|| {
-            self.unanswered((samples, observed.covered), samples.new.quantile(0.95).unwrap_or_default(), CHANCE)
-        })
+
+        // An excess that is too weak to fail the step still keeps it from passing.
+        if let Some(excess) = self.excesses(samples).into_iter().next() {
+            return Some(excess.text);
+        }
+        self.unanswered(samples, observed.covered, samples.new.quantile(0.95).unwrap_or_default(), CHANCE)
     }
 
     pub(super) fn summaries(&self, samples: &Samples) -> [Summary; 2] {
@@ -143,10 +177,11 @@ impl<'a> Judge<'a> {
     }
 
     fn excesses(&self, samples: &Samples) -> Vec<Excess> {
-        let mut found = self.above_fixed_bounds(&samples.new);
-        let old = self.reference(samples);
-        found.extend(old.iter().flat_map(|old| self.above_old_version(old, &samples.new)));
-        found
+        let mut excesses = self.above_fixed_bounds(&samples.new);
+        if let Some(old) = self.reference(samples) {
+            excesses.extend(self.above_old_version(&old, &samples.new));
+        }
+        excesses
     }
 
     fn above_fixed_bounds(&self, sample: &Sample) -> Vec<Excess> {
@@ -154,20 +189,23 @@ impl<'a> Judge<'a> {
         let summary = self.summary(sample);
         let name = &canary.to;
         let percentile = canary.percentile();
+
         let errors = canary.max_error_rate.map(|bound| {
             let errors = proportion(summary.errors, summary.requests);
             let text = format!("{name} has {} errors, and the bound is {bound}%", percent(errors));
             let clear = if errors.bad < BAD_MIN { CLEAR_BURST } else { CLEAR_FIXED };
             Excess { text, evidence: errors.above(bound / 100.0), clear }
         });
-        let latency = canary.max_latency.zip(summary.latency).map(|(bound, found)| Excess {
-            text: format!("{name} has a latency of {found:.1}ms at p{percentile}, and the bound is {bound}"),
+
+        let latency = canary.max_latency.zip(summary.latency).map(|(bound, measured)| Excess {
+            text: format!("{name} has a latency of {measured:.1}ms at p{percentile}, and the bound is {bound}"),
             evidence: slower(sample, bound.0.as_secs_f64() * 1000.0).above(1.0 - percentile / 100.0),
             clear: CLEAR_BURST,
         });
         errors.into_iter().chain(latency).filter(|excess| excess.evidence > 0.0).collect()
     }
 
+    /// The ways in which the new version is worse than the old one by more than chance: errors, 4xx responses, latency.
     fn above_old_version(&self, old: &Sample, new: &Sample) -> Vec<Excess> {
         let canary = self.situation.canary;
         let summaries = [old, new].map(|sample| self.summary(sample));
@@ -178,32 +216,52 @@ impl<'a> Judge<'a> {
             let text = format!("{to} has {} {what}, and {from} has {}", percent(new), percent(old));
             Excess { text, evidence: new.above_other(old, points / 100.0), clear: CLEAR_COMPARED }
         };
-        let points = canary.max_error_increase.or(canary.max_error_rate.is_none().then_some(ERROR_INCREASE));
-        let mut found = Vec::from_iter(points.map(|points| compare("errors", points, |it| it.errors)));
+
         let step = canary.progress.as_ref().and_then(|progress| progress.step);
-        // The requests with the header are no random share, and so may be for slower paths or missing pages.
+        // The requests with the canary's header are no random sample, and may be for slower paths or missing pages. So
+        // that step has no default bounds for 4xx responses and latency.
         let is_random = step != Some(Step::Header);
-        let points = canary.max_client_error_increase.or(is_random.then_some(CLIENT_ERROR_INCREASE));
-        found.extend(points.map(|points| compare("responses with 4xx", points, |it| it.client_errors)));
-        let default = (is_random && canary.max_latency.is_none()).then_some(if step == Some(Step::ALL) {
-            LATENCY_WITH_ALL_CALLS
-        } else {
-            LATENCY
-        });
-        let latency = |percentile: f64| {
-            let (ratio, slack) = canary.max_latency_ratio.map(|ratio| (ratio, SLACK)).or(default)?;
-            let was = old.quantile(percentile / 100.0)?;
-            let is = new.quantile(percentile / 100.0)?;
-            let [old, new] = [old, new].map(|sample| slower(sample, (was * ratio).max(was + slack)));
-            Some(Excess {
-                text: format!("{to} has a latency of {is:.1}ms at p{percentile}, and {from} has {was:.1}ms"),
-                evidence: new.above_other(old, 1.0 - percentile / 100.0 - old.share()),
-                clear: CLEAR_BURST,
-            })
+
+        let mut excesses = Vec::new();
+        let default_increase = canary.max_error_rate.is_none().then_some(ERROR_INCREASE);
+        if let Some(points) = canary.max_error_increase.or(default_increase) {
+            excesses.push(compare("errors", points, |summary| summary.errors));
+        }
+        if let Some(points) = canary.max_client_error_increase.or(is_random.then_some(CLIENT_ERROR_INCREASE)) {
+            excesses.push(compare("responses with 4xx", points, |summary| summary.client_errors));
+        }
+
+        let latency_bound = match canary.max_latency_ratio {
+            Some(ratio) => Some(LatencyBound { ratio, slack_ms: SLACK }),
+            None if !is_random || canary.max_latency.is_some() => None,
+            None if step == Some(Step::ALL) => Some(LATENCY_WITH_ALL_CALLS),
+            None => Some(LATENCY),
         };
-        found.extend([canary.percentile(), 50.0].into_iter().filter_map(latency));
-        found.retain(|excess| excess.evidence > CHANCE);
-        found
+        if let Some(bound) = latency_bound {
+            for percentile in [canary.percentile(), 50.0] {
+                excesses.extend(self.compare_latency(old, new, percentile, bound));
+            }
+        }
+
+        excesses.retain(|excess| excess.evidence > CHANCE);
+        excesses
+    }
+
+    /// The evidence that the new version is too slow at a percentile; `None` if a version has no latencies.
+    fn compare_latency(&self, old: &Sample, new: &Sample, percentile: f64, bound: LatencyBound) -> Option<Excess> {
+        let canary = self.situation.canary;
+        let from = &canary.from;
+        let to = &canary.to;
+        let was = old.quantile(percentile / 100.0)?;
+        let is = new.quantile(percentile / 100.0)?;
+
+        let threshold_ms = (was * bound.ratio).max(was + bound.slack_ms);
+        let [old, new] = [old, new].map(|sample| slower(sample, threshold_ms));
+        Some(Excess {
+            text: format!("{to} has a latency of {is:.1}ms at p{percentile}, and {from} has {was:.1}ms"),
+            evidence: new.above_other(old, 1.0 - percentile / 100.0 - old.share()),
+            clear: CLEAR_BURST,
+        })
     }
 
     /// The least time that the recent calls cover; `None` at the beginning of a step.
@@ -214,19 +272,23 @@ impl<'a> Judge<'a> {
 
     /// Why the new version is bad, if many of its requests have had no response for longer than any bound allows.
     fn hanging(&self, samples: &Samples, span: Duration) -> Option<String> {
+        if samples.new.attempts < SAMPLE_MIN {
+            return None;
+        }
+
         let canary = self.situation.canary;
         let fixed = canary.max_latency.map(|bound| bound.0.as_secs_f64() * 1000.0);
-        let ratio = canary.max_latency_ratio.unwrap_or(LATENCY_WITH_ALL_CALLS.0);
+        let ratio = canary.max_latency_ratio.unwrap_or(LATENCY_WITH_ALL_CALLS.ratio);
         let allowed = fixed.or_else(|| Some(self.reference(samples)?.quantile(0.99)? * ratio))?;
-        self.unanswered((samples, span), allowed.max(1000.0), CLEAR_BURST)
-            .filter(|_| samples.new.attempts >= SAMPLE_MIN)
+        self.unanswered(samples, span, allowed.max(1000.0), CLEAR_BURST)
     }
 
     /// Requests that hang, or that their callers give up, have neither an error nor a latency. `millis` is the time for which
     /// a request may be on its way.
-    fn unanswered(&self, (samples, span): (&Samples, Duration), millis: f64, evidence: f64) -> Option<String> {
-        let missing =
-            |it: &Sample| proportion(it.attempts.saturating_sub(it.responses).saturating_sub(it.retries), it.attempts);
+    fn unanswered(&self, samples: &Samples, span: Duration, millis: f64, evidence: f64) -> Option<String> {
+        let missing = |sample: &Sample| {
+            proportion(sample.attempts.saturating_sub(sample.responses).saturating_sub(sample.retries), sample.attempts)
+        };
         let old = missing(&self.reference(samples).unwrap_or_default());
         let new = missing(&samples.new);
         let margin = self.situation.canary.max_error_rate.unwrap_or(ERROR_INCREASE).max(ERROR_INCREASE) / 100.0;

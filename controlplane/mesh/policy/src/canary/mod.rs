@@ -4,6 +4,7 @@
 //! entry, Observation, now ─preflight, judge─> Decision ─Transition─> one transaction with the entry
 //! ```
 
+mod error;
 mod judge;
 mod preflight;
 #[cfg(test)]
@@ -25,6 +26,7 @@ use weft_model::{Datacenter, GoDuration, Timestamp};
 use weft_state::StateView;
 use weft_state::history::Subject;
 
+pub use error::CanaryError;
 use judge::Judge;
 pub use preflight::{healthy_instances, versions};
 pub use transition::Transition;
@@ -99,15 +101,18 @@ pub struct Situation<'a> {
 impl Situation<'_> {
     #[must_use]
     pub fn decide(&self) -> Decision {
-        match self.started() {
-            _ if self.canary.phase().has_ended() => Decision::Wait(String::new()),
-            Some((progress, routing)) => self.decide_step(progress, routing),
-            None => match self.start() {
-                Ok(first) => Decision::Change(first),
-                Err(why) if self.canary.progress.is_none() => Decision::Change(self.to(Phase::Pending, why)),
-                Err(why) if self.is_overdue() => Decision::Change(self.to(Phase::NotStarted, why)),
-                Err(why) => Decision::Wait(why),
-            },
+        if self.canary.phase().has_ended() {
+            return Decision::Wait(String::new());
+        }
+        if let Some((progress, routing)) = self.started() {
+            return self.decide_step(progress, routing);
+        }
+
+        match self.start().map_err(|error| error.to_string()) {
+            Ok(first) => Decision::Change(first),
+            Err(why) if self.canary.progress.is_none() => Decision::Change(self.to(Phase::Pending, why)),
+            Err(why) if self.is_overdue() => Decision::Change(self.to(Phase::NotStarted, why)),
+            Err(why) => Decision::Wait(why),
         }
     }
 
@@ -115,7 +120,7 @@ impl Situation<'_> {
     ///
     /// # Errors
     /// A check before the first step fails.
-    pub fn start(&self) -> Result<Transition, String> {
+    pub fn start(&self) -> Result<Transition, CanaryError> {
         let reason = preflight::check(self)?;
         Ok(Transition { step: self.canary.all_steps().first().copied(), ..self.to(Phase::Running, reason) })
     }
@@ -124,7 +129,7 @@ impl Situation<'_> {
     ///
     /// # Errors
     /// The action does not fit the phase, or would send calls to a version that cannot serve them.
-    pub fn act(&self, action: Action) -> Result<Option<Transition>, String> {
+    pub fn act(&self, action: Action) -> Result<Option<Transition>, CanaryError> {
         let (wanted, verb) = match action {
             Action::Pause => (Phase::Paused, "paused"),
             Action::Resume => (Phase::Running, "resumed"),
@@ -133,7 +138,9 @@ impl Situation<'_> {
             Action::Abort => (Phase::RolledBack, "aborted"),
         };
         let phase = self.canary.phase();
-        // The former weights can return after the end, for example with a folder that has the splitter.
+
+        // Repeating an action does nothing, unless the weights have been changed since the end, for example by applying
+        // a folder that has the splitter. A rollback of derived routes cannot be undone that way.
         if phase == wanted && self.canary.derived().is_some() && phase == Phase::RolledBack {
             return Ok(None);
         }
@@ -142,10 +149,16 @@ impl Situation<'_> {
         if phase == wanted && !is_undone {
             return Ok(None);
         }
-        let can_return = wanted == Phase::RolledBack && self.canary.derived().is_some_and(|it| !it.is_superseded);
-        if !phase.is_active() && phase != wanted && wanted != Phase::NotStarted && !can_return {
-            return Err(format!("it is {phase}, and cannot be {verb}"));
+
+        // A canary with derived routes can still be rolled back after its end, until they are superseded.
+        let can_return =
+            wanted == Phase::RolledBack && self.canary.derived().is_some_and(|routing| !routing.is_superseded);
+        let is_possible = phase.is_active() || phase == wanted || wanted == Phase::NotStarted || can_return;
+        if !is_possible {
+            return Err(CanaryError::WrongPhase { phase, verb });
         }
+
+        // The version that gains calls must be able to serve them.
         match (self.started(), action) {
             (Some((_, routing)), Action::Promote | Action::Resume) => {
                 self.observed.check_instances(NEW, &routing.new)?
@@ -153,10 +166,13 @@ impl Situation<'_> {
             (Some((_, routing)), Action::Abort) => self.observed.check_instances(OLD, &routing.old)?,
             (None, _) | (_, Action::Pause) => {}
         }
-        let change = self.to(wanted, format!("{verb} on request"));
+
+        let mut change = self.to(wanted, format!("{verb} on request"));
         // A restore leaves a canary that was rolled back without a step.
-        let first = self.canary.all_steps().first().copied().filter(|_| action == Action::Resume);
-        Ok(Some(Transition { step: change.step.or(first), ..change }))
+        if action == Action::Resume && change.step.is_none() {
+            change.step = self.canary.all_steps().first().copied();
+        }
+        Ok(Some(change))
     }
 
     /// The change in place of one that the cluster has refused, for example because of an invariant.
@@ -175,41 +191,54 @@ impl Situation<'_> {
         self.canary.phase().is_active().then(|| Judge::new(self).summaries(&self.observed.windows.all))
     }
 
+    /// Decides whether a started canary pauses, rolls back, waits, or advances to its next step.
     fn decide_step(&self, progress: &Progress, routing: &Routing) -> Decision {
-        let hold = |why: String| self.pause(why.clone()).map_or(Decision::Wait(why), Decision::Change);
-        if let Some(why) = (!routing.is_derived).then(|| self.foreign_change(progress, routing)).flatten() {
-            return hold(why);
+        if !routing.is_derived
+            && let Some(why) = self.foreign_change(progress, routing)
+        {
+            return self.hold(why);
         }
-        let roll_back = |why| match self.observed.check_instances(OLD, &routing.old) {
-            Ok(()) => Decision::Change(self.to(Phase::RolledBack, why)),
-            Err(why) => hold(format!("{} must be rolled back, but {why}", routing.new)),
-        };
+
+        // A bad version is rolled back even while the canary is paused.
         let judge = Judge::new(self);
-        if let Some(why) = self.observed.check_instances(NEW, &routing.new).err().or_else(|| judge.failure()) {
-            return roll_back(why);
+        if let Err(error) = self.observed.check_instances(NEW, &routing.new) {
+            return self.roll_back(routing, error.to_string());
+        }
+        if let Some(why) = judge.failure() {
+            return self.roll_back(routing, why);
         }
         if progress.phase == Phase::Paused {
             return Decision::Wait("the weights stay until the canary is resumed, promoted or aborted".to_owned());
         }
-        match judge.doubt() {
-            Some(why) if self.is_overdue() => {
-                let why = format!("the deadline of {} has passed: {why}", GoDuration(self.canary.deadline()));
-                if self.observed.gap.as_ref().is_some_and(|_| self.observed.is_gap_foreign) {
-                    hold(why)
-                } else {
-                    roll_back(why)
-                }
+
+        if let Some(why) = judge.doubt() {
+            if !self.is_overdue() {
+                return Decision::Wait(why);
             }
-            Some(why) => Decision::Wait(why),
-            None => {
-                let next = self.canary.all_steps().into_iter().find(|step| Some(*step) > progress.step);
-                Decision::Change(Transition {
-                    phase: if next.is_some() { Phase::Running } else { Phase::Promoted },
-                    step: next.or(progress.step),
-                    reason: format!("step {} has passed", progress.step.unwrap_or(Step::ALL)),
-                    figures: Some(judge.summaries(&self.observed.windows.enforced)),
-                })
-            }
+            let why = format!("the deadline of {} has passed: {why}", GoDuration(self.canary.deadline()));
+            let is_fault_of_other_team = self.observed.gap.is_some() && self.observed.is_gap_foreign;
+            return if is_fault_of_other_team { self.hold(why) } else { self.roll_back(routing, why) };
+        }
+
+        let next = self.canary.all_steps().into_iter().find(|step| Some(*step) > progress.step);
+        Decision::Change(Transition {
+            phase: if next.is_some() { Phase::Running } else { Phase::Promoted },
+            step: next.or(progress.step),
+            reason: format!("step {} has passed", progress.step.unwrap_or(Step::ALL)),
+            figures: Some(judge.summaries(&self.observed.windows.enforced)),
+        })
+    }
+
+    /// Pauses the canary, or keeps it paused.
+    fn hold(&self, why: String) -> Decision {
+        self.pause(why.clone()).map_or(Decision::Wait(why), Decision::Change)
+    }
+
+    /// Rolls the canary back, or pauses it if the old version cannot take the calls.
+    fn roll_back(&self, routing: &Routing, why: String) -> Decision {
+        match self.observed.check_instances(OLD, &routing.old) {
+            Ok(()) => Decision::Change(self.to(Phase::RolledBack, why)),
+            Err(error) => self.hold(format!("{} must be rolled back, but {error}", routing.new)),
         }
     }
 
@@ -224,8 +253,10 @@ impl Situation<'_> {
         } else {
             return None;
         };
+
         let subject = Subject::Entry(kind, name.clone());
-        let revision = self.view.state().revisions().find(|revision| revision.subjects().any(|one| *one == subject));
+        let revision =
+            self.view.state().revisions().find(|revision| revision.subjects().any(|written| *written == subject));
         let revision = revision.map(|revision| format!(" in revision {}", revision.index)).unwrap_or_default();
         Some(format!(
             "somebody has changed the {}{revision}, and the canary does not overwrite that: resume, promote or abort it",
@@ -267,9 +298,11 @@ impl Observation {
     ///
     /// # Errors
     /// The version at this position lacks healthy instances.
-    pub fn check_instances(&self, position: usize, version: &Version) -> Result<(), String> {
+    pub fn check_instances(&self, position: usize, version: &Version) -> Result<(), CanaryError> {
         match self.healthy.iter().find(|(_, counts)| counts[position] == 0 && **counts != [0, 0]) {
-            Some((datacenter, _)) => Err(format!("{version} has no healthy instance in {datacenter}")),
+            Some((datacenter, _)) => {
+                Err(CanaryError::NoInstanceIn { version: version.clone(), datacenter: datacenter.clone() })
+            }
             None => Ok(()),
         }
     }
@@ -297,7 +330,8 @@ impl AddAssign for Observation {
         self.covered = self.covered.max(other.covered);
         self.healthy.extend(other.healthy);
         if self.gap.is_none() || (self.is_gap_foreign && other.gap.is_some()) {
-            (self.gap, self.is_gap_foreign) = (other.gap, other.is_gap_foreign);
+            self.gap = other.gap;
+            self.is_gap_foreign = other.is_gap_foreign;
         }
     }
 }

@@ -25,7 +25,9 @@ fn run(mut world: World, per_second: u64, new: Quality, seed: u8) -> Option<u64>
     let mut unreported = [Samples::default(); 2];
     let mut reports = Vec::new();
     let mut step_start = 0;
+
     for second in 1..600 {
+        // Make one second's calls, each through a random proxy and to a version that the current weight chooses.
         let weight = world.canary().progress.as_ref()?.status().weight / 100.0;
         for _ in 0..per_second {
             let samples = &mut unreported[usize::from(random() < 0.5)];
@@ -33,6 +35,8 @@ fn run(mut world: World, per_second: u64, new: Quality, seed: u8) -> Option<u64>
                 if random() < weight { (&mut samples.new, new) } else { (&mut samples.old, GOOD) };
             *sample += &calls(1, u64::from(random() < errors), -millis * random().ln());
         }
+
+        // Each proxy reports at its own offset within the five seconds.
         for (samples, _) in
             unreported.iter_mut().zip([seed, seed / 5]).filter(|(_, at)| (second + u64::from(*at)) % 5 == 0)
         {
@@ -41,15 +45,20 @@ fn run(mut world: World, per_second: u64, new: Quality, seed: u8) -> Option<u64>
             reports.push(report);
             observed.windows.all += &report;
             observed.windows.recent = Samples::default();
-            reports.iter().rev().take(6).for_each(|report| observed.windows.recent += report);
+            for report in reports.iter().rev().take(6) {
+                observed.windows.recent += report;
+            }
             if second > step_start + 5 {
                 observed.windows.enforced += &report;
                 observed.covered = Duration::from_secs((second - step_start - 1) / 5 * 5);
             }
         }
+
+        // Let the canary decide.
         world.now = world.now.plus(Duration::from_secs(1));
         if world.round().starts_with("step") {
-            (reports, step_start) = (Vec::new(), second);
+            reports.clear();
+            step_start = second;
         }
         if world.canary().phase().has_ended() {
             return (world.canary().phase() == Phase::RolledBack).then_some(second);

@@ -76,7 +76,11 @@ impl World {
     }
 
     fn act(&mut self, action: Action) -> String {
-        self.change(|situation| situation.act(action).map_or_else(Decision::Wait, |it| Decision::Change(it.unwrap())))
+        self.change(|situation| {
+            situation
+                .act(action)
+                .map_or_else(|error| Decision::Wait(error.to_string()), |change| Decision::Change(change.unwrap()))
+        })
     }
 
     /// Lets the leader decide about these calls of a whole interval.

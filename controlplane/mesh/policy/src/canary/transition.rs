@@ -6,7 +6,7 @@ use weft_model::feature::DERIVED_CANARIES;
 use weft_model::{ConfigOp, TxnOp};
 
 use super::judge::Judge;
-use super::{OLD, Situation, versions};
+use super::{CanaryError, OLD, Situation, versions};
 
 /// The number of events that a canary keeps. The history has older ones.
 const EVENTS_MAX: usize = 64;
@@ -24,7 +24,7 @@ impl Transition {
     /// The note of the revision.
     #[must_use]
     pub fn note(&self, canary: &Canary) -> String {
-        let figures = self.figures.map(|both| format!(" ({})", canary.describe(both))).unwrap_or_default();
+        let figures = self.figures.map(|summaries| format!(" ({})", canary.describe(summaries))).unwrap_or_default();
         format!("{}{figures}", self.status())
     }
 
@@ -39,21 +39,27 @@ impl Transition {
 }
 
 impl Situation<'_> {
-    /// The operations that make a change.
+    /// The transaction that makes a change: the canary's entry with its new progress, and any routes that it has to write.
     ///
     /// # Errors
     /// The splitter does not lead to the versions.
-    pub fn operations(&self, change: &Transition) -> Result<Vec<TxnOp>, String> {
+    pub fn operations(&self, change: &Transition) -> Result<Vec<TxnOp>, CanaryError> {
         let mut progress = self.canary.progress.clone().unwrap_or_default();
         let mut ops = Vec::new();
         let mut promotions = self.canary.promotions.clone();
+
         if self.canary.progress.is_none() {
-            (progress.started, progress.since) = (self.now, self.now);
+            progress.started = self.now;
+            progress.since = self.now;
         }
         if change.phase == Phase::Running {
-            (progress.since, progress.follows_step) = (self.now, progress.phase == Phase::Running);
+            // A step begins. Keep the old version's last statistics, in case it gets too few calls for a comparison.
+            progress.since = self.now;
+            progress.follows_step = progress.phase == Phase::Running;
             progress.reference = Judge::new(self).reference(&self.observed.windows.enforced).unwrap_or_default();
         }
+
+        // These phases move calls. Derived routes follow from the canary's entry; the others have to be written.
         if matches!(change.phase, Phase::Running | Phase::Promoted | Phase::RolledBack) {
             let routing = progress.routing.get_or_insert_with(|| self.first_routing(&mut promotions));
             if routing.is_derived {
@@ -62,13 +68,18 @@ impl Situation<'_> {
                 ops = self.routes(routing, change)?;
             }
         }
+
         progress.old_is_down =
-            progress.routing.as_ref().is_some_and(|it| self.observed.check_instances(OLD, &it.old).is_err());
-        (progress.phase, progress.step) = (change.phase, change.step);
+            progress.routing.as_ref().is_some_and(|routing| self.observed.check_instances(OLD, &routing.old).is_err());
+        progress.phase = change.phase;
+        progress.step = change.step;
         progress.events.push(Event { at: self.now, revision: 0, status: change.status(), figures: change.figures });
         progress.events.drain(..progress.events.len().saturating_sub(EVENTS_MAX));
+
         let canary = Canary { progress: Some(progress), promotions, ..self.canary.settings() };
-        canary.router(self.view.document(&canary.name)).map_or(Ok(()), |router| check_router(&router.into()))?;
+        if let Some(router) = canary.router(self.view.document(&canary.name)) {
+            check_router(&router.into())?;
+        }
         ops.push(self.write(Kind::Canary, Some(canary.into())));
         Ok(ops)
     }
@@ -92,29 +103,37 @@ impl Situation<'_> {
         routing: &mut Routing,
         promotions: &[Promotion],
         change: &Transition,
-    ) -> Result<(), String> {
+    ) -> Result<(), CanaryError> {
         let earlier = Canary { promotions: promotions.to_vec(), ..Canary::default() };
         let base = earlier.base(self.view.state().written_routes(&self.canary.name));
         routing.is_superseded = false;
         if routing.share(&base).is_none() && change.phase != Phase::RolledBack {
-            Err(format!("the entries of {} send no calls to {} or {}", base.name, routing.old, routing.new))
+            Err(CanaryError::EntriesMissVersions {
+                name: base.name.clone(),
+                old: routing.old.clone(),
+                new: routing.new.clone(),
+            })
         } else {
             Ok(())
         }
     }
 
-    fn routes(&self, routing: &mut Routing, change: &Transition) -> Result<Vec<TxnOp>, String> {
+    fn routes(&self, routing: &mut Routing, change: &Transition) -> Result<Vec<TxnOp>, CanaryError> {
         let name = &self.canary.name;
         let splitter = routing.split(name, self.view.document(name), change.phase, change.step);
         if splitter.is_none() && change.phase != Phase::RolledBack {
-            return Err(format!("the service-splitter sends no calls to {} or {}", routing.old, routing.new));
+            return Err(CanaryError::SplitterMissesVersions { old: routing.old.clone(), new: routing.new.clone() });
         }
         let mut ops = Vec::from_iter(splitter.map(|splitter| self.write(Kind::ServiceSplitter, Some(splitter.into()))));
+
         let current = self.view.document(name);
-        let router = routing.route(self.canary, current, change.step.filter(|_| change.phase == Phase::Running));
+        let running_step = if change.phase == Phase::Running { change.step } else { None };
+        let router = routing.route(self.canary, current, running_step);
         if router.as_ref() != current {
             let router = router.map(ConfigEntry::from);
-            router.iter().try_for_each(check_router)?;
+            if let Some(router) = &router {
+                check_router(router)?;
+            }
             ops.push(self.write(Kind::ServiceRouter, router));
         }
         Ok(ops)
@@ -129,7 +148,7 @@ impl Situation<'_> {
     }
 }
 
-fn check_router(router: &ConfigEntry) -> Result<(), String> {
+fn check_router(router: &ConfigEntry) -> Result<(), CanaryError> {
     let checked = weft_mesh::restrictions::check_size(router).and_then(|()| router.validate());
-    checked.map_err(|faults| format!("the service-router would be invalid: {faults}"))
+    checked.map_err(CanaryError::InvalidRouter)
 }
