@@ -105,7 +105,7 @@ async fn check(
     default: DefaultPolicy,
     write: &ProvenWrite<'_>,
 ) -> Result<(), ProposeError> {
-    check_count(&before, &after).map_err(ApplyError::Refused)?;
+    check_count(&before, &after).map_err(|error| ApplyError::Refused(error.to_string()))?;
     let breaches = Queue::Invariants.run(|| prove::breaches(&before, &after, default)).await;
-    Ok(refuse((&before, &after), &breaches, &write.overrides, write.allows)?)
+    Ok(refuse(&before, &after, &breaches, &write.overrides, write.allows)?)
 }

@@ -8,7 +8,7 @@ use weft_mesh::destination_sample::{COMPLETE_MAX, DestinationSample, named_calle
 use weft_mesh::replicas::{self, COMPARED_MAX, Replica};
 use weft_mesh::{Mesh, Scope, effective};
 use weft_model::ServiceName;
-use weft_model::catalog::{DestinationType, Locality, Proxy, ProxyMode, ServiceKind};
+use weft_model::catalog::{DestinationType, Proxy, ProxyMode, ServiceKind};
 use weft_model::config_entry::{
     Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver, TerminatingGateway,
 };
@@ -46,35 +46,41 @@ impl Candidates<'_> {
 }
 
 impl<'a> Affected<'a> {
+    /// Finds the services that the differences between two states can affect, directly or through routes.
     #[must_use]
     pub fn by(before: &'a State, after: &'a State) -> Self {
         let views = [before, after].map(StateView::untracked);
-        let mut found = Self {
+        let mut affected = Self {
             views,
             is_general: false,
             services: BTreeSet::new(),
             written: BTreeSet::new(),
             has_upstreams: false,
         };
+
         for difference in after.differences(before) {
             match difference.subject {
-                Subject::Entry(kind, name) => found.add(kind, &name),
-                Subject::DefaultPolicy | Subject::CaConfig | Subject::CaRoot => found.is_general = true,
+                Subject::Entry(kind, name) => affected.add(kind, &name),
+                Subject::DefaultPolicy | Subject::CaConfig | Subject::CaRoot => affected.is_general = true,
             }
         }
-        found.written.clone_from(&found.services);
-        for view in found.views.iter().filter(|view| found.has_upstreams && view.has_exports()) {
+        affected.written.clone_from(&affected.services);
+
+        for view in affected.views.iter().filter(|view| affected.has_upstreams && view.has_exports()) {
             // The routes of exported services decide whether the intentions of their targets admit a peer.
             let entries = view.documents::<ServiceIntentions>().filter(|entry| !entry.name.is_wildcard());
             let with_peers = entries.filter(|entry| entry.sources.iter().any(|source| !source.peer.is_empty()));
-            found.services.extend(with_peers.map(|entry| entry.name.clone()));
+            affected.services.extend(with_peers.map(|entry| entry.name.clone()));
         }
-        let named = found.services.iter().map(ToString::to_string).collect();
-        found.services = leading_to(named, &[before, after]).into_iter().map(Into::into).collect();
-        found.is_general |= found.services.iter().any(ServiceName::is_wildcard);
-        found
+
+        // Add the names whose routes lead to any of these services.
+        let named = affected.services.iter().map(ToString::to_string).collect();
+        affected.services = leading_to(named, &[before, after]).into_iter().map(Into::into).collect();
+        affected.is_general |= affected.services.iter().any(ServiceName::is_wildcard);
+        affected
     }
 
+    /// Adds the services that a changed config entry concerns, in its old and in its new version.
     fn add(&mut self, kind: Kind, name: &str) {
         for view in &self.views {
             match kind {
@@ -83,8 +89,9 @@ impl<'a> Affected<'a> {
                 }
                 Kind::ServiceIntentions | Kind::Grant => self.services.extend(kind.destination(name)),
                 Kind::JwtProvider => {
-                    let users =
-                        view.documents::<ServiceIntentions>().filter(|it| it.jwt_providers().any(|it| it == name));
+                    let users = view
+                        .documents::<ServiceIntentions>()
+                        .filter(|entry| entry.jwt_providers().any(|provider| provider == name));
                     self.services.extend(users.map(|entry| entry.name.clone()));
                 }
                 Kind::ServiceDefaults
@@ -94,15 +101,18 @@ impl<'a> Affected<'a> {
                 | Kind::Canary => {
                     self.services.insert(name.into());
                     self.has_upstreams = true;
+
                     // The subset `v1` of `api` changes the cluster names of a service `v1.api`.
-                    let subsets = view.document::<ServiceResolver>(name).into_iter().flat_map(|it| it.subsets.keys());
+                    let subsets =
+                        view.document::<ServiceResolver>(name).into_iter().flat_map(|resolver| resolver.subsets.keys());
                     let (namespace, local) = namespace::split(name);
                     self.services
                         .extend(subsets.map(|subset| ServiceName::new(namespace, &format!("{subset}.{local}"))));
                 }
                 Kind::TerminatingGateway => {
-                    let gateway = view.document::<TerminatingGateway>(name);
-                    self.services.extend(gateway.into_iter().flat_map(|it| view.linked_services(it).into_keys()));
+                    if let Some(gateway) = view.document::<TerminatingGateway>(name) {
+                        self.services.extend(view.linked_services(gateway).into_keys());
+                    }
                     self.has_upstreams = true;
                 }
                 // No sidecar reads these kinds, and all gateways are candidates.
@@ -120,38 +130,49 @@ impl<'a> Affected<'a> {
     /// The services whose sidecars may get other resources; `None`: all.
     #[must_use]
     pub fn sidecar_services(&self) -> Option<BTreeSet<ServiceName>> {
-        let mut all = (!self.is_general).then(|| self.services.clone())?;
-        for view in &self.views {
-            all.append(&mut view.possible_callers(&self.services)?);
+        if self.is_general {
+            return None;
         }
-        Some(all)
+
+        let mut services = self.services.clone();
+        for view in &self.views {
+            services.append(&mut view.possible_callers(&self.services)?);
+        }
+        Some(services)
     }
 
     /// The registered proxies that may get other resources.
     #[must_use]
     pub fn proxies(&self) -> Candidates<'a> {
         let view = &self.views[0];
-        let general = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
-        let all_have_filters = self.has_upstreams && general.is_some_and(|all| !all.envoy_extensions.is_empty());
-        let is_transparent = general.is_some_and(|all| all.mode == ProxyMode::Transparent);
-        let own = |proxy: &Replica<'_>| view.document::<ServiceDefaults>(proxy.service.as_str());
+        let proxy_defaults = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
+        let all_have_filters =
+            self.has_upstreams && proxy_defaults.is_some_and(|defaults| !defaults.envoy_extensions.is_empty());
+        let all_are_transparent = proxy_defaults.is_some_and(|defaults| defaults.mode == ProxyMode::Transparent);
+        let defaults_of = |proxy: &Replica<'_>| view.document::<ServiceDefaults>(proxy.service.as_str());
+
+        // A proxy is directly affected if its service has changed, if its filters or upstreams may lead to one that has,
+        // or if it is a gateway.
         let is_direct = |proxy: &Replica<'_>| {
             self.is_general
                 || all_have_filters
                 || self.services.contains(proxy.service)
-                || own(proxy).is_some_and(|own| self.has_filters(own))
+                || defaults_of(proxy).is_some_and(|defaults| self.has_filters(defaults))
                 || proxy.sidecar().is_none_or(|sidecar| self.has_upstreams && self.is_caller(sidecar))
         };
+        // A transparent sidecar can call any service.
         let may_be_transparent = |proxy: &Replica<'_>| {
-            is_transparent
+            all_are_transparent
                 || proxy.sidecar().is_some_and(Proxy::is_transparent)
-                || own(proxy).is_some_and(|own| own.mode == ProxyMode::Transparent)
+                || defaults_of(proxy).is_some_and(|defaults| defaults.mode == ProxyMode::Transparent)
         };
+
         let proxies = view.proxies_of(self.sidecar_services().as_ref()).into_iter().filter_map(Replica::of);
-        let proxies = proxies.filter(|it| may_be_transparent(it) || is_direct(it));
+        let proxies = proxies.filter(|proxy| may_be_transparent(proxy) || is_direct(proxy));
         let groups = replicas::groups(&self.views.each_ref(), proxies);
-        let (mut groups, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|group| is_direct(&group[0]));
-        groups.extend(self.joined(others));
+        let (mut groups, only_transparent): (Vec<_>, Vec<_>) =
+            groups.into_iter().partition(|group| is_direct(&group[0]));
+        groups.extend(self.joined(only_transparent));
         self.candidates(groups)
     }
 
@@ -162,36 +183,46 @@ impl<'a> Affected<'a> {
         let [before, after] = &self.views;
         let differences = after.state().differences(before.state());
         if self.is_general
-            || !differences
-                .iter()
-                .all(|one| matches!(one.subject, Subject::Entry(Kind::ServiceIntentions | Kind::Grant, _)))
+            || !differences.iter().all(|difference| {
+                matches!(difference.subject, Subject::Entry(Kind::ServiceIntentions | Kind::Grant, _))
+            })
         {
             return self.proxies();
         }
+
         let mut proxies: Vec<_> = self.services.iter().flat_map(|name| before.mesh_registrations(name)).collect();
         if self.services.iter().any(|name| before.is_linked(name)) {
             let gateways = before.proxies_of(Some(&BTreeSet::new())).into_iter();
-            proxies.extend(gateways.filter(|(_, it)| it.kind == ServiceKind::TerminatingGateway));
+            proxies.extend(gateways.filter(|(_, gateway)| gateway.kind == ServiceKind::TerminatingGateway));
         }
         self.candidates(replicas::groups(&self.views.each_ref(), proxies.into_iter().filter_map(Replica::of)))
     }
 
+    /// Sorts the groups by relevance, and samples the destinations with which the transparent ones are planned.
     fn candidates(&self, mut groups: Vec<Vec<Replica<'a>>>) -> Candidates<'a> {
         groups.sort_by_cached_key(|group| {
             let sidecar = group[0].sidecar();
-            (!self.written.contains(group[0].service), !sidecar.is_some_and(|it| self.is_caller(it)), sidecar.is_some())
+            let is_written = self.written.contains(group[0].service);
+            let is_caller = sidecar.is_some_and(|sidecar| self.is_caller(sidecar));
+            (!is_written, !is_caller, sidecar.is_some())
         });
+
         let mut sample = DestinationSample::default();
         let mut callers: Vec<_> = groups.iter().map(|group| group[0]).collect();
         callers.retain(|proxy| self.views.iter().any(|view| effective::is_transparent(view, proxy.registration)));
-        for view in self.views.iter().filter(|_| !callers.is_empty()) {
-            sample.add(view, &view.mesh_destinations_among(self.services.iter().collect()), &callers);
+        if !callers.is_empty() {
+            for view in &self.views {
+                sample.add(view, &view.mesh_destinations_among(self.services.iter().collect()), &callers);
+            }
         }
+
+        // A few affected services are planned for every caller. With many, one caller gets all destinations instead.
         if self.services.len() <= COMPLETE_MAX {
             sample.common.extend(self.services.iter().cloned());
         } else if let Some(first) = callers.first() {
             sample.add_all(&self.views[1], first.service);
         }
+
         // The `service-defaults` of a transparent sidecar apply to all its destinations.
         let has_other_defaults = |proxy: &Replica<'_>| {
             let [was, is] = self.views.each_ref().map(|view| caller_settings(view, proxy.service));
@@ -210,56 +241,78 @@ impl<'a> Affected<'a> {
     fn is_caller(&self, sidecar: &Proxy) -> bool {
         let mut upstreams = sidecar.upstreams.iter();
         !sidecar.envoy_extensions.is_empty()
-            || upstreams.any(|it| {
-                it.destination_type != DestinationType::Service || self.services.contains(&it.destination_name)
+            || upstreams.any(|upstream| {
+                upstream.destination_type != DestinationType::Service
+                    || self.services.contains(&upstream.destination_name)
             })
     }
 
     /// Whether the filters of a service may ask one of the services.
-    fn has_filters(&self, own: &ServiceDefaults) -> bool {
-        let asks = own.ext_authz.as_ref().is_some_and(|it| self.services.contains(&ServiceName::from(&it.service)));
-        self.has_upstreams && (asks || !own.envoy_extensions.is_empty())
+    fn has_filters(&self, defaults: &ServiceDefaults) -> bool {
+        let asks = defaults
+            .ext_authz
+            .as_ref()
+            .is_some_and(|authorizer| self.services.contains(&ServiceName::from(&authorizer.service)));
+        self.has_upstreams && (asks || !defaults.envoy_extensions.is_empty())
     }
 
     /// Joins the groups of those transparent sidecars that call the services with equal settings, and that no rule names.
     fn joined(&self, groups: Vec<Vec<Replica<'a>>>) -> Vec<Vec<Replica<'a>>> {
         let view = &self.views[0];
-        let any = ServiceName::from(WILDCARD);
-        let mut named = BTreeSet::<ServiceName>::new();
-        for view in &self.views {
-            let router = Router::new(view);
-            let names: BTreeSet<_> = self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect();
-            named.extend(names.iter().flat_map(|name| named_callers(view, &router, name)));
-        }
+        let named = self.callers_with_own_rules();
         let mut single = Vec::new();
-        let mut joined = Vec::<((Option<Locality>, _), &Proxy, Vec<Replica<'a>>)>::new();
+        let mut joined = Vec::<JoinedGroup<'a, _>>::new();
+
         for group in groups.into_iter().filter(|group| effective::is_transparent(view, group[0].registration)) {
             let first = group[0];
-            let Some(sidecar) = first.sidecar().filter(|it| it.upstreams.is_empty() && !named.contains(first.service))
+            let Some(sidecar) =
+                first.sidecar().filter(|sidecar| sidecar.upstreams.is_empty() && !named.contains(first.service))
             else {
                 single.push(group);
                 continue;
             };
-            let own = (first.locality(view), (first.service.namespace(), caller_settings(view, first.service)));
+
+            let settings = (first.locality(view), first.service.namespace(), caller_settings(view, first.service));
             let mut known = joined.iter_mut().take(COMPARED_MAX);
-            match known.find(|(theirs, other, _)| *theirs == own && replicas::calls_alike(sidecar, other)) {
-                Some((.., members)) => members.extend(group),
-                None => joined.push((own, sidecar, group)),
+            match known.find(|other| other.settings == settings && replicas::calls_alike(sidecar, other.sidecar)) {
+                Some(equal) => equal.members.extend(group),
+                None => joined.push(JoinedGroup { settings, sidecar, members: group }),
             }
         }
-        single.into_iter().chain(joined.into_iter().map(|(.., group)| group)).collect()
+        single.into_iter().chain(joined.into_iter().map(|group| group.members)).collect()
     }
+
+    /// The callers that the intentions or routes of the affected services name, in either state.
+    fn callers_with_own_rules(&self) -> BTreeSet<ServiceName> {
+        let any = ServiceName::from(WILDCARD);
+        let names: BTreeSet<_> = self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect();
+
+        let mut named = BTreeSet::<ServiceName>::new();
+        for view in &self.views {
+            let router = Router::new(view);
+            named.extend(names.iter().flat_map(|name| named_callers(view, &router, name)));
+        }
+        named
+    }
+}
+
+/// Transparent sidecars of several services that make their calls alike.
+struct JoinedGroup<'a, Settings> {
+    settings: Settings,
+    /// The registration of the first member.
+    sidecar: &'a Proxy,
+    members: Vec<Replica<'a>>,
 }
 
 /// The settings in the `service-defaults` of a service that apply to its own calls.
 fn caller_settings(view: &StateView<'_>, service: &ServiceName) -> impl PartialEq + use<> {
-    let own = view.service_defaults(service.as_str()).unwrap_or_default();
+    let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
     (
-        own.mode,
-        own.upstream_config,
-        own.mesh_gateway,
-        own.transparent_proxy,
-        own.envoy_extensions,
-        own.max_request_headers_kb,
+        defaults.mode,
+        defaults.upstream_config,
+        defaults.mesh_gateway,
+        defaults.transparent_proxy,
+        defaults.envoy_extensions,
+        defaults.max_request_headers_kb,
     )
 }

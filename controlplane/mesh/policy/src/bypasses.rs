@@ -47,10 +47,10 @@ pub fn find(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, explanati
     let upstream = explanation.upstream;
     let lacks_proxy = upstream.configured < upstream.sidecars || (upstream.sidecars == 0 && !is_native);
 
-    let mut found = Vec::new();
+    let mut bypasses = Vec::new();
     let mut add = |text: String, is_usual: bool| {
         let extent = if is_usual { Extent::UsualCalls } else { Extent::OtherCalls };
-        found.push(Bypass { text, services: vec![from.clone(), to.clone()], extent });
+        bypasses.push(Bypass { text, services: vec![from.clone(), to.clone()], extent });
     };
 
     if destination_gaps::destination(view, to).is_some() {
@@ -61,9 +61,9 @@ pub fn find(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, explanati
             add(text, lacks_proxy || is_native || view.is_direct_destination(to));
         }
         if is_transparent || !is_running {
-            found.extend(of_destination(mesh, view, from, to));
+            bypasses.extend(of_destination(mesh, view, from, to));
         }
-        return found;
+        return bypasses;
     }
 
     if !view.is_in_mesh(to) && !view.instances(to).is_empty() {
@@ -84,11 +84,11 @@ pub fn find(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, explanati
         };
         add(format!("{to} is open: any client without a certificate can call {opening}"), is_usual);
     }
-    found
+    bypasses
 }
 
 fn of_destination(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceName) -> Vec<Bypass> {
-    let mut found = Vec::new();
+    let mut bypasses = Vec::new();
     for gap in destination_gaps::open_to(view, mesh.default_policy(view), from, to) {
         let text = gap.to_string();
         let (extent, other) = match gap.cause {
@@ -97,7 +97,7 @@ fn of_destination(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &Se
             Cause::SameAddress(other) => (Extent::UsualCalls, Some(other)),
             Cause::CloserAddress(other) => (Extent::OtherCalls, Some(other)),
         };
-        found.push(Bypass { text, services: other.into_iter().chain([to.clone()]).collect(), extent });
+        bypasses.push(Bypass { text, services: other.into_iter().chain([to.clone()]).collect(), extent });
     }
-    found
+    bypasses
 }

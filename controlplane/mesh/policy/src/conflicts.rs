@@ -36,19 +36,19 @@ pub fn find(
     let may_read =
         |name: &str| Kind::ServiceDefaults.permission(name, AccessLevel::Read).is_none_or(|need| allows(&need));
 
-    let mut found = Vec::new();
+    let mut notices = Vec::new();
     for service in refused.dependent_services().iter().filter(|service| may_read(service)) {
         let Some(fault) = refused.fault(service) else { continue };
         let Some(position) = errors.iter().position(|error| error.what == fault) else { continue };
 
         for kind in refused.blocking_kinds(service) {
-            found.extend(refused.advice(kind, service, &may_read).map(|notice| (position, notice)));
+            notices.extend(refused.advice(kind, service, &may_read).map(|notice| (position, notice)));
         }
-        if found.len() >= NOTICES_MAX {
+        if notices.len() >= NOTICES_MAX {
             break;
         }
     }
-    found
+    notices
 }
 
 impl Entries for Refused<'_> {
@@ -131,8 +131,8 @@ impl<'a> Refused<'a> {
         }
 
         let about = format!("{}/{service}", kind.as_str());
-        let own = protocol(self, service);
-        if kind != Kind::ServiceResolver && !Protocol::parse(&own).is_http() {
+        let service_protocol = protocol(self, service);
+        if kind != Kind::ServiceResolver && !Protocol::parse(&service_protocol).is_http() {
             return Some(Notice::new(
                 about,
                 format!("needs the Protocol http, http2 or grpc in service-defaults/{service}"),
@@ -141,7 +141,7 @@ impl<'a> Refused<'a> {
 
         let entry = self.entry(kind, service)?;
         let mut targets: BTreeSet<&str> = entry.destinations().into_iter().collect();
-        targets.retain(|target| !target.is_empty() && may_read(target) && protocol(self, target) != own);
+        targets.retain(|target| !target.is_empty() && may_read(target) && protocol(self, target) != service_protocol);
         let target = targets.first()?;
         Some(Notice::new(
             about,

@@ -37,17 +37,17 @@ pub fn of_server(view: &StateView<'_>, inputs: &dyn Fn(&dyn Row) -> Inputs) -> V
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "shows the release")]
 pub fn of_installations(view: &StateView<'_>) -> Vec<InForce> {
-    let mut all = Vec::new();
+    let mut in_force = Vec::new();
     for (cluster, installation) in view.installations() {
         let Some(installation) = installation else {
             continue;
         };
         for row in settings::of_chart() {
             let setting = InForce::new(row, installation.inputs(row.about()), installation.created_with());
-            all.push(InForce { cluster: Some(cluster.clone()), ..setting });
+            in_force.push(InForce { cluster: Some(cluster.clone()), ..setting });
         }
     }
-    all
+    in_force
 }
 
 /// A notice for each protection that a write turns off, which a deletion or a replaced entry can do without naming it.

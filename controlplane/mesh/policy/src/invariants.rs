@@ -16,26 +16,40 @@ use crate::prove::{self, Breach, Proof};
 const INVARIANTS_MAX: usize = 1000;
 const OF_NAMESPACE_MAX: usize = 20;
 
+/// A write would exceed a limit on the number of invariants.
+#[derive(Debug, thiserror::Error)]
+pub enum TooManyInvariants {
+    #[error("a cluster can have at most {INVARIANTS_MAX} invariants")]
+    InCluster,
+    #[error("a namespace can have at most {OF_NAMESPACE_MAX} invariants")]
+    InNamespace,
+}
+
 /// Refuses a write that adds invariants beyond their limit.
-pub fn check_count(before: &State, after: &State) -> Result<(), String> {
+pub fn check_count(before: &State, after: &State) -> Result<(), TooManyInvariants> {
     let count = |state: &State| StateView::new(state).config_entries(Kind::Invariant).len();
     if count(after) > count(before).max(INVARIANTS_MAX) {
-        return Err(format!("a cluster can have at most {INVARIANTS_MAX} invariants"));
+        return Err(TooManyInvariants::InCluster);
     }
-    let of_namespace =
-        |state: &State, own| StateView::new(state).documents::<Invariant>().filter(|it| it.namespace() == own).count();
-    let mut new = StateView::new(after)
-        .documents::<Invariant>()
-        .filter(|it| StateView::new(before).document::<Invariant>(&it.name).is_none());
-    if new.any(|one| one.namespace().is_some() && of_namespace(after, one.namespace()) > OF_NAMESPACE_MAX) {
-        return Err(format!("a namespace can have at most {OF_NAMESPACE_MAX} invariants"));
+
+    let before = StateView::new(before);
+    let after = StateView::new(after);
+    for invariant in after.documents::<Invariant>() {
+        let namespace = invariant.namespace();
+        if namespace.is_none() || before.document::<Invariant>(&invariant.name).is_some() {
+            continue;
+        }
+        if after.documents::<Invariant>().filter(|other| other.namespace() == namespace).count() > OF_NAMESPACE_MAX {
+            return Err(TooManyInvariants::InNamespace);
+        }
     }
     Ok(())
 }
 
 /// The error for the first breach of an invariant that is not overridden.
 pub fn refuse(
-    (before, after): (&State, &State),
+    before: &State,
+    after: &State,
     breaches: &[Breach],
     overrides: &[&str],
     allows: &dyn Fn(&Permission) -> bool,
@@ -46,7 +60,8 @@ pub fn refuse(
     Err(ApplyError::Refused(refusal(&StateView::new(after), &former, breach, allows)))
 }
 
-/// The error text for a write that leads to the state of `view`. The state of `source` has the assertion.
+/// The error text for a write that breaks an invariant. `view` is the state after the write, and `source` is the state
+/// that contains the assertion.
 fn refusal(
     view: &StateView<'_>,
     source: &StateView<'_>,
@@ -57,34 +72,50 @@ fn refusal(
     let verb = if matches!(proof, Proof::Unknown(_)) { "may break" } else { "breaks" };
     let removal = if *is_removed { " and removes the assertion, which needs --override" } else { "" };
     let summary = format!("the write {verb} the invariant {name:?}{removal}");
+
+    // The assertion and its counterexample reveal intentions, so they need more permissions than the summary.
     let entry = source.config_entry(Kind::Invariant, name);
     let assertion = entry.as_ref().and_then(|entry| entry.value.document::<Invariant>()?.assertions().nth(*position));
     let reads_entry = Kind::Invariant.permission(name, AccessLevel::Read).is_none_or(|need| allows(&need));
     let Some(assertion) = assertion.filter(|assertion| reads_entry && may_prove(view, *assertion, allows)) else {
-        let hint = if assertion.is_some_and(|one| one.except_grants && one.mode != AssertionMode::Always) {
-            ", which excepts only grants with a reason"
-        } else {
-            ""
-        };
+        let hint =
+            if assertion.is_some_and(|assertion| assertion.except_grants && assertion.mode != AssertionMode::Always) {
+                ", which excepts only grants with a reason"
+            } else {
+                ""
+            };
         return format!("{summary}{hint}; the details need mesh:read, and intentions:read for the services concerned");
     };
+
     let reason = match proof {
         Proof::Broken(example) => format!("For example {example}, {}", example.rule.verdict),
         Proof::Unknown(reason) => format!("No proof: {reason}"),
         Proof::Holds { .. } => String::new(),
     };
-    let text = format!("{summary}: {}. {reason}", prove::statement(assertion));
-    text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.to_string() }).collect()
+    escape_control_characters(&format!("{summary}: {}. {reason}", prove::statement(assertion)))
+}
+
+fn escape_control_characters(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if character.is_control() {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
 }
 
 /// The name of each invariant for which a write from one state to the other would be refused, with the error text.
 pub fn refusals(
-    (before, after): (&State, &State),
+    before: &State,
+    after: &State,
     default: DefaultPolicy,
     allows: &dyn Fn(&Permission) -> bool,
 ) -> Vec<(String, String)> {
     let named = |breach: Breach| {
-        let error = refuse((before, after), std::slice::from_ref(&breach), &[], allows).err()?;
+        let error = refuse(before, after, std::slice::from_ref(&breach), &[], allows).err()?;
         Some((breach.invariant, error.to_string()))
     };
     prove::breaches(before, after, default).into_iter().filter_map(named).collect()
@@ -108,16 +139,19 @@ pub fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: &dyn Fn
 
 /// Whether a token may read the intentions of all services from which a chain of calls can lead to that of an assertion.
 fn reads_chains(view: &StateView<'_>, assertion: Assertion<'_>, reads: &dyn Fn(&str) -> bool) -> bool {
-    let registered = view.registered_services().flat_map(|one| one.proxy_identity().into_iter().chain([&one.name]));
+    let registered =
+        view.registered_services().flat_map(|service| service.proxy_identity().into_iter().chain([&service.name]));
     let named = view
         .documents::<ServiceIntentions>()
         .map(|entry| &entry.name)
-        .chain(view.documents::<Grant>().map(|it| &it.to));
+        .chain(view.documents::<Grant>().map(|grant| &grant.to));
     // A source with a wildcard also stands for services that do not exist yet.
     let sources = view.documents::<ServiceIntentions>().flat_map(|entry| &entry.sources).map(|source| &source.name);
-    let sources = sources.chain(view.documents::<Grant>().map(|it| &it.from));
+    let sources = sources.chain(view.documents::<Grant>().map(|grant| &grant.from));
     let known: BTreeSet<&ServiceName> =
         registered.chain(named).filter(|name| !name.is_wildcard()).chain(sources).collect();
+
+    // Walk backwards from the destination through all services that may call a visited one.
     let mut ahead = Vec::from_iter(prove::services_of(view, assertion.calls));
     let mut seen = BTreeSet::new();
     while let Some(service) = ahead.pop() {
@@ -129,5 +163,7 @@ fn reads_chains(view: &StateView<'_>, assertion: Assertion<'_>, reads: &dyn Fn(&
         let callers = others.filter(|name| may_call(view, DefaultPolicy::Deny, name, &service) && seen.insert(**name));
         ahead.extend(callers.map(|name| (*name).clone()));
     }
+
+    // The walk has assumed a default deny. With a default allow, any service can be a link.
     view.default_policy() == Some(DefaultPolicy::Deny)
 }

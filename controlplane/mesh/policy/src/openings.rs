@@ -23,18 +23,21 @@ pub(crate) enum Opening {
 pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> BTreeSet<Opening> {
     let central = effective::proxy(view, &Service { name: service.clone(), ..Service::default() }).expose;
     let mut paths = central.paths;
-    for (node, sidecar) in
-        (basis == Basis::Registrations).then(|| view.mesh_registrations(service)).into_iter().flatten()
-    {
-        let Some(proxy) = sidecar.proxy.as_ref().filter(|_| sidecar.kind == ServiceKind::ConnectProxy) else {
-            continue;
-        };
-        paths.extend_from_slice(&proxy.expose.paths);
-        if central.checks || proxy.expose.checks {
-            let checks = exposed_checks::of_node(view, node).into_iter();
-            paths.extend(checks.filter(|check| check.sidecar == sidecar.id).flat_map(|check| check.path));
+
+    if basis == Basis::Registrations {
+        for (node, sidecar) in view.mesh_registrations(service) {
+            let Some(proxy) = &sidecar.proxy else { continue };
+            if sidecar.kind != ServiceKind::ConnectProxy {
+                continue;
+            }
+            paths.extend_from_slice(&proxy.expose.paths);
+            if central.checks || proxy.expose.checks {
+                let checks = exposed_checks::of_node(view, node).into_iter();
+                paths.extend(checks.filter(|check| check.sidecar == sidecar.id).flat_map(|check| check.path));
+            }
         }
     }
+
     let exposed = paths.into_iter().filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
     let is_permissive = if basis == Basis::Registrations {
         plan::is_permissive(view, service)

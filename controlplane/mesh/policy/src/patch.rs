@@ -22,6 +22,36 @@ pub struct Patch {
     pub remove: Vec<String>,
 }
 
+/// Why a patch does not apply to a document.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatchError {
+    #[error("expected at most {EDITS_MAX} edits")]
+    TooManyEdits,
+    #[error("it has changed: expected the digest {expected}, found {found}")]
+    DigestMismatch { expected: String, found: String },
+    #[error("{pointer:?}: {cause}")]
+    Pointer { pointer: String, cause: PointerError },
+}
+
+/// Why the field that a JSON pointer names cannot be edited.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PointerError {
+    #[error("expected a pointer that begins with \"/\"")]
+    NoLeadingSlash,
+    #[error("expected at most {LEVELS_MAX} levels")]
+    TooDeep,
+    #[error("this field cannot be changed")]
+    FixedField,
+    #[error("expected an object or a list before {key:?}")]
+    NotAContainer { key: String },
+    #[error("expected a position below {end}, found {key:?}")]
+    InvalidPosition { end: usize, key: String },
+    #[error("expected a position in a list")]
+    NotAList,
+    #[error("there is no such field")]
+    NoSuchField,
+}
+
 /// Identifies the content of a document. Its indexes do not count, because they differ between datacenters.
 #[must_use]
 pub fn digest(document: &Value) -> String {
@@ -51,19 +81,23 @@ impl Patch {
     ///
     /// # Errors
     /// The digest differs, a pointer does not fit the document, or a fixed field would change.
-    pub fn apply(&self, original: &Value, fixed: &[&str]) -> Result<Value, String> {
+    pub fn apply(&self, original: &Value, fixed: &[&str]) -> Result<Value, PatchError> {
         if self.set.len() + self.insert.len() + self.remove.len() > EDITS_MAX {
-            return Err(format!("expected at most {EDITS_MAX} edits"));
+            return Err(PatchError::TooManyEdits);
         }
         let found = digest(original);
-        let mut document = original.clone();
-        if let Some(wanted) = self.if_match.as_ref().filter(|wanted| **wanted != found) {
-            return Err(format!("it has changed: expected the digest {wanted}, found {found}"));
+        if let Some(expected) = &self.if_match
+            && *expected != found
+        {
+            return Err(PatchError::DigestMismatch { expected: expected.clone(), found });
         }
-        let mut edit = |pointer: &str, change: &dyn Fn(&mut Value, &str) -> Result<(), String>| {
+
+        let mut document = original.clone();
+        let mut edit = |pointer: &str, change: &dyn Fn(&mut Value, &str) -> Result<(), PointerError>| {
             let changed = parent(&mut document, pointer, fixed).and_then(|(parent, key)| change(parent, &key));
-            changed.map_err(|why| format!("{pointer:?}: {why}"))
+            changed.map_err(|cause| PatchError::Pointer { pointer: pointer.to_owned(), cause })
         };
+
         for (pointer, value) in &self.set {
             edit(pointer, &|parent, key| child(parent, key).map(|field| field.clone_from(value)))?;
         }
@@ -78,46 +112,47 @@ impl Patch {
 }
 
 /// The value that contains the target of a pointer, and the last key.
-fn parent<'a>(document: &'a mut Value, pointer: &str, fixed: &[&str]) -> Result<(&'a mut Value, String), String> {
-    let keys = pointer.strip_prefix('/').ok_or("expected a pointer that begins with \"/\"")?.split('/');
+fn parent<'a>(document: &'a mut Value, pointer: &str, fixed: &[&str]) -> Result<(&'a mut Value, String), PointerError> {
+    let keys = pointer.strip_prefix('/').ok_or(PointerError::NoLeadingSlash)?.split('/');
     let mut keys: Vec<_> = keys.map(|key| key.replace("~1", "/").replace("~0", "~")).collect();
     if keys.len() > LEVELS_MAX {
-        return Err(format!("expected at most {LEVELS_MAX} levels"));
+        return Err(PointerError::TooDeep);
     }
     if fixed.iter().any(|name| weft_model::catalog::is_same_setting(name, &keys[0])) {
-        return Err("this field cannot be changed".to_owned());
+        return Err(PointerError::FixedField);
     }
+
     let last = keys.pop().unwrap_or_default();
     Ok((keys.iter().try_fold(document, |value, key| child(value, key))?, last))
 }
 
-fn child<'a>(parent: &'a mut Value, key: &str) -> Result<&'a mut Value, String> {
+fn child<'a>(parent: &'a mut Value, key: &str) -> Result<&'a mut Value, PointerError> {
     match parent {
         Value::Array(list) => position(key, list.len()).map(|at| &mut list[at]),
         Value::Object(_) | Value::Null => Ok(&mut parent[key]),
         Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-            Err(format!("expected an object or a list before {key:?}"))
+            Err(PointerError::NotAContainer { key: key.to_owned() })
         }
     }
 }
 
-fn position(key: &str, end: usize) -> Result<usize, String> {
-    key.parse().ok().filter(|at| *at < end).ok_or_else(|| format!("expected a position below {end}, found {key:?}"))
+fn position(key: &str, end: usize) -> Result<usize, PointerError> {
+    key.parse().ok().filter(|at| *at < end).ok_or_else(|| PointerError::InvalidPosition { end, key: key.to_owned() })
 }
 
-fn insert(parent: &mut Value, key: &str, value: &Value) -> Result<(), String> {
+fn insert(parent: &mut Value, key: &str, value: &Value) -> Result<(), PointerError> {
     if parent.is_null() {
         *parent = json!([]);
     }
-    let list = parent.as_array_mut().ok_or("expected a position in a list")?;
+    let list = parent.as_array_mut().ok_or(PointerError::NotAList)?;
     list.insert(if key == "-" { list.len() } else { position(key, list.len() + 1)? }, value.clone());
     Ok(())
 }
 
-fn remove(parent: &mut Value, key: &str) -> Result<(), String> {
+fn remove(parent: &mut Value, key: &str) -> Result<(), PointerError> {
     match parent.as_array_mut() {
         Some(list) => list.remove(position(key, list.len())?),
-        None => parent.as_object_mut().and_then(|fields| fields.shift_remove(key)).ok_or("there is no such field")?,
+        None => parent.as_object_mut().and_then(|fields| fields.shift_remove(key)).ok_or(PointerError::NoSuchField)?,
     };
     Ok(())
 }

@@ -26,16 +26,20 @@ pub fn default_policy(document: &Value) -> Option<Result<DefaultPolicy, Faults>>
     let (key, _) = fields.iter().find(|(key, kind)| key.eq_ignore_ascii_case("kind") && *kind == DEFAULT_POLICY)?;
     let mut fields = fields.clone();
     fields.shift_remove(key);
-    let fields = decode::from_value::<DefaultPolicyFields>(fields.into(), Flavor::ConfigEntry);
-    Some(fields.map_err(|error| error.faults()).and_then(|DefaultPolicyFields { default_policy: text }| {
-        [DefaultPolicy::Allow, DefaultPolicy::Deny].into_iter().find(|policy| policy.as_str() == text).ok_or_else(
-            || {
-                let mut faults = Faults::default();
-                faults.add("DefaultPolicy", format!("expected \"allow\" or \"deny\", found {text:?}"));
-                faults
-            },
-        )
-    }))
+    Some(decode_default_policy(fields.into()))
+}
+
+fn decode_default_policy(fields: Value) -> Result<DefaultPolicy, Faults> {
+    let fields =
+        decode::from_value::<DefaultPolicyFields>(fields, Flavor::ConfigEntry).map_err(|error| error.faults())?;
+    let text = fields.default_policy;
+
+    let policy = [DefaultPolicy::Allow, DefaultPolicy::Deny].into_iter().find(|policy| policy.as_str() == text);
+    policy.ok_or_else(|| {
+        let mut faults = Faults::default();
+        faults.add("DefaultPolicy", format!("expected \"allow\" or \"deny\", found {text:?}"));
+        faults
+    })
 }
 
 /// Decodes and validates a config entry as far as that needs no stored data. Its private key may be hidden.

@@ -17,19 +17,21 @@ const ROUTE_CHANGES_MAX: usize = 8;
 pub fn last_change<'a>(state: &'a State, decision: &Decision) -> Option<(Subject, &'a Revision)> {
     let Some(RuleId { source, destination, grant, .. }) = &decision.rule.verdict.by else {
         let policy =
-            |setting: &Setting| if let Setting::DefaultPolicy(one) = setting { Some(*one.value) } else { None };
+            |setting: &Setting| if let Setting::DefaultPolicy(stored) = setting { Some(*stored.value) } else { None };
         return Some((Subject::DefaultPolicy, state.last_change(&Subject::DefaultPolicy, policy)?));
     };
+
     if let Some(name) = grant {
         let subject = Subject::Entry(Kind::Grant, name.clone());
-        let revision = state.revisions().find(|one| one.subjects().any(|known| *known == subject))?;
+        let revision = state.revisions().find(|revision| revision.subjects().any(|known| *known == subject))?;
         return Some((subject, revision));
     }
+
     let rule = |setting: &Setting| {
         let Setting::Entry(entry) = setting else { return None };
         let entry = entry.value.document::<ServiceIntentions>()?;
-        let found = entry.sources.iter().find(|known| known.name == *source && known.peer.is_empty())?;
-        Some((found.action, found.permissions.clone(), found.audit, entry.jwt.clone()))
+        let written = entry.sources.iter().find(|known| known.name == *source && known.peer.is_empty())?;
+        Some((written.action, written.permissions.clone(), written.audit, entry.jwt.clone()))
     };
     let subject = Subject::Entry(Kind::ServiceIntentions, destination.to_string());
     let revision = state.last_change(&subject, rule)?;
@@ -43,16 +45,19 @@ pub fn route_changes<'a>(
     to: &ServiceName,
     decision: &Decision,
 ) -> impl Iterator<Item = (Subject, &'a Revision)> + use<'a> {
+    // Compile the chain only to learn which entries it reads.
     let view = StateView::new(state);
     if decision.service != *to {
         drop(chain::compiled(&view, to, &Datacenter::default(), Overrides::default()));
     }
     let read = view.reads().topics;
+
     let is_route = move |subject: &&Subject| {
         let Subject::Entry(kind, name) = subject else { return false };
         let kind = if *kind == Kind::Canary { Kind::ServiceSplitter } else { *kind };
         CHAIN_KINDS.contains(&kind) && read.contains(&Topic::ConfigEntry(kind, name.clone()))
     };
-    let changes = state.revisions().filter_map(move |one| Some((one.subjects().find(&is_route)?.clone(), one)));
+    let changes =
+        state.revisions().filter_map(move |revision| Some((revision.subjects().find(&is_route)?.clone(), revision)));
     changes.take(ROUTE_CHANGES_MAX)
 }

@@ -17,13 +17,14 @@ pub enum Need {
     Review(String),
 }
 
-/// What the calls that reach `to` need.
+/// Whether the calls from `from` to `to` are allowed already, need a new intention, or need a person's review.
 #[must_use]
 pub fn need(calls: &CallView<'_>, from: &ServiceName, to: &ServiceName) -> Need {
     // The names come from the reports of proxies.
     if from.as_str().contains('*') || to.as_str().contains('*') {
         return Need::Review("a wildcard would allow more than the observed calls".to_owned());
     }
+
     let caller = Caller::own(from);
     let guard = calls.guard(to);
     let lasting = Guard::clone(&guard).without_grants();
@@ -37,9 +38,12 @@ pub fn need(calls: &CallView<'_>, from: &ServiceName, to: &ServiceName) -> Need 
             Rule::Action(Action::Allow) => return Need::Nothing,
         }
     }
-    if let Some(grant) = guard.applying(&caller).into_iter().find_map(|one| one.grant.as_ref()) {
+
+    if let Some(grant) = guard.applying(&caller).into_iter().find_map(|intention| intention.grant.as_ref()) {
         return Need::Review(format!("has the grant {}, until {}", grant.name, grant.until()));
     }
+
+    // A source for the caller that has not decided above is not enforced.
     match calls.router.view.document::<ServiceIntentions>(to.as_str()) {
         Some(entry) if entry.sources.iter().any(|source| source.name == *from && source.peer.is_empty()) => {
             Need::Review("its intention is in audit mode".to_owned())

@@ -98,12 +98,18 @@ impl Calls {
 pub fn pairs(mesh: &Mesh, calls: &CallView<'_>) -> BTreeMap<Pair, Calls> {
     let view = calls.router.view;
     let mut topology = Topology { mesh, calls, pairs: BTreeMap::new() };
-    calls.router.declared().iter().for_each(|call| topology.add_upstream(call));
-    for entry in view.documents::<ServiceIntentions>() {
-        let sources = entry.sources.iter().filter(|source| source.peer.is_empty());
-        sources.for_each(|source| topology.add_intention(&source.name, &entry.name));
+
+    for call in &calls.router.declared() {
+        topology.add_upstream(call);
     }
-    view.documents::<Grant>().for_each(|grant| topology.add_intention(&grant.from, &grant.to));
+    for entry in view.documents::<ServiceIntentions>() {
+        for source in entry.sources.iter().filter(|source| source.peer.is_empty()) {
+            topology.add_intention(&source.name, &entry.name);
+        }
+    }
+    for grant in view.documents::<Grant>() {
+        topology.add_intention(&grant.from, &grant.to);
+    }
     topology.pairs
 }
 
@@ -111,16 +117,17 @@ pub fn pairs(mesh: &Mesh, calls: &CallView<'_>) -> BTreeMap<Pair, Calls> {
 #[must_use]
 pub fn of_peers(mesh: &Mesh, calls: &CallView<'_>) -> BTreeSet<(Caller, ServiceName)> {
     let view = calls.router.view;
-    let mut all = BTreeSet::new();
+    let mut allowed_calls = BTreeSet::new();
     for peer in view.peers().into_keys() {
         for RoutedTarget { service, .. } in peers::served_targets(view, &mesh.scope().datacenter, &peer) {
             let guard = calls.guard(&service);
             let callers = guard.callers().filter(|caller| caller.peer == peer);
-            let allowed = callers.filter(|one| calls.ruling_at_any_port(one, &service).action != Some(Action::Deny));
-            all.extend(allowed.map(|caller| (caller, service.clone())));
+            let allowed =
+                callers.filter(|caller| calls.ruling_at_any_port(caller, &service).action != Some(Action::Deny));
+            allowed_calls.extend(allowed.map(|caller| (caller, service.clone())));
         }
     }
-    all
+    allowed_calls
 }
 
 /// Whether the calls that proxies report for a name go to backends without sidecars, where no intention decides.
@@ -136,22 +143,29 @@ struct Topology<'a> {
 }
 
 impl Topology<'_> {
+    /// Adds a pair for each target of an upstream or gateway route, including its failover targets and mirrors.
     fn add_upstream(&mut self, call: &Call) {
         let Some(ends) = self.follow(call) else {
             let target = named_target(call);
             return self.add(&call.from, &target, self.at(&call.from, &target, Reason::Upstream));
         };
+
         for end in &ends {
             let Outcome::Target { target, forward, leg } = end.outcome() else { continue };
             let taken = self.taken(call, end);
             if *target == leg.target {
-                taken.iter().for_each(|at| self.add(&call.from, target, self.at(&call.from, at, Reason::Upstream)));
+                // The first target is listed with the verdict of whichever targets really get its calls.
+                for receiver in &taken {
+                    self.add(&call.from, target, self.at(&call.from, receiver, Reason::Upstream));
+                }
             } else {
-                let place = taken.iter().position(|one| *one == target);
-                let refused_at = taken[..place.unwrap_or(0)].iter().map(|one| one.service.clone()).collect();
+                // A failover target gets calls only after those before it have refused them.
+                let place = taken.iter().position(|receiver| *receiver == target);
+                let refused_at = taken[..place.unwrap_or(0)].iter().map(|refusing| refusing.service.clone()).collect();
                 let reason = if place.is_some() { Reason::Failover } else { Reason::Standby };
                 self.add(&call.from, target, Calls { refused_at, ..self.at(&call.from, target, reason) });
             }
+
             for mirror in &forward.mirrors {
                 self.add(&call.from, &mirror.target, self.at(&call.from, &mirror.target, Reason::Upstream));
             }
@@ -164,14 +178,19 @@ impl Topology<'_> {
         if from.is_wildcard() || to.is_wildcard() || self.pairs.contains_key(&pair) {
             return;
         }
+
         let caller = Caller::own(from);
         for port in self.calls.guard(to).ports.names() {
             let call = caller.calling(to, port);
             let named = named_target(&call);
             let ends = self.follow(&call).unwrap_or_default();
             let mut taken: Vec<_> = ends.iter().flat_map(|end| self.taken(&call, end)).collect();
-            taken.extend(taken.is_empty().then_some(&named));
-            taken.into_iter().for_each(|target| self.add(&caller, &named, self.at(&caller, target, Reason::Intention)));
+            if taken.is_empty() {
+                taken.push(&named);
+            }
+            for target in taken {
+                self.add(&caller, &named, self.at(&caller, target, Reason::Intention));
+            }
         }
     }
 
@@ -180,7 +199,7 @@ impl Topology<'_> {
     fn follow(&self, call: &Call) -> Option<Vec<End>> {
         let router = &self.calls.router;
         let is_routed = !call.uses_chain() || router.has_chain(&call.to) || router.is_gateway(&call.from.service);
-        is_routed.then(|| self.calls.follow(call).ok()).flatten()
+        if is_routed { self.calls.follow(call).ok() } else { None }
     }
 
     /// The targets that can get the calls of an end's leg now.
@@ -194,6 +213,7 @@ impl Topology<'_> {
         };
         let refuses = |target: &Target| self.calls.guard(&target.service).refuses_handshake(&end.from, &target.port);
         let hidden = hidden_from(self.mesh, view, &end.from);
+
         let mut taken = Vec::from_iter(end.table.targets_of(leg));
         if taken.len() > 1 {
             taken = call::taken(&taken, TargetStates { is_up: &is_up, refuses: &refuses, hidden: &hidden }).targets;
@@ -203,10 +223,12 @@ impl Topology<'_> {
 
     /// The calls that a target gets.
     fn at(&self, from: &Caller, target: &Target, reason: Reason) -> Calls {
-        let verdict = match () {
-            () if !target.peer.is_empty() => Verdict::AtPeer,
-            () if target.is_plain() => Verdict::Unguarded,
-            () => Verdict::Ruled(self.calls.guard(&target.service).ruling(from, &[&target.port])),
+        let verdict = if !target.peer.is_empty() {
+            Verdict::AtPeer
+        } else if target.is_plain() {
+            Verdict::Unguarded
+        } else {
+            Verdict::Ruled(self.calls.guard(&target.service).ruling(from, &[&target.port]))
         };
         let decided_at = (verdict != Verdict::AtPeer).then(|| target.service.clone()).into_iter().collect();
         Calls { reason, verdict, decided_at, refused_at: BTreeSet::new() }

@@ -30,16 +30,17 @@ impl Refusals {
 
     /// Adds up the refusals of several servers. The pair that was refused last is first.
     #[must_use]
-    pub fn merge(all: Vec<Self>) -> Self {
+    pub fn merge(by_server: Vec<Self>) -> Self {
         let mut merged = Self::default();
         let mut pairs = BTreeMap::<RefusedPair, RefusalCount>::new();
-        for refusals in all {
+        for refusals in by_server {
             merged.omitted += refusals.omitted;
             merged.recent.extend(refusals.recent);
-            for one in refusals.pairs {
-                let sum = pairs.entry(one.pair.clone()).or_insert_with(|| RefusalCount { count: 0, ..one.clone() });
-                sum.count += one.count;
-                (sum.last, sum.revision) = (sum.last, sum.revision).max((one.last, one.revision));
+            for counted in refusals.pairs {
+                let sum =
+                    pairs.entry(counted.pair.clone()).or_insert_with(|| RefusalCount { count: 0, ..counted.clone() });
+                sum.count += counted.count;
+                (sum.last, sum.revision) = (sum.last, sum.revision).max((counted.last, counted.revision));
             }
         }
         merged.pairs = pairs.into_values().collect();
@@ -140,7 +141,8 @@ impl OutsideCall {
         for call in answers.iter().flat_map(|answer| &answer.calls) {
             let empty = || Self { connections: 0, refused: 0, ..call.clone() };
             let sum = sums.entry((&call.from, call.host(), call.port)).or_insert_with(empty);
-            (sum.connections, sum.refused) = (sum.connections + call.connections, sum.refused + call.refused);
+            sum.connections += call.connections;
+            sum.refused += call.refused;
             sum.addresses.extend(&call.addresses);
             sum.last = sum.last.max(call.last);
         }
@@ -151,7 +153,8 @@ impl OutsideCall {
 impl OutsideCalls {
     #[must_use]
     pub fn has_envoy(answers: &[Self], view: &weft_state::StateView<'_>, service: &ServiceName) -> bool {
-        let mut proxies = view.mesh_registrations(service).map(|(node, one)| (node.to_string(), one.id.to_string()));
+        let mut proxies =
+            view.mesh_registrations(service).map(|(node, proxy)| (node.to_string(), proxy.id.to_string()));
         proxies.any(|proxy| answers.iter().any(|answer| answer.envoys.contains(&proxy)))
     }
 
@@ -161,7 +164,7 @@ impl OutsideCalls {
         view.mesh_registrations(service).any(|(node, sidecar)| {
             let proxy = (node.to_string(), sidecar.id.to_string());
             weft_mesh::effective::is_transparent(view, sidecar)
-                && answers.iter().all(|it| !it.reporting.contains(&proxy))
+                && answers.iter().all(|answer| !answer.reporting.contains(&proxy))
         })
     }
 }

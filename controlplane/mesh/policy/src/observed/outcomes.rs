@@ -80,10 +80,10 @@ pub struct CallCounts {
 impl ProxyOutcomes {
     /// Joins the answers of all servers: an Envoy can send each report to another one.
     #[must_use]
-    pub fn merge(mut all: Vec<Self>) -> Vec<Self> {
-        all.sort_by_key(|proxy| proxy.age);
+    pub fn merge(mut reports: Vec<Self>) -> Vec<Self> {
+        reports.sort_by_key(|proxy| proxy.age);
         let mut merged: Vec<Self> = Vec::new();
-        for proxy in all {
+        for proxy in reports {
             match merged.iter_mut().find(|known| known.node == proxy.node && known.id == proxy.id) {
                 Some(known) => proxy.clusters.into_iter().for_each(|cluster| known.add_older(cluster)),
                 None => merged.push(proxy),

@@ -29,7 +29,9 @@ pub fn is_unobserved(view: &StateView<'_>, service: &ObservedService) -> bool {
     let figures = &service.figures;
     let is_unknown =
         ports.is_empty() && declared_protocol(view, &service.name, "").is_none() && detects_protocols(view);
-    figures.requests == 0 && is_used(figures) && (is_unknown || ports.values().flatten().any(|one| one.is_http()))
+    figures.requests == 0
+        && is_used(figures)
+        && (is_unknown || ports.values().flatten().any(|protocol| protocol.is_http()))
 }
 
 /// The one protocol that carries all these; `None`: that is only `tcp`.

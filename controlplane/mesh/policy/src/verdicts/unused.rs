@@ -19,6 +19,21 @@ pub fn is_used(figures: &TrafficStats) -> bool {
     [requests, errors, connections.unwrap_or(0), connections_opened, bytes_sent, bytes_received] != [0; 6]
 }
 
+/// Why a summary of edges may lack calls, so that no intention is known to be unused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IncompleteSummary {
+    #[error("the request selects some of the calls")]
+    Filtered,
+    #[error("the calls from other datacenters are not counted")]
+    OtherDatacenters,
+    #[error("a server did not answer")]
+    SilentServer,
+    #[error("a server has no room for all pairs of services")]
+    OmittedPairs,
+    #[error("a server has started within the window")]
+    RestartedServer,
+}
+
 /// The intentions between two services without traffic in `summary`, the answer to `query`. The intentions of a caller
 /// that has not reported for the whole window are left out.
 ///
@@ -26,35 +41,27 @@ pub fn is_used(figures: &TrafficStats) -> bool {
 /// The reason why the summary may lack calls.
 pub fn intentions(
     view: &StateView<'_>,
-    (query, summary): (&EdgeQuery, &EdgeSummary),
+    query: &EdgeQuery,
+    summary: &EdgeSummary,
     now: Timestamp,
     allows: &dyn Fn(&Permission) -> bool,
-) -> Result<Vec<UnusedRow>, &'static str> {
-    let is_whole = |since: Timestamp| now.since(since) >= query.window;
-    let gaps = [
-        (
-            query.service.is_some() || query.from.is_some() || query.to.is_some(),
-            "the request selects some of the calls",
-        ),
-        (!view.datacenters().is_empty(), "the calls from other datacenters are not counted"),
-        (!summary.servers.unreported.is_empty(), "a server did not answer"),
-        (summary.omitted > 0, "a server has no room for all pairs of services"),
-        (!is_whole(summary.since), "a server has started within the window"),
-    ];
-    if let Some((_, reason)) = gaps.into_iter().find(|(applies, _)| *applies) {
-        return Err(reason);
-    }
-    let reporting = summary.services.iter().filter_map(|one| Some((&one.name, one.reporting_since?)));
-    let reporting: BTreeMap<_, _> = reporting.filter(|(_, since)| is_whole(*since)).collect();
+) -> Result<Vec<UnusedRow>, IncompleteSummary> {
+    check_complete(view, query, summary, now)?;
+
+    let is_before_window = |time: Timestamp| now.since(time) >= query.window;
+    let reporting = summary.services.iter().filter_map(|service| Some((&service.name, service.reporting_since?)));
+    let reporting: BTreeMap<_, _> = reporting.filter(|(_, since)| is_before_window(*since)).collect();
+
     let mut used = BTreeSet::new();
     let mut last_calls = BTreeMap::new();
     for edge in &summary.edges {
         let last_call: &mut Option<Timestamp> = last_calls.entry((&edge.from, &edge.to)).or_default();
         *last_call = edge.last_call.max(*last_call);
-        if is_used(&edge.figures) || edge.last_call.is_some_and(|at| !is_whole(at)) {
+        if is_used(&edge.figures) || edge.last_call.is_some_and(|at| !is_before_window(at)) {
             used.insert((&edge.from, &edge.to));
         }
     }
+
     let entries = view.config_entries(Kind::ServiceIntentions).into_iter().map(|entry| entry.value);
     let readable = entries.filter(|entry| {
         let name = entry.name();
@@ -64,16 +71,17 @@ pub fn intentions(
             && allows(&Permission::Intention(name.to_owned(), Read))
             && allows(&permission::service(name, Read))
     });
+
     let mut unused = Vec::new();
     for entry in readable {
-        for one in entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0)) {
-            let pair = (&one.source, &one.destination);
-            let Some(since) = reporting.get(&one.source) else { continue };
-            let is_judged = one.source_peer.is_empty() && allows(&permission::service(&one.source, Read));
-            if is_judged && allows_calls(&one.rule) && !used.contains(&pair) {
+        for intention in entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0)) {
+            let pair = (&intention.source, &intention.destination);
+            let Some(since) = reporting.get(&intention.source) else { continue };
+            let is_judged = intention.source_peer.is_empty() && allows(&permission::service(&intention.source, Read));
+            if is_judged && allows_calls(&intention.rule) && !used.contains(&pair) {
                 let last_call = last_calls.get(&pair).copied().flatten().map(rfc3339);
-                let from = one.source.clone();
-                let to = one.destination.clone();
+                let from = intention.source.clone();
+                let to = intention.destination.clone();
                 unused.push(UnusedRow { from, to, last_call, reporting_since: rfc3339(*since) });
             }
         }
@@ -81,10 +89,33 @@ pub fn intentions(
     Ok(unused)
 }
 
+fn check_complete(
+    view: &StateView<'_>,
+    query: &EdgeQuery,
+    summary: &EdgeSummary,
+    now: Timestamp,
+) -> Result<(), IncompleteSummary> {
+    let has_other_datacenters = !view.datacenters().is_empty();
+
+    if query.service.is_some() || query.from.is_some() || query.to.is_some() {
+        Err(IncompleteSummary::Filtered)
+    } else if has_other_datacenters {
+        Err(IncompleteSummary::OtherDatacenters)
+    } else if !summary.servers.unreported.is_empty() {
+        Err(IncompleteSummary::SilentServer)
+    } else if summary.omitted > 0 {
+        Err(IncompleteSummary::OmittedPairs)
+    } else if now.since(summary.since) < query.window {
+        Err(IncompleteSummary::RestartedServer)
+    } else {
+        Ok(())
+    }
+}
+
 fn allows_calls(rule: &Rule) -> bool {
     match rule {
         Rule::Action(action) => *action == Action::Allow,
-        Rule::Permissions(permissions) => permissions.iter().any(|one| one.action == Some(Action::Allow)),
+        Rule::Permissions(permissions) => permissions.iter().any(|permission| permission.action == Some(Action::Allow)),
     }
 }
 
@@ -153,19 +184,20 @@ mod tests {
         let services = ["web", "idle", "new", "denied"].map(service).into();
         let mut summary = EdgeSummary { edges: vec![edge], services, ..EdgeSummary::default() };
         let found = |query: &EdgeQuery, summary: &EdgeSummary, after: Duration| {
-            let unused = intentions(&StateView::new(&state), (query, summary), Timestamp(0).plus(after), &|_| true)?;
-            Ok::<_, &str>(unused.iter().map(|one| format!("{}>{}", one.from, one.to)).collect::<Vec<_>>().join(" "))
+            let unused = intentions(&StateView::new(&state), query, summary, Timestamp(0).plus(after), &|_| true)
+                .map_err(|error| error.to_string())?;
+            Ok::<_, String>(unused.iter().map(|one| format!("{}>{}", one.from, one.to)).collect::<Vec<_>>().join(" "))
         };
         let hour = EdgeQuery { window: HOUR, ..EdgeQuery::default() };
         assert_eq!(found(&hour, &summary, HOUR).unwrap(), "idle>api");
-        assert_eq!(found(&hour, &summary, HOUR / 2), Err("a server has started within the window"));
+        assert_eq!(found(&hour, &summary, HOUR / 2), Err("a server has started within the window".to_owned()));
         let short = found(&EdgeQuery { window: HOUR / 4, ..hour.clone() }, &summary, HOUR / 2).unwrap();
         assert_eq!(short.split(' ').collect::<BTreeSet<_>>(), BTreeSet::from(["idle>api", "new>api", "web>api"]));
         let selected = EdgeQuery { to: Some("idle".into()), ..hour.clone() };
-        assert_eq!(found(&selected, &summary, HOUR), Err("the request selects some of the calls"));
+        assert_eq!(found(&selected, &summary, HOUR), Err("the request selects some of the calls".to_owned()));
         summary.omitted = 1;
-        assert_eq!(found(&hour, &summary, HOUR), Err("a server has no room for all pairs of services"));
+        assert_eq!(found(&hour, &summary, HOUR), Err("a server has no room for all pairs of services".to_owned()));
         summary.servers.unreported.push("n3".to_owned());
-        assert_eq!(found(&hour, &summary, HOUR), Err("a server did not answer"));
+        assert_eq!(found(&hour, &summary, HOUR), Err("a server did not answer".to_owned()));
     }
 }
