@@ -187,7 +187,11 @@ impl Answer {
     pub(crate) fn edited(self, layout: Layout, edit: impl FnOnce(&mut serde_json::Value)) -> Self {
         let answer = self.rendered(layout);
         let Content::Ready(content_type, bytes) = &answer.content else { return answer };
-        let Some(Ok(mut value)) = (*content_type == JSON).then(|| serde_json::from_slice(bytes)) else { return answer };
+        if *content_type != JSON {
+            return answer;
+        }
+        let Ok(mut value) = serde_json::from_slice(bytes) else { return answer };
+
         edit(&mut value);
         Self { content: Content::Json(Box::new(value)), ..answer }.rendered(layout)
     }
@@ -234,6 +238,7 @@ impl Answer {
                 }
             },
         };
+
         let mut response = Response::new(body);
         *response.status_mut() = self.status;
         *response.headers_mut() = self.headers;

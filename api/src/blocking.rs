@@ -29,7 +29,7 @@ pub(crate) async fn until<T>(
     evaluate: impl Fn(&StateView<'_>) -> Result<T, ApiError>,
     is_news: impl Fn(&T, &Reads) -> bool,
 ) -> Result<(T, Reads), ApiError> {
-    let conclude = |outcome, reads: &Reads, expired| (expired || is_news(&outcome, reads)).then_some(outcome);
+    let conclude = |result, reads: &Reads, expired| (expired || is_news(&result, reads)).then_some(result);
     until_concluded(store, deadline, || None, evaluate, conclude).await
 }
 
@@ -44,20 +44,26 @@ pub(crate) async fn until_concluded<T>(
 ) -> Result<(T, Reads), ApiError> {
     let mut subscription: Option<(Subscription, BTreeSet<Topic>)> = None;
     let mut expired = false;
+
     loop {
-        let step =
-            || look(store, &evaluate).map(|(outcome, reads, index)| (conclude(outcome, &reads, expired), reads, index));
+        let step = || {
+            let (result, reads, index) = look(store, &evaluate)?;
+            Ok::<_, ApiError>((conclude(result, &reads, expired), reads, index))
+        };
         let (reads, looked_at) = match pool::run(queue(), step).await? {
-            (Some(outcome), reads, _) => return Ok((outcome, reads)),
+            (Some(result), reads, _) => return Ok((result, reads)),
             (None, reads, looked_at) => (reads, looked_at),
         };
         if mutant::active(Mutant::SubscribeAfterCheck) {
             // Gives a commit time to happen before the subscription, so that a test detects this deliberate bug.
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
+
+        // Keep the subscription as long as the query reads the same topics.
         subscription.take_if(|(_, topics)| *topics != reads.topics);
         let was_subscribed = subscription.is_some() || mutant::active(Mutant::SubscribeAfterCheck);
         let (waiting, _) = subscription.get_or_insert_with(|| (store.subscribe(reads.topics.clone()), reads.topics));
+
         // A commit between the evaluation and a new subscription sends no wake-up: evaluate again at once.
         if was_subscribed || store.current().index() == looked_at {
             expired = tokio::select! {
@@ -75,7 +81,7 @@ pub(crate) fn once<T>(
     store: &Store,
     evaluate: impl Fn(&StateView<'_>) -> Result<T, ApiError>,
 ) -> Result<(T, Reads), ApiError> {
-    look(store, &evaluate).map(|(outcome, reads, _)| (outcome, reads))
+    look(store, &evaluate).map(|(result, reads, _)| (result, reads))
 }
 
 /// Evaluates a query in the current state, whose index it also returns. Then releases the state, because thousands of
@@ -86,9 +92,9 @@ fn look<T>(
 ) -> Result<(T, Reads, u64), ApiError> {
     let state = store.current();
     let view = StateView::new(&state);
-    let outcome = evaluate(&view)?;
+    let result = evaluate(&view)?;
     let reads = view.reads();
-    Ok((outcome, reads, state.index()))
+    Ok((result, reads, state.index()))
 }
 
 #[cfg(test)]

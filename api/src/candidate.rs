@@ -44,10 +44,11 @@ pub(crate) fn after(before: &State, ops: &[TxnOp]) -> Result<State, Vec<TxnError
     if !errors.is_empty() {
         return Err(errors);
     }
+
     let after = before.with(ops, weft_host::now())?;
-    weft_policy::invariants::check_count(before, &after).map_err(|what| {
+    weft_policy::invariants::check_count(before, &after).map_err(|error| {
         let last = ops.iter().rposition(|op| matches!(subject(op), Subject::Entry(Kind::Invariant, _)));
-        vec![TxnError { op: last.unwrap_or_default(), what }]
+        vec![TxnError { op: last.unwrap_or_default(), what: error.to_string() }]
     })?;
     Ok(after)
 }
@@ -100,7 +101,10 @@ pub(crate) fn of_body(call: &Call) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, 
     if items.len() > CONFIG_OPS_MAX {
         return Err(ApiError::bad_request(format!("Too many config entries: expected at most {CONFIG_OPS_MAX}")));
     }
-    let is_operation = |item: &Value| item.as_object().is_some_and(|one| one.len() == 1 && one.contains_key("Config"));
+
+    // A plain list of entries stands for a transaction that sets each of them.
+    let is_operation =
+        |item: &Value| item.as_object().is_some_and(|fields| fields.len() == 1 && fields.contains_key("Config"));
     let is_transaction = items.iter().all(is_operation);
     let request = |mut item: Value| {
         if is_transaction {
@@ -110,19 +114,29 @@ pub(crate) fn of_body(call: &Call) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, 
         }
     };
     let requests = items.into_iter().map(request).collect::<Result<Vec<_>, _>>()?;
+
     let target = Target::of(call);
     let ops = parse_all(requests, |request| request.parse(&target));
-    if let Some(TxnError { op, what }) = ops.as_ref().err().and_then(|all| all.first()).filter(|_| !is_transaction) {
-        return Err(ApiError::bad_request(format!("Config entry {op} is invalid: {what}")));
-    }
-    for op in ops.iter().flatten() {
+    let ops = match ops {
+        Ok(ops) => ops,
+        Err(errors) => {
+            if !is_transaction && let Some(TxnError { op, what }) = errors.first() {
+                return Err(ApiError::bad_request(format!("Config entry {op} is invalid: {what}")));
+            }
+            return Ok(Err(errors));
+        }
+    };
+
+    for op in &ops {
         let subject = subject(op);
         let need = if let Subject::Entry(kind, name) = &subject {
             kind.permission(name, AccessLevel::Read)
         } else {
             Some(revisions::permission(&subject, AccessLevel::Read))
         };
-        need.map_or(Ok(()), |need| call.require(&target.state, &need))?;
+        if let Some(need) = need {
+            call.require(&target.state, &need)?;
+        }
     }
-    Ok(ops)
+    Ok(Ok(ops))
 }

@@ -64,6 +64,7 @@ impl PolicyWrite {
         if cuts && call.host.store.current().level() < REVISIONS {
             return Err(call.too_early("a cut of connections", REVISIONS));
         }
+
         written.cutting(cuts);
         let reports = call.query.has(PARAMETER);
         let wait = (reports || cuts).then(|| Wait::of(call, PARAMETER)).transpose()?;
@@ -79,6 +80,7 @@ impl PolicyWrite {
             head.headers.remove(ACCEPT_ENCODING);
         }
         let mut answer = datacenter::forward_to_primary(&self.host, primary, head, body).await?;
+
         // The indexes of the primary mean nothing here.
         answer.headers_mut().remove(SINCE);
         if answer.headers_mut().remove(CHANGE).is_none() {
@@ -88,37 +90,39 @@ impl PolicyWrite {
             self.written.committed(u64::MAX);
             return Ok(self.finish(answer).await);
         }
+
         // A client that makes several writes must not wait for the others only.
         answer.headers_mut().insert(CHANGE, HeaderValue::from(0));
         Ok(if self.reports { incomplete(answer, ChangeReport::incomplete(0)).await } else { answer })
     }
 
-    /// Names the change in the response to the write, and waits for the proxies if the request asks for it.
+    /// Completes the response to a write of policy: adds the index of the change, cuts open connections if the request
+    /// has `cut`, and waits for the proxies if it has `enforced`. A wait that times out gives 202 with a report.
     pub(crate) async fn finish(self, mut answer: Answer) -> Answer {
-        let Some(change) = self.written.change(&self.host.store.current()) else { return answer };
+        let Some(mut change) = self.written.change(&self.host.store.current()) else { return answer };
         name(&mut answer, change);
         let Some((wait, call)) = &self.wait else { return answer };
         let deadline = Instant::now() + wait.duration;
-        let mut change = change;
+
         if self.cuts() {
-            // The cut follows the new rules, so that a caller who connects again meets them.
+            // Give proxies time to get the new rules first, so that a caller who reconnects meets them.
             let has_rules = ChangeReport::of(call, change, CUT_DELAY_MAX.min(wait.duration / 2)).await.complete;
-            let state = self.host.store.current();
-            let all = Permission::Intention(ALL.into(), AccessLevel::Write);
-            let services =
-                self.written.cut_services(&state, || call.acl_filter(&state).is_ok_and(|it| it.allows(&all)));
-            drop(state);
+            let services = self.services_to_cut(call);
             let Some(index) = self.cut(call, services.clone()).await else {
                 let report = ChangeReport::incomplete(change.index);
                 return if self.reports { incomplete(answer, report).await } else { answer };
             };
+
             let Some(server) = &self.host.server else { return answer };
             for datacenter in server.datacenters.cut(change, index, services).await {
                 answer = answer.notice(&format!("the datacenter {datacenter} has not cut its connections yet"));
             }
+
+            // From here on, wait for the cut, and for the rules only if some proxy still lacks them.
             change = Change { index, since: if has_rules { index } else { change.since } };
             answer.headers_mut().insert(CUT_INDEX, HeaderValue::from(index));
         }
+
         if !self.reports {
             return answer;
         }
@@ -132,9 +136,18 @@ impl PolicyWrite {
         self.written.cuts()
     }
 
+    fn services_to_cut(&self, call: &Call) -> Vec<ServiceName> {
+        let state = self.host.store.current();
+        let write_all = Permission::Intention(ALL.into(), AccessLevel::Write);
+        self.written.cut_services(&state, || call.acl_filter(&state).is_ok_and(|filter| filter.allows(&write_all)))
+    }
+
     /// Commits the cut in this datacenter, and returns its index.
     async fn cut(&self, call: &Call, services: Vec<ServiceName>) -> Option<u64> {
-        let services = Some(services).filter(|services| !services.is_empty())?;
+        if services.is_empty() {
+            return None;
+        }
+
         let cut =
             self.host.store.propose_proven(Some(call.author()), String::new(), Command::ConnectionsCut(services), None);
         cut.await.inspect_err(|error| tracing::warn!(%error, "cannot cut connections")).ok().map(|(index, _)| index)
@@ -145,7 +158,9 @@ impl PolicyWrite {
 fn name(answer: &mut Answer, change: Change) {
     let headers = answer.headers_mut();
     headers.insert(CHANGE, HeaderValue::from(change.index));
-    headers.extend((change.since < change.index).then(|| (SINCE, HeaderValue::from(change.since))));
+    if change.since < change.index {
+        headers.insert(SINCE, HeaderValue::from(change.since));
+    }
 }
 
 /// Replaces the body of a write's response by a report that contains it.

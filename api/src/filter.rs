@@ -21,7 +21,9 @@ pub(crate) fn retain<T>(
     if let Some(RowFilter(filter, conversion)) = filter {
         elements.retain(|element| {
             row(element).is_ok_and(|mut row| {
-                conversion.iter().for_each(|conversion| conversion.rows(&mut row));
+                if let Some(conversion) = conversion {
+                    conversion.rows(&mut row);
+                }
                 filter.keep(&row)
             })
         });

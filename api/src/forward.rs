@@ -15,24 +15,28 @@ use crate::source_address::with_source;
 
 /// The REST API of a client agent.
 pub fn client_router(host: Host, servers: Arc<dyn Forward>) -> Router {
-    let most = host.agent.limits.discovery_max_stale;
+    let max_stale = host.agent.limits.discovery_max_stale;
     let local = router(host);
     Router::new(move |request| {
-        let request = with_max_stale(normalized(request), most);
+        let request = with_max_stale(normalized(request), max_stale);
         if is_local(request.uri().path()) { local.answer(request) } else { servers.pass_on(with_source(request)) }
     })
 }
 
 /// Adds the agent's `discovery_max_stale` to catalog and health reads that choose no consistency mode, so that the
 /// server applies it.
-fn with_max_stale(mut request: Request, most: Option<Duration>) -> Request {
+fn with_max_stale(mut request: Request, max_stale: Option<Duration>) -> Request {
+    let Some(max_stale) = max_stale else { return request };
     let path = request.uri().path();
     let is_discovery = ["/v1/catalog/", "/v1/health/"].iter().any(|area| path.starts_with(area));
     let query = request.uri().query().unwrap_or_default();
-    let says = |name: &&str| query.split('&').any(|pair| pair.split('=').next() == Some(*name));
-    let says_how_new = ["stale", "consistent", "leader", "cached", "max_stale"].iter().any(says);
-    let Some(most) = most.filter(|_| is_discovery && !says_how_new) else { return request };
-    let more = format!("max_stale={}", GoDuration(most));
+    let has_parameter = |name: &&str| query.split('&').any(|pair| pair.split('=').next() == Some(*name));
+    let chooses_consistency = ["stale", "consistent", "leader", "cached", "max_stale"].iter().any(has_parameter);
+    if !is_discovery || chooses_consistency {
+        return request;
+    }
+
+    let more = format!("max_stale={}", GoDuration(max_stale));
     let target = if query.is_empty() { format!("{path}?{more}") } else { format!("{path}?{query}&{more}") };
     if let Ok(target) = target.parse() {
         *request.uri_mut() = target;

@@ -56,13 +56,14 @@ fn raft(stats: &RaftStats) -> Vec<Gauge> {
     gauges
 }
 
+/// The gauges that count the objects in the replicated state, and the time until the active CA root expires.
 fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {
     let view = StateView::untracked(state);
-    let within = |labels: Labels| {
-        let mut labels = labels;
+    let within = |mut labels: Labels| {
         labels.push(("datacenter", datacenter.to_owned()));
         labels
     };
+
     let usage = count_usage(&view);
     let mut gauges = vec![
         Gauge::count("state.nodes", within(vec![]), usage.nodes),
@@ -78,10 +79,12 @@ fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {
         let entries = view.config_entries(row.kind).len();
         gauges.push(Gauge::count("state.config_entries", within(vec![("kind", row.name.to_owned())]), entries));
     }
+
     let lacks_rules = |(_, service): &(_, &Service)| transparent::fault_of_rules(service).is_some();
     gauges.push(Gauge::count("mesh.missing_rules", within(vec![]), view.registrations().filter(lacks_rules).count()));
     let timed = view.sessions().iter().filter(|session| session.value.ttl.is_some()).count();
     gauges.push(Gauge::count("session_ttl.active", vec![], timed));
+
     let root = view.ca().and_then(|ca| ca.value.roots.iter().find(|root| root.active).map(|root| root.not_after));
     gauges.extend(root.map(|root| Gauge { name: "mesh.active-root-ca.expiry", labels: vec![], value: left(root) }));
     gauges

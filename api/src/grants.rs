@@ -24,12 +24,15 @@ const EVENT: &str = "weft:grant";
 
 /// Gives the document of a grant the end that the parameter `for` asks for, rounded up to a whole second.
 pub(crate) fn with_end(call: &Call, mut document: Value) -> Result<Value, ApiError> {
-    let (Some(text), Some(fields)) = (call.query.get("for"), document.as_object_mut()) else { return Ok(document) };
+    let Some(text) = call.query.get("for") else { return Ok(document) };
+    let Some(fields) = document.as_object_mut() else { return Ok(document) };
+
     let invalid = |expected| ApiError::bad_request(format!("for {text:?} is invalid: expected {expected}"));
     let field = |name| fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value);
     if field("kind").is_none_or(|kind| kind != Kind::Grant.as_str()) || field("until").is_some() {
         return Err(invalid("an entry of the kind grant without Until"));
     }
+
     let duration = GoDuration::parse(text).ok().filter(|duration| duration.0.as_secs() > 0);
     let end = weft_host::now().plus(duration.ok_or_else(|| invalid("a duration of at least 1s, such as 2h"))?.0);
     fields.insert("Until".to_owned(), rfc3339(end.plus(Duration::from_nanos(999_999_999))).into());
@@ -57,18 +60,21 @@ pub(crate) fn reason(command: &Command) -> Option<&str> {
     entry.document::<Grant>().map(|grant| grant.reason.as_str())
 }
 
-/// After a write of policy to these topics: announces its grants, and names those that come before its intentions.
+/// Follows up a write of policy to `topics`. Each new or changed grant is logged and announced by a user event, and the
+/// response gets notices about the grants that override the written intentions or an invariant.
 pub(crate) async fn review(call: &Call, before: &State, topics: &[Topic]) {
     let after = call.host.store.current();
-    let written = note(call, (before, &after), topics);
+    let written = note(call, before, &after, topics);
     if written.is_empty() {
         return;
     }
+
     let default = call.host.mesh.scope().default_policy;
     let invariants = Queue::Invariants.run(|| prove::exceptions(before, &after, default)).await;
     for name in &invariants {
         call.notices.note(Notice::new(format!("invariant {name}"), "the grant is an exception to it until its end"));
     }
+
     for Grant { name, from, to, until, reason, .. } in written {
         tracing::warn!(
             grant = name,
@@ -80,37 +86,42 @@ pub(crate) async fn review(call: &Call, before: &State, topics: &[Topic]) {
             ?invariants,
             "access granted"
         );
-        let (node_filter, service_filter, tag_filter) = Default::default();
-        let payload = name.bytes().take(UserEvent::SIZE_MAX - EVENT.len()).collect();
-        let event = UserEvent {
-            id: Uuid::new_v4(),
-            name: EVENT.to_owned(),
-            payload,
-            node_filter,
-            service_filter,
-            tag_filter,
-            time: 0,
-        };
-        if let Err(error) = call.host.store.propose(Command::EventFire(Box::new(event))).await {
+        if let Err(error) = call.host.store.propose(announcement(name)).await {
             tracing::warn!(grant = name, %error, "cannot fire the event of a grant");
         }
     }
 }
 
+/// The command that fires the user event for the grant with this name.
+fn announcement(name: &str) -> Command {
+    Command::EventFire(Box::new(UserEvent {
+        id: Uuid::new_v4(),
+        name: EVENT.to_owned(),
+        payload: name.bytes().take(UserEvent::SIZE_MAX - EVENT.len()).collect(),
+        node_filter: String::new(),
+        service_filter: String::new(),
+        tag_filter: String::new(),
+        time: 0,
+    }))
+}
+
 /// Adds the notices about grants, and returns those that the write has created or changed.
-fn note<'a>(call: &Call, (before, after): (&State, &'a State), topics: &[Topic]) -> Vec<&'a Grant> {
+fn note<'a>(call: &Call, before: &State, after: &'a State, topics: &[Topic]) -> Vec<&'a Grant> {
     let before = StateView::untracked(before);
     let view = StateView::untracked(after);
     let mut written = Vec::new();
     let allows = |need: Permission| call.acl_filter(after).is_ok_and(|filter| filter.allows(&need));
     let destinations: Vec<_> = topics.iter().filter_map(crate::written_policy::guarded_service).collect();
+
     for grant in view.documents::<Grant>().filter(|grant| destinations.iter().any(|name| name.covers(&grant.to))) {
         let Grant { name, from, to, until, .. } = grant;
         if topics.contains(&Topic::ConfigEntry(Kind::Grant, name.clone())) {
             let calls = Calls { from: from.clone(), to: to.clone(), ..Calls::default() };
             let may_see = |name: &ServiceName| allows(access::service(name, AccessLevel::Read));
-            prove::unknown_names(&view, &calls, &may_see).into_iter().for_each(|notice| call.notices.note(notice));
-            written.extend((before.document(name) != Some(grant)).then_some(grant));
+            call.notices.extend(prove::unknown_names(&view, &calls, &may_see));
+            if before.document(name) != Some(grant) {
+                written.push(grant);
+            }
         } else if Kind::Grant.permission(name, AccessLevel::Read).is_none_or(allows) {
             call.notices
                 .note(Notice::new(format!("grant {name}"), format!("still allows {from} => {to}, until {until}")));

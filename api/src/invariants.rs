@@ -35,7 +35,8 @@ pub(crate) fn check_overrides(state: &State, names: &[&str]) -> Result<(), ApiEr
     // A write that has deleted its invariant may be sent again.
     let is_known = |name: &str| {
         let subject = Subject::Entry(Kind::Invariant, name.to_owned());
-        state.setting(&subject).is_some() || state.revisions().any(|one| one.subjects().any(|known| *known == subject))
+        state.setting(&subject).is_some()
+            || state.revisions().any(|revision| revision.subjects().any(|known| *known == subject))
     };
     if let Some(name) = names.iter().find(|name| !is_known(name)) {
         return Err(ApiError::bad_request(format!("Invalid ?override: no invariant has the name {name:?}")));
@@ -64,7 +65,7 @@ impl Call {
         let default = self.host.mesh.scope().default_policy;
         let breaches = prove_for_read(|| prove::breaches(before, after, default)).await?;
         let acl_filter = self.acl_filter(before)?;
-        refuse((before, after), &breaches, &overrides, &|need| acl_filter.allows(need))
+        refuse(before, after, &breaches, &overrides, &|need| acl_filter.allows(need))
             .map_err(|error| ProposeError::from(error).into())
     }
 
@@ -75,11 +76,12 @@ impl Call {
         overrides: Vec<&str>,
     ) -> Result<(u64, Reply), ProposeError> {
         let Host { store, mesh, provers, .. } = &*self.host;
-        let note = crate::grants::reason(&command).filter(|_| self.note.is_empty()).unwrap_or(&self.note);
+        let note = if self.note.is_empty() { crate::grants::reason(&command).unwrap_or_default() } else { &self.note };
         let note = match overrides.as_slice() {
             [] => note.to_owned(),
             names => cut(format!("[overrides {}] {note}", names.join(", ")).trim_end()),
         };
+
         let allows = |need: &Permission| self.acl_filter(&store.current()).is_ok_and(|filter| filter.allows(need));
         let write = ProvenWrite { command, author: Some(self.author()), note, overrides, allows: &allows };
         provers.propose(store, mesh.scope().default_policy, write).await

@@ -34,6 +34,7 @@ fn place(error: &serde_json::Error, bytes: &[u8]) -> String {
     if is_file { format!(" (line {}, column {})", error.line(), error.column()) } else { String::new() }
 }
 
+/// Translates an error of `serde_json` into the text that Go's decoder has for the same mistake.
 fn go_text(error: &serde_json::Error, bytes: &[u8]) -> String {
     let text = error.to_string();
     // serde_json appends the position to its error texts, Go does not.
@@ -43,6 +44,7 @@ fn go_text(error: &serde_json::Error, bytes: &[u8]) -> String {
         Category::Data => return what.to_owned(),
         Category::Syntax | Category::Io => {}
     }
+
     let context = match what {
         "key must be a string" | "trailing comma" => "looking for beginning of object key string",
         "expected `:`" => "after object key",
@@ -55,6 +57,7 @@ fn go_text(error: &serde_json::Error, bytes: &[u8]) -> String {
         "expected value" | "expected ident" => "looking for beginning of value",
         other => return format!("invalid JSON: {other}"),
     };
+
     match character(error, bytes) {
         Some(found) => format!("invalid character {found} {context}"),
         None => format!("invalid JSON {context}"),

@@ -51,6 +51,7 @@ pub(crate) async fn put(
     send::<bool>(call, datacenter, Request::put(path), Body::from(document.to_string())).await.map(drop)
 }
 
+/// Sends a request with the client's token to another datacenter, and decodes its JSON response within [`ANSWER_MAX`].
 async fn send<T: DeserializeOwned>(
     call: &Call,
     datacenter: &Datacenter,
@@ -61,6 +62,7 @@ async fn send<T: DeserializeOwned>(
     token.set_sensitive(true);
     let request = head.header("x-consul-token", token).body(body);
     let request = request.map_err(|error| error.to_string())?;
+
     let response =
         call.host.server().map_err(|error| error.to_string())?.datacenters.pass_on(datacenter.as_str(), request);
     let reading = async {
@@ -69,6 +71,7 @@ async fn send<T: DeserializeOwned>(
     };
     let read = tokio::time::timeout(ANSWER_MAX, reading).await;
     let (status, body) = read.map_err(|_| format!("no answer within {ANSWER_MAX:?}"))??;
+
     let text = || String::from_utf8_lossy(&body).trim().chars().take(ERROR_MAX).collect::<String>();
     match status {
         StatusCode::OK => weft_codec::json::from_slice(&body).map_err(|error| error.to_string()),
@@ -84,6 +87,7 @@ fn check_token(call: &Call, datacenter: &Datacenter) -> Result<(), String> {
     if !state.other_members().contains(datacenter) {
         return Err("it is not in the federation of this datacenter".to_owned());
     }
+
     let is_local = call.host.access.enabled()
         && match call.bearer(&state).map_err(|error| error.text)?.name {
             BearerName::Recovery => true,

@@ -58,7 +58,8 @@ impl Offline {
     pub fn new(datacenter: Datacenter, default_policy: DefaultPolicy) -> Self {
         let commands =
             [Command::Level(feature::LEVEL), Command::DefaultPolicySet { policy: default_policy, cas: None }];
-        let state = commands.into_iter().fold(State::default(), |state, one| state.after(one, weft_host::now()).state);
+        let state =
+            commands.into_iter().fold(State::default(), |state, command| state.after(command, weft_host::now()).state);
         let mesh = Mesh::new(Scope { datacenter, default_policy, unsealer: None, dns_domains: Vec::new() });
         Self { state: Arc::new(state), mesh, has_base: false }
     }
@@ -75,11 +76,15 @@ impl Offline {
     #[must_use]
     pub fn entries(&self) -> BTreeMap<String, Value> {
         let view = StateView::untracked(&self.state);
-        let all = KINDS.iter().flat_map(|row| view.config_entries(row.kind));
-        all.map(|one| {
-            (format!("{}/{}", one.value.kind().as_str(), one.value.name()), entry_value(&one).unwrap_or_default())
-        })
-        .collect()
+        let entries = KINDS.iter().flat_map(|row| view.config_entries(row.kind));
+        entries
+            .map(|entry| {
+                (
+                    format!("{}/{}", entry.value.kind().as_str(), entry.value.name()),
+                    entry_value(&entry).unwrap_or_default(),
+                )
+            })
+            .collect()
     }
 
     /// The answer to a dry run, without proxies and authors.
@@ -90,11 +95,12 @@ impl Offline {
         let after = self.after(requests)?;
         let default = self.mesh.scope().default_policy;
         invariants::check_overrides(&self.state, overrides)?;
-        let broken = weft_policy::invariants::refusals((&self.state, &after), default, &|_| true);
+        let broken = weft_policy::invariants::refusals(&self.state, &after, default, &|_| true);
         if let Some((_, reason)) = broken.into_iter().find(|(name, _)| !overrides.contains(&name.as_str())) {
             return Err(Refusal::Request(reason));
         }
-        let mut plan = plan::of_policy((&self.state, &after), self.mesh.scope(), &|_| true, &|_| true);
+
+        let mut plan = plan::of_policy(&self.state, &after, self.mesh.scope(), &|_| true, &|_| true);
         plan.changes.iter_mut().for_each(|change| change.overwrites.clear());
         Ok(plan)
     }

@@ -71,12 +71,13 @@ impl QueryOptions {
     }
 
     /// Applies the configured `discovery_max_stale` if the request chooses no consistency mode.
-    pub(crate) fn with_max_stale(self, query: &Query, most: Option<Duration>) -> Self {
-        let says_nothing = !["stale", "consistent", "leader", "cached", "max_stale"].iter().any(|name| query.has(name));
-        match most.filter(|_| says_nothing) {
-            Some(most) => Self { consistency: Consistency::Stale, max_stale: Some(most), ..self },
-            None => self,
+    pub(crate) fn with_max_stale(self, query: &Query, max_stale: Option<Duration>) -> Self {
+        let chooses_consistency =
+            ["stale", "consistent", "leader", "cached", "max_stale"].iter().any(|name| query.has(name));
+        if max_stale.is_none() || chooses_consistency {
+            return self;
         }
+        Self { consistency: Consistency::Stale, max_stale, ..self }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The way of a write from its handler to the log, with the notices about it.
+//! Takes a write from its handler to the Raft log, and collects the notices about it.
 
 use std::time::Instant;
 
@@ -26,19 +26,12 @@ impl Call {
     /// Proposes a command and waits until this agent has applied it. If the primary datacenter owns what the command
     /// writes, that answers the request instead.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, ApiError> {
-        if let Some(policy) = &self.policy {
-            policy.proposing(&command)?;
-        }
-        if self.host.store.current().is_for_primary(&command)
-            && !mutant::active(Mutant::CopyAcceptsWrites)
-            && !datacenter::is_never_forwarded(&command)
-        {
-            self.require_primary()?;
-        }
-        let command = sealing::seal(&self.host.agent.sealing_keys, &self.host.store.current(), command)
-            .map_err(|error| ApiError::failed(error.to_string()))?;
+        let command = self.prepare(command)?;
         let area = metrics::area(&command);
         let begun = Instant::now();
+
+        // The proposal consumes the command, so first record what the notices will need. Only a write of policy has
+        // topics, and keeps the state `before` it.
         let subjects = write_notices::subjects(&command);
         let topics = written_policy::topics(&command);
         let before = (!topics.is_empty()).then(|| self.host.store.current());
@@ -47,18 +40,15 @@ impl Call {
         }
         let before_query = side_effects::changes_query(&command).then(|| self.host.store.current());
         let config_operations = side_effects::config_operations(&command);
+
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
-        let outcome = self.propose_proven(command, self.overrides()?).await;
+        let result = self.propose_proven(command, self.overrides()?).await;
         self.host.metrics.write(area, begun.elapsed());
-        if let (Some(span), Ok((index, _))) = (span, &outcome) {
+        if let (Some(span), Ok((index, _))) = (span, &result) {
             span.applied(*index);
         }
-        if let (Some(policy), Ok((index, reply))) = (&self.policy, &outcome)
-            && write_notices::took_effect(reply)
-        {
-            policy.committed(*index);
-        }
-        let (index, reply) = match outcome {
+
+        let (index, reply) = match result {
             Ok(committed) => committed,
             Err(ProposeError::TooEarly { feature, level }) => return Err(self.too_early(feature, level)),
             Err(error @ ProposeError::Refused(weft_model::ApplyError::Refused(_))) => {
@@ -68,21 +58,27 @@ impl Call {
             }
             Err(error) => return Err(error.into()),
         };
+
+        let took_effect = write_notices::took_effect(&reply);
+        if took_effect && let Some(policy) = &self.policy {
+            policy.committed(index);
+        }
+
+        // Collect the notices for the response. The rare steps are boxed to keep the future of every write small.
         if let Reply::Txn(Err(errors)) = &reply {
             Box::pin(side_effects::note_conflicts(self, &config_operations, errors)).await;
         }
         if let Some(before) = before_query {
             Box::pin(side_effects::note_of_queries(self, &before)).await;
         }
-        if !subjects.is_empty() && write_notices::took_effect(&reply) {
+        if took_effect && !subjects.is_empty() {
             pool::run(write_notices::queue(self, &subjects), || write_notices::add(self, &subjects)).await;
         }
-        if let Some(before) = before.filter(|_| write_notices::took_effect(&reply)) {
+        if let Some(before) = before
+            && took_effect
+        {
             Box::pin(side_effects::note_of_entries(self, &before, index)).await;
-            if topics
-                .iter()
-                .any(|topic| matches!(topic, Topic::ConfigEntry(Kind::ProxyDefaults | Kind::ClusterDefaults, _)))
-            {
+            if topics.iter().any(holds_settings) {
                 self.notices.extend(lost_protections(&before, &self.host.store.current()));
             }
             Box::pin(crate::grants::review(self, &before, &topics)).await;
@@ -90,4 +86,25 @@ impl Call {
         }
         Ok(reply)
     }
+
+    /// Checks that this datacenter may write a command, and encrypts the secrets in it.
+    fn prepare(&self, command: Command) -> Result<Command, ApiError> {
+        if let Some(policy) = &self.policy {
+            policy.proposing(&command)?;
+        }
+        if self.host.store.current().is_for_primary(&command)
+            && !mutant::active(Mutant::CopyAcceptsWrites)
+            && !datacenter::is_never_forwarded(&command)
+        {
+            self.require_primary()?;
+        }
+
+        sealing::seal(&self.host.agent.sealing_keys, &self.host.store.current(), command)
+            .map_err(|error| ApiError::failed(error.to_string()))
+    }
+}
+
+/// Whether a topic is one of the config entries that can turn a protection off for the whole mesh.
+fn holds_settings(topic: &Topic) -> bool {
+    matches!(topic, Topic::ConfigEntry(Kind::ProxyDefaults | Kind::ClusterDefaults, _))
 }

@@ -59,6 +59,7 @@ impl ResponseCache {
         if !route.shared || (call.node.is_some() && call.query.has("near")) {
             return view(call, state);
         }
+
         let bearer = call.host.access.enabled().then(|| call.bearer(state.state())).transpose()?;
         let authorizer = bearer.map(|bearer| bearer.authorizer);
         let key = CacheKey {
@@ -69,22 +70,28 @@ impl ResponseCache {
             layout: call.layout,
             authorizer: authorizer.as_ref().map(|authorizer| Arc::as_ptr(authorizer).addr()),
         };
-        let mut uncached = None;
-        let found = self.0.read(state, &key, |state| {
+
+        // On a miss, compute the response. An error or an oversized response is remembered as `None`.
+        let mut too_large = None;
+        let entry = self.0.read(state, &key, |state| {
             let answer = view(call, state).ok()?.encode(call.layout)?;
             let filtered = call.authorization.is_filtered();
             if answer.len() > MAX_BYTES {
-                uncached = Some(answer);
+                too_large = Some(answer);
                 return None;
             }
             Some(CachedAnswer { answer, filtered, _authorizer: authorizer.clone() })
         });
-        match &found.value {
+
+        match &entry.value {
             Some(cached) => {
                 call.authorization.restore(cached.filtered);
                 Ok(cached.answer.to_answer())
             }
-            None => uncached.map_or_else(|| view(call, state), |answer| Ok(answer.to_answer())),
+            None => match too_large {
+                Some(answer) => Ok(answer.to_answer()),
+                None => view(call, state),
+            },
         }
     }
 }

@@ -402,7 +402,7 @@ impl Route {
         let filter = call.query.text("filter");
         let rows = self.scans.and_then(|scans| match scans {
             Scans::Keys => (query.has("recurse") || query.has("keys")).then_some(Rows::Keys(&call.rest)),
-            _ if !query.text("peer").is_empty() && self.params.iter().any(|it| it.name == "peer") => {
+            _ if !query.text("peer").is_empty() && self.params.iter().any(|parameter| parameter.name == "peer") => {
                 Some(Rows::Imported)
             }
             Scans::All(rows) => Some(rows),

@@ -12,6 +12,7 @@ use futures::FutureExt as _;
 use http::header::{
     ACCEPT_ENCODING, ALLOW, CONTENT_LENGTH, HeaderName, HeaderValue, LOCATION, VARY, X_CONTENT_TYPE_OPTIONS,
 };
+use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode, Uri};
 use tower::Service as _;
 use tower_http::CompressionLevel;
@@ -37,7 +38,6 @@ use crate::consistency::Freshness;
 use crate::enforced::PolicyWrite;
 use crate::error::ApiError;
 use crate::namespace::Scope;
-use crate::notice::Notices;
 use crate::options::{self, QueryOptions};
 use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
@@ -77,12 +77,14 @@ async fn serve_request(paths: Arc<Paths>, host: Arc<Host>, request: Request) -> 
     let request = normalized(request);
     let path = request.uri().path();
     let query = request.uri().query();
-    let mut response = match (has_dots(path).then(|| clean(path)).flatten(), paths.find(path)) {
+    let without_dots = if has_dots(path) { clean(path) } else { None };
+    let mut response = match (without_dots, paths.find(path)) {
         (Some(clean), _) => redirect(&clean, query),
         (None, Some(Target::Routes(pattern))) => handle(Arc::clone(&host), pattern, request).await,
         (None, Some(Target::Folder(folder))) => redirect(folder, query),
         (None, None) => unknown_path(&request),
     };
+
     let headers = response.headers_mut();
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -159,6 +161,7 @@ impl Paths {
                 });
             }
         }
+
         for fixed in routes().map(Route::fixed) {
             if let Some(folder) = fixed.strip_suffix('/') {
                 targets.entry(folder).or_insert(Target::Folder(fixed));
@@ -167,6 +170,7 @@ impl Paths {
         Self { longest: targets.keys().map(|path| path.len()).max().unwrap_or(0), targets }
     }
 
+    /// The target for exactly this path, or else for its longest prefix that ends with a slash.
     fn find(&self, path: &str) -> Option<&Target> {
         let start = &path.as_bytes()[..path.len().min(self.longest)];
         let slashes = start.iter().enumerate().rev().filter(|(_, byte)| **byte == b'/');
@@ -174,17 +178,21 @@ impl Paths {
     }
 }
 
+/// Picks the route for a request, and answers it here or in another datacenter, with metrics and a trace span.
 async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Response {
     let query = match Query::parse(request.uri().query().unwrap_or_default()) {
         Ok(query) => query,
         Err(refusal) => return refusal.into(),
     };
     let layout = if host.agent.dev_mode || query.has("pretty") { Layout::Pretty } else { Layout::Compact };
+
+    // A path with `//` is redirected, unless the route takes names that may contain it.
     let redirect = redirect_to_clean(request.uri());
     let fitting = pattern.endpoint_of(&request).filter(|known| redirect.is_none() || known.route.takes_any_name());
     let Some(&Endpoint { route, ref timer, .. }) = fitting else {
         return redirect.unwrap_or_else(|| pattern.other_method(&request).into_response(layout));
     };
+
     let begun = Instant::now();
     let span = host.metrics.spans.of_request(request.headers_mut(), || {
         let is_blocking = route.options == Options::Blocking && query.has("index");
@@ -193,31 +201,39 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     if let Some(span) = &span {
         request.extensions_mut().insert(span.as_parent());
     }
-    let end = |response: Response| {
+    let end_span = |response: Response| {
         if let Some(span) = span {
             span.answered(response.status().as_u16());
         }
         response
     };
+
     if let Some(datacenter) = datacenter::elsewhere(&host, route, &query, request.extensions()) {
         let response = datacenter::forward(&host, &datacenter, request, layout).await;
         timer.record(begun.elapsed());
-        return end(response);
+        return end_span(response);
     }
+
     let takes_gzip = takes_gzip(request.headers());
-    let outcome = run(host, route, pattern, query, layout, request).await;
+    let result = run(host, route, pattern, query, layout, request).await;
     timer.record(begun.elapsed());
-    let mut answer = outcome.unwrap_or_else(Answer::from);
+    let mut answer = result.unwrap_or_else(Answer::from);
     if takes_gzip && answer.rendered_len() > POOLED_GZIP_BYTES {
         answer = Queue::Compression.run(|| answer.gzipped()).await;
     }
+
     // If a read with an unclean path returns 404 or 403, the client may have meant the cleaned path. Writes are not
     // redirected, because clients drop the body.
-    let moves = route.verb == Verb::Get && matches!(answer.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN);
-    end(redirect.filter(|_| moves).unwrap_or_else(|| answer.into_response(layout)))
+    let may_mean_clean_path =
+        route.verb == Verb::Get && matches!(answer.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN);
+    match redirect {
+        Some(redirect) if may_mean_clean_path => end_span(redirect),
+        _ => end_span(answer.into_response(layout)),
+    }
 }
 
 impl Pattern {
+    /// The route with the request's method and suffix, preferably one with as many parameters as the path has.
     fn endpoint_of(&self, request: &Request) -> Option<&Endpoint> {
         let rest = request.uri().path().strip_prefix(self.fixed).unwrap_or_default();
         let parameters = if rest.contains('/') { 2 } else { 1 };
@@ -258,69 +274,34 @@ fn request_id(headers: &HeaderMap) -> Result<Option<Uuid>, ApiError> {
     id.map(Some).ok_or_else(|| ApiError::bad_request("Invalid X-Weft-Request-Id header: expected a UUID"))
 }
 
+/// Takes a request through all steps around its handler: parsing, reading the body, ACLs, forwarding to the primary
+/// datacenter, and waiting until proxies enforce a write of policy.
 async fn run(
     host: Arc<Host>,
     route: &'static Route,
     pattern: &Pattern,
-    mut query: Query,
+    query: Query,
     layout: Layout,
     request: Request,
 ) -> Outcome {
     let (head, content) = request.into_parts();
-    let scope = Scope::of(route.namespaces, route.verb == Verb::Get, &query, &head.headers)?;
-    datacenter::check_caller(route, &head.extensions)?;
-    let rest = head.uri.path().strip_prefix(pattern.fixed).unwrap_or_default();
-    let may_move = clean(head.uri.path()).is_some();
-    let rest = unescape(rest.strip_suffix(route.suffix()).unwrap_or(rest), Plus::IsItself)?;
-    let options = query_options(route, &query, &head.headers, &host.agent.limits)?;
-    let caller = head.extensions.get::<Caller>().map(|caller| caller.0);
-    let node = head.extensions.get::<OnBehalf>().map(|agent| agent.node.clone());
-    let request_id = request_id(&head.headers)?;
-    let note = author::note(route, &query, &head.headers);
-    let token = access::of_request(&query, &head.headers);
-    let path = route.path;
-    let authorization = Arc::default();
-    let notices = Arc::<Notices>::default();
-    let accept = Accept::of(&head.headers);
-    let body = Bytes::new();
-    let collected = Arc::clone(&notices);
-    let rest = scope.qualify_path(route.path, &host, rest);
-    for (name, named) in route.params.iter().filter_map(|it| Some((it.name, it.names?))) {
-        scope.qualify_parameter(&mut query, name, named);
-    }
-    let mut call = Call {
-        host: as_of::host(host, route, &query),
-        rest,
-        query,
-        scope,
-        namespaces: route.namespaces,
-        may_move,
-        options,
-        body,
-        accept,
-        caller,
-        stated_source: source_address::stated_source(&head.headers),
-        node,
-        request_id,
-        note,
-        token,
-        path,
-        layout,
-        authorization,
-        notices,
-        policy: route.policy.then(Arc::default),
-        span: head.extensions.get::<TraceParent>().copied(),
-    };
+    let mut call = parse_head(host, route, pattern, query, layout, &head)?;
+
+    // The handler consumes the call, so keep what is needed afterwards.
+    let notices = Arc::clone(&call.notices);
+    let authorization = Arc::clone(&call.authorization);
+
+    // An upload streams its body to the handler, so its permissions are checked before any of it is read.
     if let Run::Upload(task) = route.run {
         call.check_datacenter(call.query.text("dc"))?;
-        // Check permissions before the body is read.
         access::await_current_state(route, &call).await?;
         access::authorize(route, &call, &call.host.store.current())?;
-        let enabled = call.host.access.enabled();
-        let authorization = Arc::clone(&call.authorization);
-        let outcome = complete(task(call, content)).await;
-        return access::verify_authorized(enabled, &authorization, outcome).map(|answer| collected.add_headers(answer));
+        let acls_enabled = call.host.access.enabled();
+        let result = complete(task(call, content)).await;
+        return access::verify_authorized(acls_enabled, &authorization, result)
+            .map(|answer| notices.add_headers(answer));
     }
+
     if route.body != Payload::Nothing {
         let limit = body::Limit { bytes: route.body_max.bytes(&call.host.agent.limits), patience: BODY_PATIENCE };
         call.body = body::read(content, declared_length(&head.headers), limit).await?;
@@ -331,20 +312,23 @@ async fn run(
     if let Some(datacenter) = datacenter::in_body(route, &call, &head.extensions) {
         return Ok(datacenter::forward_again(&call.host, datacenter.as_str(), head, call.body).await);
     }
+
     access::await_current_state(route, &call).await?;
-    let enabled = call.host.access.enabled();
-    let authorization = Arc::clone(&call.authorization);
+    let acls_enabled = call.host.access.enabled();
     let host = Arc::clone(&call.host);
     let body = call.body.clone();
     let write = PolicyWrite::of(&call)?;
     let conversion = call.conversion();
-    let mut outcome = answer(route, &pattern.shared, call).await;
+
+    let mut result = answer(route, &pattern.shared, call).await;
     if let Some(conversion) = conversion {
-        let queue =
-            outcome.as_ref().is_ok_and(|it| it.rendered_len() > POOLED_CONVERSION_BYTES).then_some(Queue::Compression);
-        outcome = pool::run(queue, || Ok(outcome?.edited(layout, |value| conversion.response(value)))).await;
+        let is_large = result.as_ref().is_ok_and(|answer| answer.rendered_len() > POOLED_CONVERSION_BYTES);
+        let queue = is_large.then_some(Queue::Compression);
+        result = pool::run(queue, || Ok(result?.edited(layout, |value| conversion.response(value)))).await;
     }
-    if let Some(primary) = outcome.as_ref().err().and_then(ApiError::primary).map(str::to_owned) {
+
+    // The handler has found that the primary datacenter owns the data, so the request is repeated there.
+    if let Some(primary) = result.as_ref().err().and_then(ApiError::primary).map(str::to_owned) {
         return match write {
             Some(write) if write.cuts() => {
                 complete(Box::pin(async move { write.forward(&primary, head, body).await })).await
@@ -353,19 +337,74 @@ async fn run(
             None => datacenter::forward_to_primary(&host, &primary, head, body).await,
         };
     }
-    let answer = match access::verify_authorized(enabled, &authorization, outcome) {
-        Ok(answer) => collected.add_headers(answer),
+
+    let answer = match access::verify_authorized(acls_enabled, &authorization, result) {
+        Ok(answer) => notices.add_headers(answer),
         // The notices of a refused write name the entries that conflict with it.
-        Err(error) if route.policy => return Ok(collected.add_headers(error.into())),
+        Err(error) if route.policy => return Ok(notices.add_headers(error.into())),
         Err(error) => return Err(error),
     };
     match write {
+        // A requested cut of connections must follow the write even if the client disconnects.
         Some(write) if write.cuts() => complete(Box::pin(async { Ok(write.finish(answer).await) })).await,
         Some(write) => Ok(write.finish(answer).await),
         None => Ok(answer),
     }
 }
 
+/// Validates the path, query and headers of a request, and builds the handler's input without its body.
+fn parse_head(
+    host: Arc<Host>,
+    route: &'static Route,
+    pattern: &Pattern,
+    mut query: Query,
+    layout: Layout,
+    head: &Parts,
+) -> Result<Call, ApiError> {
+    let scope = Scope::of(route.namespaces, route.verb == Verb::Get, &query, &head.headers)?;
+    datacenter::check_caller(route, &head.extensions)?;
+    let rest = head.uri.path().strip_prefix(pattern.fixed).unwrap_or_default();
+    let rest = unescape(rest.strip_suffix(route.suffix()).unwrap_or(rest), Plus::IsItself)?;
+    let options = query_options(route, &query, &head.headers, &host.agent.limits)?;
+    let request_id = request_id(&head.headers)?;
+    let note = author::note(route, &query, &head.headers);
+    let token = access::of_request(&query, &head.headers);
+
+    // Handlers see only full names, so add the request's namespace to those in the path and the query.
+    let rest = scope.qualify_path(route.path, &host, rest);
+    for parameter in route.params.iter() {
+        if let Some(named) = parameter.names {
+            scope.qualify_parameter(&mut query, parameter.name, named);
+        }
+    }
+
+    Ok(Call {
+        host: as_of::host(host, route, &query),
+        rest,
+        query,
+        scope,
+        namespaces: route.namespaces,
+        may_move: clean(head.uri.path()).is_some(),
+        options,
+        body: Bytes::new(),
+        accept: Accept::of(&head.headers),
+        caller: head.extensions.get::<Caller>().map(|caller| caller.0),
+        stated_source: source_address::stated_source(&head.headers),
+        node: head.extensions.get::<OnBehalf>().map(|agent| agent.node.clone()),
+        request_id,
+        note,
+        token,
+        path: route.path,
+        layout,
+        authorization: Arc::default(),
+        notices: Arc::default(),
+        policy: route.policy.then(Arc::default),
+        span: head.extensions.get::<TraceParent>().copied(),
+    })
+}
+
+/// Checks the route's permission and runs its handler: a read that can block, a read that cannot, or an async task.
+/// Costly handlers run in the worker pool, where their JSON is encoded too.
 async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Outcome {
     match route.run {
         Run::Read(view) => read(route, shared, &call, view).await,
@@ -373,6 +412,7 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Ou
             if route.options == Options::Datacenter {
                 Freshness::reach(&*call.host.cluster, &call.options).await?;
             }
+
             let evaluate = |state: &StateView<'_>| {
                 access::authorize(route, &call, state.state())?;
                 as_of::evaluate(route, &call, state, |state| view(&call, state))
@@ -383,15 +423,18 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Ou
         }
         Run::Act(task) => {
             access::authorize(route, &call, &call.host.store.current())?;
+
             let queue = route.queue(&call);
             let layout = call.layout;
             let mut task = task(call);
             if let Some(queue) = queue {
                 task = Box::pin(queue.drive(async move { Ok(task.await?.rendered(layout)) }));
             }
+
             // Blocking reads are dropped when the client disconnects; writes run to completion.
             if route.verb == Verb::Get { task.await } else { complete(task).await }
         }
+        // `run` has handled uploads already.
         Run::Upload(_) => Err(ApiError::failed("internal error")),
     }
 }
@@ -421,24 +464,28 @@ fn declared_length(headers: &HeaderMap) -> Option<u64> {
 async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) -> Outcome {
     let cluster = &*call.host.cluster;
     let fresh = Freshness::reach(cluster, &call.options).await?;
+
     let store = &call.host.store;
-    let asked = call.options.index;
+    let known_index = call.options.index;
     let evaluate = |state: &StateView<'_>| {
         access::authorize(route, call, state.state())?;
         as_of::evaluate(route, call, state, |state| shared.answer(route, call, state, view))
     };
-    let (answer, reads) = if asked == 0 {
+
+    let (answer, reads) = if known_index == 0 {
         let look = || blocking::once(store, evaluate).map(|(answer, reads)| (answer.rendered(call.layout), reads));
         pool::run(route.queue(call), look).await?
     } else {
+        // Block until the result is newer than the index that the client has. A redirect need not wait.
         let deadline = blocking::deadline(call.options.wait);
-        let moves = |answer: &Answer| call.may_move && answer.status == StatusCode::NOT_FOUND;
+        let is_redirected = |answer: &Answer| call.may_move && answer.status == StatusCode::NOT_FOUND;
         let conclude = |answer: Answer, reads: &Reads, expired| {
-            (expired || reads.changed_at > asked || moves(&answer)).then(|| answer.rendered(call.layout))
+            (expired || reads.changed_at > known_index || is_redirected(&answer)).then(|| answer.rendered(call.layout))
         };
         blocking::until_concluded(store, deadline, || route.queue(call), evaluate, conclude).await?
     };
-    let contact = fresh.contact(cluster, asked != 0);
+
+    let contact = fresh.contact(cluster, known_index != 0);
     let answer = answer
         .completed()
         .await

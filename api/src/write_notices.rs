@@ -38,6 +38,7 @@ pub(crate) fn subjects(command: &Command) -> Vec<Written> {
             vec![Written::Intention { source: write.source.clone(), destination: write.destination.clone() }]
         }
         Command::Once { command, .. } => subjects(command),
+
         Command::Deregister { .. }
         | Command::UpdateCheck { .. }
         | Command::ConfigDelete { .. }
@@ -101,6 +102,7 @@ pub(crate) fn queue(call: &Call, written: &[Written]) -> Option<Queue> {
     let state = call.host.store.current();
     let view = StateView::untracked(&state);
     let service = view.own_service(node, id)?.value;
+
     let is_large = service.kind.is_gateway()
         || service.proxy.as_ref().is_some_and(|proxy| proxy.upstreams.len() > FEW_UPSTREAMS)
         || possible_ports(&service).any(|port| view.users_of_port(node, port).nth(FEW_NEIGHBOURS).is_some())
@@ -125,23 +127,29 @@ pub(crate) fn add(call: &Call, written: &[Written]) {
     let view = StateView::untracked(&state);
     let review = if call.host.server.is_some() { review } else { review_on_client };
     call.notices.extend(written.iter().flat_map(|written| review(&call.host.mesh, &view, written, &may_see)));
+
+    // An assertion about a misspelt service holds trivially, so point out unknown names.
     for written in written {
         let Written::Entry { kind: kind @ Kind::Invariant, name } = written else { continue };
         let entry = view.config_entry(*kind, name);
         let assertions = entry.iter().filter_map(|entry| entry.value.document()).flat_map(Invariant::assertions);
-        let unknown: BTreeSet<_> = assertions.flat_map(|one| unknown_names(&view, one.calls, &may_see)).collect();
+        let unknown: BTreeSet<_> =
+            assertions.flat_map(|assertion| unknown_names(&view, assertion.calls, &may_see)).collect();
         call.notices.extend(unknown);
     }
 }
 
 /// Adds a notice for each service whose Envoys close connections because of a write of policy.
 pub(crate) async fn add_closed_connections(call: &Call, before: Arc<State>) {
-    let (Some(server), state) = (&call.host.server, call.host.store.current()) else { return };
+    let Some(server) = &call.host.server else { return };
+    let state = call.host.store.current();
     let (mut services, mut has_more) = server.proxies.closing(before, Arc::clone(&state)).await;
+
     let Some(may_see) = readable(call, &state) else { return };
     let count = services.len();
     services.retain(|row| may_see(&row.service));
     has_more |= services.len() < count;
+
     for row in services {
         let reason = format!("Envoy closes the open connections of {}", Vec::from_iter(row.listeners).join(", "));
         call.notices.note(Notice::new(format!("proxies of {}", row.service), reason));

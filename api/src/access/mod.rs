@@ -35,28 +35,32 @@ const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-
 /// Waits until the local state is recent enough for ACL decisions: a token deleted before the request must not be
 /// accepted. Reads that accept a consistency mode wait later, as that mode requires.
 pub(crate) async fn await_current_state(route: &Route, call: &Call) -> Result<(), ApiError> {
-    if call.host.access.enabled() && route.access != Access::Open {
-        call.host.access.prepare(&call.token).await.map_err(|NoServer| {
-            ApiError::failed("No known Consul servers: this agent cannot check the ACL token until it reaches a server")
-        })?;
-    }
-    let own_options = matches!(route.run, Run::Read(_))
-        || (matches!(route.run, Run::Look(_)) && route.options == Options::Datacenter);
-    // A server lists its own xDS streams also while there is no leader.
-    let own_streams = route.path == "/v1/weft/proxies" && !call.query.has("all");
-    let local = route.verb == Verb::Get && (route.options == Options::Agent || own_streams);
-    if !call.host.access.enabled() || route.access == Access::Open || own_options || local {
+    if !call.host.access.enabled() || route.access == Access::Open {
         return Ok(());
     }
+    call.host.access.prepare(&call.token).await.map_err(|NoServer| {
+        ApiError::failed("No known Consul servers: this agent cannot check the ACL token until it reaches a server")
+    })?;
+
+    let waits_later = matches!(route.run, Run::Read(_))
+        || (matches!(route.run, Run::Look(_)) && route.options == Options::Datacenter);
+    // Reads about this agent, including its own xDS streams, work even without a leader.
+    let lists_own_streams = route.path == "/v1/weft/proxies" && !call.query.has("all");
+    let is_local_read = route.verb == Verb::Get && (route.options == Options::Agent || lists_own_streams);
+    if waits_later || is_local_read {
+        return Ok(());
+    }
+
     // Async reads honor `stale` and `max_stale` like other reads.
     let stale = route.verb == Verb::Get && (call.query.has("stale") || call.query.has("max_stale"));
     if stale || (mutant::active(Mutant::TokenFromStaleState) && route.verb != Verb::Get) {
         return Ok(());
     }
+
     match call.host.cluster.read_index().await {
         // An agent without a leader must still accept requests to join, leave or set its tokens.
         Err(_) if matches!(route.access, Access::AgentWrite | Access::AgentRead) => Ok(()),
-        outcome => outcome.map_err(|_| ApiError::no_leader()),
+        result => result.map_err(|_| ApiError::no_leader()),
     }
 }
 
@@ -66,14 +70,16 @@ pub(crate) fn authorize(route: &Route, call: &Call, state: &State) -> Result<(),
     if !call.host.access.enabled() {
         return if route.needs_acls() { Err(ApiError::acl_disabled()) } else { Ok(()) };
     }
+
     if route.access != Access::Open
-        && call.bearer(state).is_ok_and(|it| it.authorizer.is_for_proxy())
+        && call.bearer(state).is_ok_and(|bearer| bearer.authorizer.is_for_proxy())
         && !is_for_proxies(route, call)
     {
         return Err(ApiError::forbidden(
             "Permission denied: a token with the templated policy weft/proxy can only run a proxy",
         ));
     }
+
     match rule(route, call) {
         Rule::Open => {
             call.authorization.mark_checked();
@@ -102,8 +108,8 @@ fn is_for_proxies(route: &Route, call: &Call) -> bool {
 }
 
 /// Verifies that the handler checked a permission, and marks responses from which ACLs removed elements.
-pub(crate) fn verify_authorized(enabled: bool, authorization: &AuthorizationState, outcome: Outcome) -> Outcome {
-    let answer = outcome?;
+pub(crate) fn verify_authorized(enabled: bool, authorization: &AuthorizationState, result: Outcome) -> Outcome {
+    let answer = result?;
     if enabled && !authorization.is_checked() {
         tracing::error!("a handler returned without checking ACL permissions; its response is withheld");
         return Err(ApiError::failed("internal error: the handler did not check ACL permissions"));
@@ -144,6 +150,7 @@ impl Call {
         if !self.host.access.enabled() {
             return Ok(());
         }
+
         let bearer = self.bearer(state)?;
         if bearer.authorizer.allows(state.literal_permission(need).as_ref().unwrap_or(need)) {
             return Ok(());

@@ -19,11 +19,12 @@ pub(crate) enum Rule {
 /// The permission rule for a request to this route.
 pub(crate) fn rule(route: &Route, call: &Call) -> Rule {
     use AccessLevel::{Read, Write};
-    let own = call.own_node().as_str();
+    let agent_node = call.own_node().as_str();
+
     match route.access {
         Access::Open => Rule::Open,
-        Access::AgentRead => Rule::Permission(of(NamedResource::Agent, own, Read)),
-        Access::AgentWrite => Rule::Permission(of(NamedResource::Agent, own, Write)),
+        Access::AgentRead => Rule::Permission(of(NamedResource::Agent, agent_node, Read)),
+        Access::AgentWrite => Rule::Permission(of(NamedResource::Agent, agent_node, Write)),
         Access::AclRead => Rule::Permission(Permission::Global(GlobalResource::Acl, Read)),
         Access::AclWrite => Rule::Permission(Permission::Global(GlobalResource::Acl, Write)),
         Access::KeyRead => key_read(call),
@@ -40,7 +41,7 @@ pub(crate) fn rule(route: &Route, call: &Call) -> Rule {
         Access::PeeringRead => Rule::Permission(Permission::Global(GlobalResource::Peering, Read)),
         Access::PeeringWrite => Rule::Permission(Permission::Global(GlobalResource::Peering, Write)),
         Access::EventWrite => Rule::Permission(of(NamedResource::Event, &call.rest, Write)),
-        Access::NodeWrite if route.path == "/v1/agent/maintenance" => Rule::Permission(node(own, Write)),
+        Access::NodeWrite if route.path == "/v1/agent/maintenance" => Rule::Permission(node(agent_node, Write)),
         Access::ServiceWrite if route.path == "/v1/agent/connect/ca/leaf/{service}" => {
             Rule::Permission(service(&call.rest, Write))
         }

@@ -38,7 +38,8 @@ pub(crate) struct Conversion {
     /// replaces a resource whose namespace or partition it does not read back.
     names_default: bool,
     names_partition: bool,
-    own: String,
+    /// The namespace of the request; empty for `default`.
+    namespace: String,
     state: Arc<State>,
 }
 
@@ -48,6 +49,7 @@ impl Conversion {
         let is_asked = !namespace::is_default(&scope.given);
         let names_default = scope.given == DEFAULT;
         let names_partition = scope.names_partition;
+
         let (splits, labels) = match namespaces {
             Namespaces::Ignored | Namespaces::Refused | Namespaces::FullNames | Namespaces::EntryWrite => return None,
             Namespaces::AclObjects => (false, true),
@@ -58,21 +60,39 @@ impl Conversion {
             Namespaces::Policy => (is_asked || host.store.current().uses_namespaces(), false),
             Namespaces::Entries => (true, false),
         };
+
         let applies = !scope.has_full_names && (splits || (labels && (names_default || names_partition)));
-        let (own, state) = applies.then(|| (scope.name().to_owned(), host.store.current()))?;
-        Some(Self { namespaces, is_asked, splits, names_default, names_partition, own, state })
+        if !applies {
+            return None;
+        }
+
+        let namespace = scope.name().to_owned();
+        Some(Self {
+            namespaces,
+            is_asked,
+            splits,
+            names_default,
+            names_partition,
+            namespace,
+            state: host.store.current(),
+        })
     }
 
     /// Converts a whole response.
     pub(crate) fn response(&self, value: &mut Value) {
         self.rows(value);
+
+        // Some responses also have full names or IDs as the keys of an object.
         let keyed = if self.namespaces == Namespaces::NodeServices {
             value.get_mut("Services")
+        } else if self.namespaces == Namespaces::Keyed {
+            Some(value)
         } else {
-            Some(value).filter(|_| self.namespaces == Namespaces::Keyed)
+            None
         };
         if let Some(Value::Object(rows)) = keyed {
-            *rows = std::mem::take(rows).into_iter().map(|(key, row)| (local(&self.own, &key).into(), row)).collect();
+            *rows =
+                std::mem::take(rows).into_iter().map(|(key, row)| (local(&self.namespace, &key).into(), row)).collect();
         }
     }
 
@@ -83,7 +103,9 @@ impl Conversion {
             _ if self.namespaces == Namespaces::Entries => {
                 to_consul_form(value, self.is_asked);
                 let name = value["Name"].as_str().unwrap_or_default().to_owned();
-                value.as_object_mut().into_iter().for_each(|entry| self.label(entry, Some(&name)));
+                if let Some(entry) = value.as_object_mut() {
+                    self.label(entry, Some(&name));
+                }
             }
             Value::Object(row) if self.namespaces == Namespaces::AclObjects => self.label(row, Some("")),
             Value::Object(row) => {
@@ -108,8 +130,12 @@ impl Conversion {
                 if name.is_some() || text("Node").is_some() {
                     self.label(object, name.as_deref());
                 }
-                let is_plain = |key: &str| !OPAQUE.contains(&key) && !key.ends_with("TaggedAddresses");
-                object.iter_mut().filter(|(key, _)| is_plain(key)).for_each(|(_, inner)| self.label_catalog(inner));
+
+                for (key, inner) in object {
+                    if !OPAQUE.contains(&key.as_str()) && !key.ends_with("TaggedAddresses") {
+                        self.label_catalog(inner);
+                    }
+                }
             }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
         }
@@ -118,38 +144,46 @@ impl Conversion {
     /// Adds the `default` that the request has named. An object without a `name` has no namespace.
     fn label(&self, object: &mut Map<String, Value>, name: Option<&str>) {
         let is_in_default = name.is_some_and(|name| namespace::split(name).0 == DEFAULT || self.state.is_literal(name));
-        for (field, is_named) in
-            [("Namespace", self.names_default && is_in_default), ("Partition", self.names_partition)]
-        {
-            if is_named {
-                object.entry(field).or_insert(DEFAULT.into());
-            }
+        if self.names_default && is_in_default {
+            object.entry("Namespace").or_insert(DEFAULT.into());
+        }
+        if self.names_partition {
+            object.entry("Partition").or_insert(DEFAULT.into());
         }
     }
 
-    /// Converts the value of the field `key`, in a row of the namespace `outer`.
+    /// Splits the full names in an object, recursively. `key` is the field that holds the object, and `outer` is the
+    /// namespace of its parent.
     fn object(&self, object: &mut Map<String, Value>, key: &str, outer: &str) {
+        // The fields that can hold a full name here, each with the field that gets its namespace.
         let pairs: &[_] = match key {
             "Upstreams" => &[("DestinationName", "DestinationNamespace")],
             "Gateway" | "Service" if object.contains_key("Name") => &[("Name", "Namespace")],
             "" if self.namespaces == Namespaces::Summaries => &[("Name", "Namespace")],
             _ => &NAMES,
         };
-        let mut own = outer.to_owned();
+
+        let mut object_namespace = outer.to_owned();
         for (name, field) in pairs {
             let Some(Value::String(full)) = object.get_mut(*name).filter(|name| **name != "") else { continue };
-            own = if self.state.is_literal(full) { DEFAULT } else { namespace::split(full).0 }.to_owned();
-            *full = local(&own, full).to_owned();
-            if self.is_asked || own != DEFAULT {
-                object.insert((*field).to_owned(), own.as_str().into());
+            object_namespace = if self.state.is_literal(full) { DEFAULT } else { namespace::split(full).0 }.to_owned();
+            *full = local(&object_namespace, full).to_owned();
+            if self.is_asked || object_namespace != DEFAULT {
+                object.insert((*field).to_owned(), object_namespace.as_str().into());
             }
         }
+
+        // IDs and nested objects are relative to the namespace of this object.
         for (key, value) in object.iter_mut().filter(|(key, _)| !OPAQUE.contains(&key.as_str())) {
             match value {
-                Value::String(text) if LOCAL.contains(&key.as_str()) => *text = local(&own, text).to_owned(),
-                Value::Object(inner) => self.object(inner, key, &own),
+                Value::String(text) if LOCAL.contains(&key.as_str()) => {
+                    *text = local(&object_namespace, text).to_owned()
+                }
+                Value::Object(inner) => self.object(inner, key, &object_namespace),
                 Value::Array(items) => {
-                    items.iter_mut().filter_map(Value::as_object_mut).for_each(|inner| self.object(inner, key, &own));
+                    for inner in items.iter_mut().filter_map(Value::as_object_mut) {
+                        self.object(inner, key, &object_namespace);
+                    }
                 }
                 Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
             }
@@ -158,7 +192,7 @@ impl Conversion {
 }
 
 /// A full name or ID without this namespace.
-fn local<'a>(own: &str, full: &'a str) -> &'a str {
+fn local<'a>(home: &str, full: &'a str) -> &'a str {
     let (namespace, local) = namespace::split(full);
-    if namespace == own { local } else { full }
+    if namespace == home { local } else { full }
 }

@@ -18,6 +18,10 @@ use crate::query::Query;
 /// The headers that [`Scope::of`] reads. Most requests have none of them.
 const HEADERS: [&str; 3] = ["x-consul-namespace", "x-consul-partition", FULL_NAMES.0];
 
+const NO_PARTITIONS: &str = "Partitions are a Consul Enterprise feature";
+const ONLY_FOR_SERVICES: &str =
+    "Namespaces are a Consul Enterprise feature for keys, sessions and ACL objects: only services have them in weft";
+
 /// How an endpoint treats namespaces. In the path, `{service}`, `{gateway}`, `{service_id}` and `{check_id}` get that of the
 /// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +80,7 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
+    /// Reads and validates the namespace and the partition of a request. `namespaces` says how its route treats them.
     pub(crate) fn of(
         namespaces: Namespaces,
         is_read: bool,
@@ -87,30 +92,24 @@ impl Scope {
         if !is_named || namespaces == Namespaces::Ignored {
             return Ok(Self::default());
         }
-        let takes_wildcard =
-            |key| is_read || (key == "ns" && matches!(namespaces, Namespaces::Entries | Namespaces::EntryWrite));
-        let read = |parameter: &'static str, header: &str, check: &dyn Fn(&str) -> Result<(), String>| {
-            let of_header =
-                headers.get(header).map(|name| String::from_utf8_lossy(name.as_bytes())).unwrap_or_default();
-            let given = [("query parameter", parameter, query.text(parameter)), ("header", header, &of_header)];
-            for (place, key, name) in given {
-                if !namespace::is_default(name) && (name != WILDCARD || !takes_wildcard(parameter)) {
-                    check(name).map_err(|why| ApiError::bad_request(format!("Invalid {place}: {key:?} - {why}")))?;
-                }
-            }
-            Ok::<_, ApiError>(
-                given.into_iter().map(|(.., name)| name).find(|name| !name.is_empty()).unwrap_or_default().to_owned(),
-            )
-        };
-        let given = read("ns", "X-Consul-Namespace", &|name| {
-            if namespaces.apply() {
-                namespace::check(name).map_err(String::from)
+
+        // `*` selects all namespaces in a read. The only thing that can be written to it is a config entry.
+        let takes_wildcard = is_read || matches!(namespaces, Namespaces::Entries | Namespaces::EntryWrite);
+        let given = read_name(query, "ns", headers, "X-Consul-Namespace", &|name| {
+            if name == WILDCARD && takes_wildcard {
+                None
+            } else if namespaces.apply() {
+                namespace::check(name).err().map(|why| why.to_string())
             } else {
-                Err("Namespaces are a Consul Enterprise feature for keys, sessions and ACL objects: only services have them in weft".to_owned())
+                Some(ONLY_FOR_SERVICES.to_owned())
             }
         })?;
-        let refuse = |_: &str| Err("Partitions are a Consul Enterprise feature".to_owned());
-        let names_partition = read("partition", "X-Consul-Partition", &refuse)? == namespace::DEFAULT;
+
+        let partition = read_name(query, "partition", headers, "X-Consul-Partition", &|name| {
+            if name == WILDCARD && is_read { None } else { Some(NO_PARTITIONS.to_owned()) }
+        })?;
+        let names_partition = partition == namespace::DEFAULT;
+
         let has_full_names = headers.get(FULL_NAMES.0).is_some_and(|form| form == FULL_NAMES.1);
         Ok(Self { given, names_partition, has_full_names })
     }
@@ -151,11 +150,11 @@ impl Scope {
 
     /// Whether a list includes the rows with this full name.
     pub(crate) fn lists(&self, state: &State, name: &str) -> bool {
-        let own = || if state.is_literal(name) { namespace::DEFAULT } else { namespace::split(name).0 };
+        let row_namespace = || if state.is_literal(name) { namespace::DEFAULT } else { namespace::split(name).0 };
         match self.given.as_str() {
             WILDCARD => true,
-            "" => self.has_full_names || matches!(own(), namespace::DEFAULT | WILDCARD),
-            given => [given, WILDCARD].contains(&own()),
+            "" => self.has_full_names || matches!(row_namespace(), namespace::DEFAULT | WILDCARD),
+            given => [given, WILDCARD].contains(&row_namespace()),
         }
     }
 
@@ -174,32 +173,60 @@ impl Scope {
                 && (!kind.is_of_service() || state.may_have(Legacy::NamesWithoutNamespaces)))
     }
 
-    /// The rest of a request's path with the full name or ID.
+    /// Turns the name or ID in a request's path into a full one. `path` is the route's template, and `rest` is the part
+    /// of the request's path that fills its parameters.
     pub(crate) fn qualify_path(&self, path: &str, host: &Host, rest: String) -> String {
+        if path == "/v1/config/{kind}/{name}" {
+            return self.qualify_entry_path(host, rest);
+        }
+
         let ends_with = |ends: [&str; 2]| ends.iter().any(|end| path.ends_with(end));
         let is_name = ends_with(["{service}", "{gateway}"]);
         let is_id = ends_with(["{service_id}", "{check_id}"]);
-        if let Some(local) = self.in_default(&rest).filter(|_| is_name || is_id)
+        if !is_name && !is_id {
+            return rest;
+        }
+
+        // `default/web` means `web`, unless something is registered under that literal name.
+        if let Some(local) = self.in_default(&rest)
             && !is_registered(host, &namespace::join(self.name(), &rest))
         {
             return local.to_owned();
         }
-        match (self.name(), rest.split_once('/')) {
-            (_, Some((kind, name))) if path == "/v1/config/{kind}/{name}" => match Kind::parse(kind) {
-                Some(known) if !known.has_namespaces() => rest,
-                _ if self.given == WILDCARD && name == WILDCARD => format!("{kind}/{}", namespace::ALL),
-                Some(known) if self.name().is_empty() && known.is_of_service() => {
-                    let is_stored = StateView::new(&host.store.current()).config_entry(known, name).is_some();
-                    format!("{kind}/{}", self.in_default(name).filter(|_| !is_stored).unwrap_or(name))
-                }
-                _ if self.name().is_empty() => rest,
-                _ => format!("{kind}/{}", namespace::qualify(self.name(), name)),
-            },
-            ("", _) => rest,
-            (own, _) if is_name => namespace::qualify(own, &rest),
-            (own, _) if is_id => namespace::join(own, &rest),
-            _ => rest,
+
+        if self.name().is_empty() {
+            rest
+        } else if is_name {
+            namespace::qualify(self.name(), &rest)
+        } else {
+            namespace::join(self.name(), &rest)
         }
+    }
+
+    /// Like [`Self::qualify_path`], for the `KIND/NAME` of a config entry.
+    fn qualify_entry_path(&self, host: &Host, rest: String) -> String {
+        let Some((kind_name, name)) = rest.split_once('/') else { return rest };
+        let kind = Kind::parse(kind_name);
+        if kind.is_some_and(|kind| !kind.has_namespaces()) {
+            return rest;
+        }
+
+        if self.given == WILDCARD && name == WILDCARD {
+            return format!("{kind_name}/{}", namespace::ALL);
+        }
+        if !self.name().is_empty() {
+            return format!("{kind_name}/{}", namespace::qualify(self.name(), name));
+        }
+
+        // `default/web` means `web`, unless an entry is stored under that literal name.
+        if let Some(kind) = kind
+            && kind.is_of_service()
+            && let Some(local) = self.in_default(name)
+            && StateView::new(&host.store.current()).config_entry(kind, name).is_none()
+        {
+            return format!("{kind_name}/{local}");
+        }
+        rest
     }
 
     /// The name or ID for which a client with full names has written `default/NAME`.
@@ -219,6 +246,28 @@ impl Scope {
             *value = namespace::qualify(self.name(), value);
         }
     }
+}
+
+/// The name in a query parameter, or else in a header; empty if there is neither. Both are validated: `objection` returns
+/// why a name other than `default` is refused.
+fn read_name(
+    query: &Query,
+    parameter: &'static str,
+    headers: &HeaderMap,
+    header: &str,
+    objection: &dyn Fn(&str) -> Option<String>,
+) -> Result<String, ApiError> {
+    let in_query = query.text(parameter);
+    let in_header = headers.get(header).map(|name| String::from_utf8_lossy(name.as_bytes())).unwrap_or_default();
+
+    for (place, key, name) in [("query parameter", parameter, in_query), ("header", header, &in_header)] {
+        if !namespace::is_default(name)
+            && let Some(why) = objection(name)
+        {
+            return Err(ApiError::bad_request(format!("Invalid {place}: {key:?} - {why}")));
+        }
+    }
+    Ok(if in_query.is_empty() { in_header.into_owned() } else { in_query.to_owned() })
 }
 
 /// Whether a service has exactly this name, or an instance or check of the agent this ID.
