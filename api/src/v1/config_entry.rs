@@ -41,6 +41,7 @@ pub(crate) const NO_STORED_KEY: &str =
 pub(crate) async fn put(call: Call) -> Outcome {
     let cas = cas(&call)?;
     let mut document = crate::grants::with_end(&call, call.json(DECODE_FAILED)?)?;
+
     // Terraform names the namespace in both places. Other clients read references with all that they inherit.
     let keeps_omissions = document["Namespace"].as_str().unwrap_or_default() == call.scope.of_entries();
     namespaces::set_default(&mut document, call.scope.of_entries());
@@ -51,12 +52,14 @@ pub(crate) async fn put(call: Call) -> Outcome {
     if let Some(spelling) = spelling {
         entry = spelling.record(entry);
     }
+
     if let Some(need) = entry.kind().permission(entry.name(), AccessLevel::Write) {
         call.require_now(&need)?;
     }
     if let Some(certificate) = entry.document::<InlineCertificate>() {
         certificates::check_certificate(certificate).map_err(ApiError::failed)?;
     }
+
     let reply = call.propose(Command::ConfigUpsert { entry: Box::new(entry), cas }).await?;
     Ok(Answer::json(took_effect(&reply)))
 }
@@ -82,11 +85,13 @@ pub(super) fn decode_for(
         return Err(refuse("the document is not an object".into()));
     };
     refuse_unwritable(fields)?;
+
     let sources = document["Sources"].as_array().into_iter().flatten();
     let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect();
     namespaces::set_default(&mut document, target.namespace);
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;
+
     let mut entry = completed(target, entry, &legacy_ids);
     if let Some(stored) = StateView::new(&target.state).config_entry(entry.kind(), entry.name()) {
         entry = Spelling::keep(with_unread_fields(entry, &stored.value), &stored.value);
@@ -102,7 +107,9 @@ pub(super) fn decode_for(
     restrictions::check_size(&entry).map_err(ApiError::oversized)?;
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
-    entry.document().map_or(Ok(()), certificates::check_authorities).map_err(ApiError::bad_request)?;
+    if let Some(document) = entry.document() {
+        certificates::check_authorities(document).map_err(ApiError::bad_request)?;
+    }
     Ok(entry)
 }
 
@@ -115,18 +122,32 @@ pub(super) fn is_stored(state: &weft_state::State, entry: &ConfigEntry) -> bool 
 /// settings of the whole mesh. So do the backends of a resolver, which can lead callers to any address. A grant needs
 /// the permission for its duration.
 pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), ApiError> {
-    entry.document().map_or(Ok(()), |canary| check_versions(call, canary))?;
+    if let Some(canary) = entry.document() {
+        check_versions(call, canary)?;
+    }
     if let Some(grant) = entry.document() {
         return crate::grants::check_duration(call, grant);
     }
     if entry.document().is_some_and(ServiceResolver::has_backends) {
-        return Kind::Mesh.permission(MESH_NAME, AccessLevel::Write).map_or(Ok(()), |need| call.require_now(&need));
+        return require_mesh_write(call);
     }
-    let Some(sent) = entry.document::<ServiceDefaults>().filter(|it| it.destination.is_some()) else { return Ok(()) };
-    let stored = StateView::new(&call.host.store.current()).service_defaults(&sent.name).unwrap_or_default();
-    let is_new = stored.destination != sent.destination || stored.protocol != sent.protocol;
-    let need = Kind::Mesh.permission(MESH_NAME, AccessLevel::Write).filter(|_| is_new);
-    need.map_or(Ok(()), |need| call.require_now(&need))
+
+    if let Some(sent) = entry.document::<ServiceDefaults>()
+        && sent.destination.is_some()
+    {
+        let stored = StateView::new(&call.host.store.current()).service_defaults(&sent.name).unwrap_or_default();
+        if stored.destination != sent.destination || stored.protocol != sent.protocol {
+            return require_mesh_write(call);
+        }
+    }
+    Ok(())
+}
+
+fn require_mesh_write(call: &Call) -> Result<(), ApiError> {
+    match Kind::Mesh.permission(MESH_NAME, AccessLevel::Write) {
+        Some(need) => call.require_now(&need),
+        None => Ok(()),
+    }
 }
 
 /// Completes an entry that a client has read and sends back: its hidden private key, and what belongs to the IDs of its
@@ -135,12 +156,15 @@ fn completed(target: &Target<'_>, entry: ConfigEntry, legacy_ids: &BTreeSet<Stri
     let Target { state, mesh, .. } = target;
     let stored = StateView::new(state).config_entry(entry.kind(), entry.name());
     let stored = stored.as_ref().map(|stored| &*stored.value);
+
     if let Some(sent) = entry.document::<InlineCertificate>().filter(|sent| sent.private_key.reveal() == HIDDEN_KEY)
         && let Some(Ok(private_key)) = stored.and_then(ConfigEntry::document).map(|old| mesh.private_key(old))
     {
         return InlineCertificate { private_key, ..sent.clone() }.into();
     }
-    if let Some(mut sent) = entry.document::<ServiceIntentions>().filter(|_| !legacy_ids.is_empty()).cloned()
+
+    if !legacy_ids.is_empty()
+        && let Some(mut sent) = entry.document::<ServiceIntentions>().cloned()
         && let Some(stored) = stored.and_then(ConfigEntry::document::<ServiceIntentions>)
     {
         for source in &mut sent.sources {
@@ -213,6 +237,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
         call.mark_authorized();
         return Ok(Answer::json(Vec::<Entry>::new()));
     }
+
     let kind = read_kind(name)?;
     let filter = call.filter(filter::entry(kind))?;
     let mut entries = view.config_entries(kind);
@@ -223,6 +248,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
         need.is_none_or(|need| acl_filter.shows(&need))
     });
     retain(filter.as_ref(), &mut entries, entry_value);
+
     if name == BOUND {
         let bound = entries.iter().map(|entry| api_gateway::bound(&call.host.mesh, view, entry));
         return Ok(Answer::json(bound.collect::<Vec<_>>()));
@@ -235,6 +261,7 @@ fn read_kind(name: &str) -> Result<Kind, ApiError> {
     if name == BOUND { Ok(Kind::ApiGateway) } else { kind(name).map_err(ApiError::failed) }
 }
 
+/// An entry as reads return it: with its computed status, and with its private key if the token may see that.
 fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry>) -> Entry {
     let status = api_gateway::status(&call.host.mesh, view, &entry.value);
     let kind = entry.value.kind();
@@ -242,7 +269,8 @@ fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry
     let is_writer =
         || kind.permission(name, AccessLevel::Write).is_some_and(|need| call.may_read_secrets(view.state(), &need));
     let mut reveals_key = kind == Kind::InlineCertificate && (call.host.agent.reveals_certificate_keys || is_writer());
-    if let Some(certificate) = entry.value.document::<InlineCertificate>().filter(|_| reveals_key) {
+
+    if reveals_key && let Some(certificate) = entry.value.document::<InlineCertificate>() {
         match call.host.mesh.private_key(certificate) {
             Ok(private_key) => entry.value = Arc::new(InlineCertificate { private_key, ..certificate.clone() }.into()),
             // A key that this server cannot open stays hidden, so that the other entries can be read.
@@ -283,6 +311,7 @@ pub(crate) async fn delete(call: Call) -> Outcome {
     let kind = kind(kind_name).map_err(ApiError::bad_request)?;
     call.scope.check_written(name)?;
     let cas = cas(&call)?;
+
     let state = call.host.store.current();
     ask(&call, &StateView::new(&state), kind, name, AccessLevel::Write)?;
     let reply = call.propose(Command::ConfigDelete { kind, name: name.to_owned(), cas }).await?;

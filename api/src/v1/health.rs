@@ -49,6 +49,7 @@ pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
     let mut checks = Catalog::of(call, view).checks();
     checks.retain(|check| call.scope.lists_check(view.state(), &check.value));
     checks.retain(|check| any || status == Some(check.value.status));
+
     if call.query.has("node-meta") {
         let nodes: BTreeMap<NodeName, Arc<Node>> =
             Catalog::of(call, view).nodes().into_iter().map(|node| (node.value.name.clone(), node.value)).collect();
@@ -74,24 +75,31 @@ pub(crate) fn ingress(call: &Call, view: &StateView<'_>) -> Outcome {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     let mut instances = Vec::new();
     for gateway in view.ingress_gateways_to(&name) {
-        let found = view.instances(&gateway);
-        instances.extend(found.into_iter().filter(|found| found.service.value.kind == ServiceKind::IngressGateway));
+        let named = view.instances(&gateway);
+        instances
+            .extend(named.into_iter().filter(|instance| instance.service.value.kind == ServiceKind::IngressGateway));
     }
+
     // Ingress gateways are never imported.
-    instances.retain(|_| !Catalog::of(call, view).is_imported());
+    if !instances.is_empty() && Catalog::of(call, view).is_imported() {
+        instances.clear();
+    }
     instances_answer(call, view, instances)
 }
 
+/// Answers with the instances that the token may read and that the query selects, sorted by `near`.
 fn instances_answer(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) -> Outcome {
     let passing_only = call.flag("passing")?;
     let filter = call.filter(&HEALTH_ROW)?;
     let catalog = Catalog::of(call, view);
+
     catalog.acl_filter()?.instances(&mut instances);
     instances.retain(|instance| {
         node_fits(call, &instance.node.value)
             && tags_fit(call, &instance.service.value)
             && (!passing_only || all_passing(instance))
     });
+
     catalog.complete(&mut instances, |instance| &mut instance.service);
     retain(filter.as_ref(), &mut instances, health_value);
     sort_near(call, view, &mut instances, |instance| &instance.node.value.name);

@@ -36,18 +36,20 @@ pub(crate) async fn register_check(call: Call) -> Outcome {
     }
     body.validate().map_err(ApiError::bad_request)?;
     refuse_script(&call, &body)?;
-    let own = call.scope.or_field(&body.namespace)?;
+
+    let check_namespace = call.scope.or_field(&body.namespace)?;
     if !body.service_id.is_empty() {
-        let id = ServiceId::from(namespace::join(&own, &body.service_id));
+        let id = ServiceId::from(namespace::join(&check_namespace, &body.service_id));
         if local::find_service(&call, &id).await?.is_none() {
             return Err(ApiError::failed(format!("ServiceID {:?} does not exist", id.as_str())));
         }
     }
+
     let node = call.host.agent.node.clone();
-    let fallback = body.name.clone();
+    let default_id = body.name.clone();
     let token = if body.token.is_empty() { call.token.clone() } else { body.token.clone() };
-    let mut check = body.into_check(&node.name, &fallback, "");
-    check.move_to(&own);
+    let mut check = body.into_check(&node.name, &default_id, "");
+    check.move_to(&check_namespace);
     let registration = Registration {
         node,
         skip_node_update: true,
@@ -55,6 +57,7 @@ pub(crate) async fn register_check(call: Call) -> Outcome {
         keep_status: true,
         ..Registration::default()
     };
+
     let command = Command::Register(Box::new(registration.clone()));
     authorize::write(&call, &command)?;
     call.host.checks.registering(&registration, &token);
@@ -119,6 +122,7 @@ async fn heartbeat(call: &Call, status: CheckStatus, output: String) -> Outcome 
     let output = cut(output, call.host.agent.check_output_max);
     let noted = call.host.checks.heartbeat(check.clone(), status, output.clone()).await;
     if let Err(HeartbeatError::Unknown(_)) = noted {
+        // This server may not have applied the check's registration yet.
         call.caught_up().await?;
         local::authorize_check(call, &check)?;
         call.host.checks.heartbeat(check, status, output).await?;

@@ -29,15 +29,17 @@ pub(crate) async fn leaf(call: Call) -> Outcome {
     if call.rest.is_empty() {
         return Err(ApiError::failed("URI must be either service or agent"));
     }
+
     let service = ServiceName::from(&call.rest);
     let authority = &call.host.server()?.authority;
     let token = call.host.access.or_default(&call.token);
     let mut issued = authority.leaf(service.clone(), &token).await?;
-    let asked = call.options.index;
-    if asked > 0 && issued.index <= asked {
+
+    let known_index = call.options.index;
+    if known_index > 0 && issued.index <= known_index {
         let deadline = blocking::deadline(call.options.wait);
         let newer = tokio::select! {
-            newer = timeout_at(deadline, authority.leaf_after(service.clone(), &token, asked)) => newer.ok(),
+            newer = timeout_at(deadline, authority.leaf_after(service.clone(), &token, known_index)) => newer.ok(),
             () = call.host.store.waits_ended() => None,
         };
         issued = match newer {
@@ -45,6 +47,7 @@ pub(crate) async fn leaf(call: Call) -> Outcome {
             None => authority.leaf(service, &token).await?,
         };
     }
+
     // The leaf of a token that was deleted meanwhile would name no holder.
     if call.host.access.enabled() {
         call.bearer(&call.host.store.current())?;
@@ -77,6 +80,7 @@ pub(crate) async fn authorize(call: Call) -> Outcome {
     if request.target.is_empty() {
         return Err(bad("Target service must be specified"));
     }
+
     let id: SpiffeId =
         request.client_cert_uri.parse().map_err(|_| bad("ClientCertURI not a valid Connect identifier"))?;
     let source = match id.identity() {
@@ -86,15 +90,17 @@ pub(crate) async fn authorize(call: Call) -> Outcome {
             return Err(bad("ClientCertURI not a valid Service identifier"));
         }
     };
+
     let target = ServiceName::from(namespace::qualify(&call.scope.or_field(&request.namespace)?, &request.target));
     let state = call.host.store.current();
     call.require(&state, &access::service(&target, AccessLevel::Write))?;
+
     let view = StateView::new(&state);
-    let own = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
-    let verdict = if id.trust_domain().as_str() == own {
+    let trust_domain = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
+    let verdict = if id.trust_domain().as_str() == trust_domain {
         decision(&call, &view, &source, &target)
     } else {
-        let reason = format!("The identity is of the trust domain {}, not of {own}", id.trust_domain());
+        let reason = format!("The identity is of the trust domain {}, not of {trust_domain}", id.trust_domain());
         Authorization { authorized: false, reason }
     };
     Ok(Answer::json(verdict).cache_hit())

@@ -20,13 +20,12 @@ const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
 pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
     let agent = &call.host.agent;
     let node = &agent.node;
+    let primary = view.federation().map_or_else(|| agent.primary_datacenter.clone(), |place| place.primary);
+
     Ok(Answer::json(SelfRow {
         config: Config {
             datacenter: node.datacenter.as_str().to_owned(),
-            primary_datacenter: view
-                .federation()
-                .map_or_else(|| agent.primary_datacenter.clone(), |place| place.primary)
-                .to_string(),
+            primary_datacenter: primary.to_string(),
             node_name: node.name.as_str().to_owned(),
             node_id: node.id.clone(),
             revision: agent.revision.clone(),
@@ -53,7 +52,7 @@ pub(crate) fn xds(call: &Call, _: &StateView<'_>) -> Outcome {
         addresses: [&agent.node.address]
             .into_iter()
             .chain(agent.node.tagged_addresses.get("lan_ipv6"))
-            .filter_map(|it| it.parse().ok())
+            .filter_map(|address| address.parse().ok())
             .collect(),
         dns: agent.dns_addresses.first().copied(),
         dns_domains: call.host.mesh.scope().dns_domains.clone(),

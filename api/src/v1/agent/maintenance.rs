@@ -62,6 +62,7 @@ async fn switch(call: &Call, enable: bool, subject: Subject) -> Outcome {
     Ok(Answer::empty())
 }
 
+/// The command that puts a node or an instance into maintenance, by registering a critical check for it.
 fn enter(call: &Call, subject: Subject) -> Command {
     let notes = match call.query.text("reason") {
         "" => format!(
@@ -70,6 +71,7 @@ fn enter(call: &Call, subject: Subject) -> Command {
         ),
         reason => reason.to_owned(),
     };
+
     let node = call.host.agent.node.clone();
     let check = Check {
         node: node.name.clone(),

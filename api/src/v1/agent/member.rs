@@ -34,8 +34,10 @@ pub(crate) fn members(call: &Call, view: &StateView<'_>) -> Outcome {
     }
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut members, |member| access::node(&member.name, AccessLevel::Read));
-    for member in members.iter_mut().filter(|_| is_wan) {
-        member.name = format!("{}.{}", member.name, member.tags.get("dc").map_or("", String::as_str));
+    if is_wan {
+        for member in &mut members {
+            member.name = format!("{}.{}", member.name, member.tags.get("dc").map_or("", String::as_str));
+        }
     }
     retain(filter.as_ref(), &mut members, |member| weft_codec::json::to_value(member));
     Ok(Answer::json(members))
@@ -46,6 +48,7 @@ fn servers_elsewhere(call: &Call, links: &BTreeMap<Datacenter, DatacenterLink>, 
     let mut members = Vec::new();
     for other in view.datacenters().values() {
         let is_reachable = links.get(&other.name).is_some_and(|link| link.is_reachable);
+
         for server in &other.servers {
             let (host, port) = server.address.rsplit_once(':').unwrap_or_default();
             let build = format!("{}:", call.host.agent.version);
@@ -58,6 +61,7 @@ fn servers_elsewhere(call: &Call, links: &BTreeMap<Datacenter, DatacenterLink>, 
                 ("segment", ""),
                 ("vsn", "2"),
             ];
+
             members.push(Member::from(weft_host::Member {
                 name: server.name.clone(),
                 address: host.trim_matches(['[', ']']).to_owned(),
@@ -78,6 +82,7 @@ pub(super) fn own_member(call: &Call) -> Member {
 
 /// The cluster member that describes this agent, for when the member list does not contain it yet.
 fn describe(call: &Call) -> Member {
+    // A client agent has forwarded the request, and this server knows little more than its name.
     if let Some(name) = &call.node {
         let tags = [("dc", call.host.agent.node.datacenter.as_str()), ("role", "node"), ("segment", "")];
         return Member::from(weft_host::Member {
@@ -88,6 +93,7 @@ fn describe(call: &Call) -> Member {
             status: MemberStatus::Alive,
         });
     }
+
     let agent = &call.host.agent;
     let node: &Node = &agent.node;
     let port: u16 = agent.server_address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0);
@@ -102,6 +108,7 @@ fn describe(call: &Call) -> Member {
         ("vsn", "2".to_owned()),
         ("weft_version", agent.weft_version.clone()),
     ];
+
     Member::from(weft_host::Member {
         name: node.name.clone(),
         address: node.address.clone(),

@@ -28,18 +28,24 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     let mut services = local::services(call, view);
     services.retain(|service| call.scope.lists(view.state(), service.value.name.as_str()));
     let acl_filter = call.acl_filter(view.state())?;
-    acl_filter.retain(&mut services, |found| access::service(found.value.name.as_str(), AccessLevel::Read));
+    acl_filter.retain(&mut services, |service| access::service(service.value.name.as_str(), AccessLevel::Read));
     retain(filter.as_ref(), &mut services, |service| agent_service_value(&service.value));
+
     let mut rows = weft_codec::json::value(&AgentServices(services));
-    rows.as_object_mut().into_iter().flatten().for_each(|(_, row)| as_nomad_wrote(row));
+    if let Some(by_id) = rows.as_object_mut() {
+        by_id.values_mut().for_each(as_nomad_wrote);
+    }
     Ok(Answer::json(rows))
 }
 
 /// Nomad leaves the default `DestinationType` out, and would register a service again whenever it reads that value.
 fn as_nomad_wrote(row: &mut Value) {
-    let is_of_nomad = row["Meta"]["external-source"] == "nomad";
-    let upstreams = row.pointer_mut("/Proxy/Upstreams").and_then(Value::as_array_mut).filter(|_| is_of_nomad);
-    for upstream in upstreams.into_iter().flatten().filter_map(Value::as_object_mut) {
+    if row["Meta"]["external-source"] != "nomad" {
+        return;
+    }
+    let Some(upstreams) = row.pointer_mut("/Proxy/Upstreams").and_then(Value::as_array_mut) else { return };
+
+    for upstream in upstreams.iter_mut().filter_map(Value::as_object_mut) {
         upstream.retain(|name, value| name != "DestinationType" || value != "service");
     }
 }
@@ -47,26 +53,28 @@ fn as_nomad_wrote(row: &mut Value) {
 /// Returns one service instance. With the `hash` of a previous response, waits until the content differs.
 pub(crate) async fn service(call: Call) -> Outcome {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
-    let known = call.query.text("hash");
+    let known_hash = call.query.text("hash");
     let find = |view: &StateView<'_>| {
         call.bearer(view.state())?;
         let service = local::service(&call, view, &id).ok_or_else(|| unknown(&id))?;
         call.require(view.state(), &access::service(service.value.name.as_str(), AccessLevel::Read))?;
         Ok(HashedService::new(service.value))
     };
+
     let store = &call.host.store;
-    let (found, _) = if known.is_empty() {
+    let (service, _) = if known_hash.is_empty() {
         blocking::once(store, find)?
     } else {
         let deadline = blocking::deadline(options::wait(&call.query, &call.host.agent.limits)?);
-        blocking::until(store, deadline, find, |found, _| found.hash != known).await?
+        blocking::until(store, deadline, find, |service, _| service.hash != known_hash).await?
     };
-    let hash = found.hash.clone();
-    let mut found = weft_codec::json::value(&found);
+
+    let hash = service.hash.clone();
+    let mut row = weft_codec::json::value(&service);
     if call.host.agent.is_consul {
-        found["Datacenter"] = call.host.agent.node.datacenter.as_str().into();
+        row["Datacenter"] = call.host.agent.node.datacenter.as_str().into();
     }
-    Ok(Answer::json(found).header(CONTENT_HASH, &hash))
+    Ok(Answer::json(row).header(CONTENT_HASH, &hash))
 }
 
 fn unknown(id: &ServiceId) -> ApiError {
@@ -85,21 +93,27 @@ pub(crate) async fn patch_service(call: Call) -> Outcome {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let service = local::existing_service(&call, &id).await?.value;
     call.require_now(&service.permission(AccessLevel::Write))?;
+
     let refuse = |why: String| ApiError::bad_request(format!("The service is not changed: {why}"));
     if let Some(node) = call.query.get("node").map(NodeName::from).filter(|node| node != call.own_node()) {
         return Err(refuse(format!("expected the agent of the node {node:?}, but this is {}", call.own_node())));
     }
+
     let patch: Patch =
         weft_codec::json::from_value(&call.json("Request decode failed")?).map_err(|why| refuse(why.to_string()))?;
     let document = agent_service_value(&service).unwrap_or_default();
-    let mut document = patch.apply(&document, &["ID", "Service", "Name", "Namespace"]).map_err(refuse)?;
+    let mut document =
+        patch.apply(&document, &["ID", "Service", "Name", "Namespace"]).map_err(|error| refuse(error.to_string()))?;
+
+    // Register the result like a new definition, which has `Name` where a response has `Service`.
     document["Name"] = document.as_object_mut().and_then(|fields| fields.shift_remove("Service")).into();
     let mut definition: ServiceDefinition = Call { body: document.to_string().into(), ..call.clone() }.decode()?;
     definition.namespace.clone_from(&service.namespace);
     register(&call, definition, false, Some(&service)).await
 }
 
-/// Registers a definition, which may be the new form of a `patched` instance.
+/// Validates a service definition, and registers it with its checks and sidecar. `patched` is the stored instance if the
+/// definition results from a patch of it.
 async fn register(
     call: &Call,
     definition: ServiceDefinition,
@@ -113,6 +127,7 @@ async fn register(
             local::SERVERS
         )));
     }
+
     let agent = &call.host.agent;
     let token = if definition.token.is_empty() { call.token.clone() } else { definition.token.clone() };
     let refuse = |faults: Faults| ApiError::bad_request(faults.to_string());
@@ -120,13 +135,19 @@ async fn register(
         definition.into_registration(&agent.node, agent.sidecar_ports, replace_checks).map_err(refuse)?;
     restrictions::check_registration_size(&StateView::new(&call.host.store.current()), &registration)
         .map_err(refuse)?;
-    registration.services.iter().try_for_each(|one| restrictions::check_proxy(&one.service)).map_err(refuse)?;
-    if let Some((new, former)) = registration.services.first_mut().zip(patched) {
+    for instance in &registration.services {
+        restrictions::check_proxy(&instance.service).map_err(refuse)?;
+    }
+    if let Some(former) = patched
+        && let Some(new) = registration.services.first_mut()
+    {
         new.service.sidecar_of.clone_from(&former.sidecar_of);
     }
+
     authorize::own_service(call, &registration).await?;
     agent.transparent_sidecars.apply(&StateView::new(&call.host.store.current()), &mut registration);
     StateView::new(&call.host.store.current()).settle_ports(&mut registration);
+
     // A patched instance keeps the token with which it was registered, which may outlive that of the request.
     if patched.is_none() || registration.services.len() > 1 {
         call.host.checks.registering(&registration, &token);

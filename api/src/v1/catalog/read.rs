@@ -116,7 +116,9 @@ fn find(catalog: &Catalog<'_, '_>, name: &str) -> Option<Indexed<Node>> {
         return None;
     }
     let prefix = name.to_ascii_lowercase();
-    let mut found = catalog.nodes().into_iter().filter(|node| node.value.id.to_ascii_lowercase().starts_with(&prefix));
+    let mut matching =
+        catalog.nodes().into_iter().filter(|node| node.value.id.to_ascii_lowercase().starts_with(&prefix));
     // An ambiguous prefix of a node ID matches no node.
-    found.next().filter(|_| found.next().is_none())
+    let node = matching.next()?;
+    if matching.next().is_some() { None } else { Some(node) }
 }

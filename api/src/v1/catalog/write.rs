@@ -36,7 +36,9 @@ pub(crate) async fn register(call: Call) -> Outcome {
     let mut request: RegisterRequest = call.decode()?;
     request.namespace = call.scope.or_field(&request.namespace)?;
     call.check_datacenter(&request.datacenter)?;
-    if let Some(service) = request.service.as_mut().filter(|_| call.host.agent.is_consul) {
+    if call.host.agent.is_consul
+        && let Some(service) = &mut request.service
+    {
         service.keep_untyped(&call.host.store.current(), &call.json("Request decode failed")?, &["Service"]);
     }
     let registration = request.into_registration(call.host.agent.node.datacenter.clone())?;

@@ -16,12 +16,13 @@ use crate::wire::intention::{CheckAnswer, IntentionRows, Matches, intention_valu
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(&INTENTION)?;
     let mut intentions = view.intentions();
-    intentions
-        .retain(|one| [&one.source, &one.destination].iter().any(|name| call.scope.lists(view.state(), name.as_str())));
+    intentions.retain(|intention| {
+        [&intention.source, &intention.destination].iter().any(|name| call.scope.lists(view.state(), name.as_str()))
+    });
     let acl_filter = call.acl_filter(view.state())?;
-    intentions.retain(|found| {
-        let either = [&found.source, &found.destination].map(|name| read(name.as_str()));
-        (found.source_peer.is_empty() && acl_filter.allows(&either[0])) || acl_filter.shows(&either[1])
+    intentions.retain(|intention| {
+        let either = [&intention.source, &intention.destination].map(|name| read(name.as_str()));
+        (intention.source_peer.is_empty() && acl_filter.allows(&either[0])) || acl_filter.shows(&either[1])
     });
     retain(filter.as_ref(), &mut intentions, intention_value);
     answer(call, IntentionRows(intentions))

@@ -55,6 +55,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
     if !matches!(&request.id, Value::Null) && request.id != "" {
         return Err(ApiError::failed("ID must be empty when creating a new intention"));
     }
+
     let id = Uuid::new_v4().to_string();
     let audit = request.audit;
     let write = request.into_write(&call, |meta| IntentionForm::LegacyCreate { id: id.clone(), meta })?;
@@ -74,7 +75,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 fn find(view: &StateView<'_>, id: &str) -> Option<Intention> {
-    view.intentions_where(|source| source.legacy.as_ref().is_some_and(|it| it.id.eq_ignore_ascii_case(id)))
+    view.intentions_where(|source| source.legacy.as_ref().is_some_and(|legacy| legacy.id.eq_ignore_ascii_case(id)))
         .into_iter()
         .next()
 }
@@ -124,11 +125,12 @@ fn lookup_failed(text: &str) -> ApiError {
 impl IntentionRequest {
     /// Converts the request to an intention to store. `form` gets its metadata.
     fn into_write(mut self, call: &Call, form: impl FnOnce(Meta) -> IntentionForm) -> Result<IntentionWrite, ApiError> {
-        for (own, name) in
-            [(&self.source_ns, &mut self.source_name), (&self.destination_ns, &mut self.destination_name)]
-        {
-            *name = namespace::qualify(if own.is_empty() { call.scope.name() } else { own }, name);
-        }
+        let qualify = |given: &str, name: &str| {
+            namespace::qualify(if given.is_empty() { call.scope.name() } else { given }, name)
+        };
+        self.source_name = qualify(&self.source_ns, &self.source_name);
+        self.destination_name = qualify(&self.destination_ns, &self.destination_name);
+
         let action = match self.action.as_str() {
             "allow" => Some(Action::Allow),
             "deny" => Some(Action::Deny),
@@ -140,6 +142,7 @@ impl IntentionRequest {
             let lines: String = faults.iter().map(|fault| format!("\n\t* {fault}")).collect();
             return Err(ApiError::failed(format!("{} {noun} occurred:{lines}\n\n", faults.len())));
         }
+
         Ok(IntentionWrite {
             source: self.source_name.into(),
             destination: self.destination_name.into(),
@@ -150,6 +153,7 @@ impl IntentionRequest {
         })
     }
 
+    /// Everything that is invalid in the request, in Consul's words.
     fn faults(&self, action: Option<Action>) -> Vec<String> {
         let mut faults = Vec::new();
         for (field, name) in [("SourceName", &self.source_name), ("DestinationName", &self.destination_name)] {
@@ -160,16 +164,20 @@ impl IntentionRequest {
             }
         }
         for (field, namespace) in [("SourceNS", &self.source_ns), ("DestinationNS", &self.destination_ns)] {
-            if let (Err(why), false) = (namespace::check(namespace), namespace == WILDCARD) {
+            if namespace != WILDCARD
+                && let Err(why) = namespace::check(namespace)
+            {
                 faults.push(format!("{field}: {why}"));
             }
         }
+
         if action.is_none() {
             faults.push("Action must be set to 'allow' or 'deny'".into());
         }
         if !matches!(self.source_type.as_str(), "" | "consul") {
             faults.push("SourceType must be set to 'consul'".into());
         }
+
         if self.meta.len() > 64 {
             faults.push("Meta exceeds maximum element count 64".into());
         }

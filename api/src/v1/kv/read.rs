@@ -21,6 +21,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
         acl_filter.retain(&mut rows, |(key, _)| access::key(key, AccessLevel::Read));
         return Ok(if rows.is_empty() { Answer::missing() } else { Answer::json(KvRows(rows)) });
     }
+
     let key = call.path_name("Missing key name")?;
     Ok(match view.kv(key) {
         None => Answer::missing(),

@@ -15,6 +15,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
     refuse_conflicts(&call, &["acquire", "cas", "release"])?;
     let key = call.path_name("Missing key name")?.to_owned();
     let flags = number(&call, "flags")?.unwrap_or(0);
+
     let verb = match (number(&call, "cas")?, call.query.get("acquire"), call.query.get("release")) {
         (Some(index), ..) => KvVerb::Cas { index },
         (None, Some(session), _) => KvVerb::Lock { session: locker(session)? },
@@ -26,6 +27,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
         },
         (None, None, None) => KvVerb::Set,
     };
+
     // The value is copied, because a slice would keep the connection's whole read buffer in memory as long as the key.
     let value = Bytes::copy_from_slice(&call.body);
     write(&call, KvOp { value, flags, ..KvOp::new(verb, key) }).await

@@ -65,7 +65,9 @@ impl NodeRequest {
             return Ok(Op::unfit("Must provide node", true));
         }
         let mut meta = self.node.meta;
-        self.node.locality.into_iter().for_each(|locality| locality.write(&mut meta));
+        if let Some(locality) = self.node.locality {
+            locality.write(&mut meta);
+        }
         let node = Node {
             id: self.node.id,
             name: self.node.node,

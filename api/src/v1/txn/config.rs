@@ -55,9 +55,14 @@ fn delete(target: &Target<'_>, document: &Value, cas: Option<u64>) -> Result<Con
         let value = fields.find(|(key, _)| key.eq_ignore_ascii_case(wanted)).and_then(|(_, value)| value.as_str());
         value.filter(|text| !text.is_empty()).ok_or_else(|| format!("Entry.{wanted} is required to delete an entry"))
     };
+
     let kind = config_entry::kind(text("Kind")?)?;
     let name = text("Name")?;
-    let own = text("Namespace").unwrap_or(target.namespace);
-    let is_relative = kind.has_namespaces() && !namespace::is_default(own);
-    Ok(ConfigOp::Delete { kind, name: if is_relative { namespace::qualify(own, name) } else { name.to_owned() }, cas })
+    let entry_namespace = text("Namespace").unwrap_or(target.namespace);
+    let is_relative = kind.has_namespaces() && !namespace::is_default(entry_namespace);
+    Ok(ConfigOp::Delete {
+        kind,
+        name: if is_relative { namespace::qualify(entry_namespace, name) } else { name.to_owned() },
+        cas,
+    })
 }

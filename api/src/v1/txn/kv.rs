@@ -30,6 +30,7 @@ impl KvRequest {
             let text = format!("Value for key {:?} is too large ({} > {value_max_bytes} bytes)", self.key, value.len());
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
+
         let writes = !self.verb.starts_with("get") && !self.verb.starts_with("check-");
         if self.key.is_empty() && self.verb != "delete-tree" {
             return Ok(Op::unfit("Must provide key", writes));
@@ -40,9 +41,11 @@ impl KvRequest {
         })
     }
 
+    /// Parses the verb together with the index or session that it needs. The errors have Consul's texts.
     fn verb(&self) -> Result<KvVerb, String> {
         let key = &self.key;
         let index = self.index;
+
         Ok(match self.verb.as_str() {
             "set" => KvVerb::Set,
             "cas" => KvVerb::Cas { index },

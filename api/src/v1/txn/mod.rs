@@ -32,20 +32,26 @@ pub(crate) async fn run(call: Call) -> Outcome {
     if is_dry_run(&call)? || ops.iter().any(|op| op.op.is_write() || op.writes) {
         return write(&call, ops).await;
     }
+
     let ops: Vec<_> = ops.into_iter().map(|op| op.op).collect();
     conditions::of(&call, &ops)?;
     call.mark_authorized();
     let fresh = Freshness::reach(&*call.host.cluster, &options).await?;
     let contact = fresh.contact(&*call.host.cluster, false);
     let state = call.host.store.current();
+
     let read = || {
-        let outcome = match authorize::denied(&call, &state, &ops)? {
-            denied if denied.is_empty() => authorize::filter(&call, &state, StateView::new(&state).read_txn(&ops))?,
-            denied => Err(denied),
+        let denied = authorize::denied(&call, &state, &ops)?;
+        let outcome = if denied.is_empty() {
+            authorize::filter(&call, &state, StateView::new(&state).read_txn(&ops))?
+        } else {
+            Err(denied)
         };
         // The index is always 0, because transactions cannot block.
         Ok(answer(outcome, Some(QueryMeta::new(0, contact, ""))).contact(contact).rendered(call.layout))
     };
+
+    // Reading a large tree of keys is work for the pool.
     let queue = ops.iter().find_map(|op| {
         let TxnOp::Kv(KvOp { verb: KvVerb::GetTree, key: prefix, .. }) = op else { return None };
         Queue::of_list(&state, Rows::Keys(prefix))
@@ -53,14 +59,16 @@ pub(crate) async fn run(call: Call) -> Outcome {
     pool::run(queue, read).await
 }
 
+/// Checks a transaction with writes, and proposes it or makes its dry run. Failed operations give 409 with their errors.
 async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
     // As in Consul, errors that make the transaction fail before it runs are returned first, without any other errors.
-    let unfit = ops.iter().enumerate().filter_map(|(op, found)| Some(TxnError { op, what: found.unfit.clone()? }));
+    let unfit = ops.iter().enumerate().filter_map(|(op, parsed)| Some(TxnError { op, what: parsed.unfit.clone()? }));
     let unfit: Vec<_> = unfit.collect();
     if !unfit.is_empty() {
         call.mark_authorized();
         return Ok(answer(Err(unfit), None));
     }
+
     let mut ops: Vec<TxnOp> = ops.into_iter().map(|op| op.op).collect();
     let state = call.host.store.current();
     // The primary would run the other operations on its own data.
@@ -69,10 +77,13 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
             "Config entries belong to the primary datacenter: send the other operations in a transaction of their own",
         ));
     }
+
     let denied = authorize::denied(call, &state, &ops)?;
     if !denied.is_empty() {
         return Ok(answer(Err(denied), None));
     }
+
+    // The query can add conditions, which are checked like further operations.
     let conditions = conditions::of(call, &ops)?;
     if let (Some(policy), Some(mark)) = (&call.policy, conditions::mark(call)) {
         policy.pruning(mark);
@@ -80,6 +91,7 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
     if is_dry_run(call)? {
         return dry_run(call, &[ops, conditions].concat()).await;
     }
+
     if state.level() >= CONDITIONS {
         ops.extend(conditions);
     } else if !conditions.is_empty() && !state.is_secondary() {
@@ -88,6 +100,7 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
             return Ok(answer(Err(errors), None));
         }
     }
+
     let reserved = authorize::reserved(&state, &ops);
     if !reserved.is_empty() {
         return Ok(answer(Err(reserved), None));
@@ -113,23 +126,30 @@ async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
         // No operation has needed a permission.
         call.require_now(&Permission::Any(NamedResource::Service, AccessLevel::Read))?;
     }
-    call.policy.iter().for_each(|policy| policy.planning(ops));
+
+    if let Some(policy) = &call.policy {
+        policy.planning(ops);
+    }
     call.require_primary()?;
     let before = call.caught_up().await?;
-    match candidate::after(&before, ops) {
-        Ok(after) if call.query.has("trial") => trial::start(call, before, after).await,
-        Ok(after) => {
-            if after.differences(&before).is_empty() {
-                // The answer names the earlier changes that have written these values, so that a client can wait for them.
-                call.policy.iter().for_each(|policy| policy.committed(before.index()));
-            }
-            plan::answer(call, before, after).await
-        }
+    let after = match candidate::after(&before, ops) {
+        Ok(after) => after,
         Err(errors) => {
             side_effects::note_conflicts(call, ops, &errors).await;
-            Ok(answer(Err(errors), None))
+            return Ok(answer(Err(errors), None));
         }
+    };
+
+    if call.query.has("trial") {
+        return trial::start(call, before, after).await;
     }
+    if let Some(policy) = &call.policy
+        && after.differences(&before).is_empty()
+    {
+        // The answer names the earlier changes that have written these values, so that a client can wait for them.
+        policy.committed(before.index());
+    }
+    plan::answer(call, before, after).await
 }
 
 pub(super) fn answer(outcome: TxnOutcome, read: Option<QueryMeta>) -> Answer {

@@ -60,9 +60,43 @@ impl Op {
     }
 }
 
-/// Parses the body.
+impl OpRequest {
+    /// The number of fields that are set, among those that Consul has too.
+    fn consul_fields(&self) -> usize {
+        let are_set = [self.kv.is_some(), self.node.is_some(), self.service.is_some(), self.check.is_some()];
+        are_set.into_iter().filter(|is_set| *is_set).count()
+    }
+
+    /// Decodes one operation, and checks that it has at most one type.
+    fn decode(call: &Call, item: Value) -> Result<Self, ApiError> {
+        let written = call.host.agent.is_consul.then(|| item.clone());
+        let mut request: Self = body::decode_value(item, PARSE_FAILED)?;
+        if let Some(op) = &mut request.service
+            && let Some(written) = written
+        {
+            op.service.keep_untyped(&call.host.store.current(), &written, &["Service", "Service"]);
+        }
+
+        if request.consul_fields() > 1 {
+            return Err(refused("an operation must have only one of KV, Node, Service and Check"));
+        }
+        if request.consul_fields() > 0 && request.config.is_some() {
+            return Err(refused("an operation with Config must not have KV, Node, Service or Check"));
+        }
+        if request.kv.as_ref().is_some_and(|kv| !namespace::is_default(&kv.namespace) || !call.scope.name().is_empty())
+        {
+            return Err(refused("keys have no namespaces: send the operations on keys without one"));
+        }
+        Ok(request)
+    }
+}
+
+fn refused(reason: &str) -> ApiError {
+    ApiError::bad_request(format!("{PARSE_FAILED}: {reason}"))
+}
+
+/// Parses the operations in the body. A transaction of config entries alone may have more of them than others.
 pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
-    let refused = |text: &str| ApiError::bad_request(format!("{PARSE_FAILED}: {text}"));
     let items = match call.json(PARSE_FAILED)? {
         Value::Array(items) => items,
         Value::Null => Vec::new(),
@@ -70,34 +104,22 @@ pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
             return Err(refused("the transaction is not a list of operations"));
         }
     };
+
     let mut ops = Vec::with_capacity(items.len());
     let mut ops_max = CONFIG_OPS_MAX;
     for item in items {
-        let written = call.host.agent.is_consul.then(|| item.clone());
-        let mut request: OpRequest = body::decode_value(item, PARSE_FAILED)?;
-        if let Some((op, written)) = request.service.as_mut().zip(written) {
-            op.service.keep_untyped(&call.host.store.current(), &written, &["Service", "Service"]);
-        }
-        let kinds = [request.kv.is_some(), request.node.is_some(), request.service.is_some(), request.check.is_some()];
-        if kinds.iter().filter(|given| **given).count() > 1 {
-            return Err(refused("an operation must have only one of KV, Node, Service and Check"));
-        }
-        if kinds.contains(&true) {
-            if request.config.is_some() {
-                return Err(refused("an operation with Config must not have KV, Node, Service or Check"));
-            }
+        let request = OpRequest::decode(call, item)?;
+        if request.consul_fields() > 0 {
             ops_max = OPS_MAX;
         }
-        if request.kv.as_ref().is_some_and(|kv| !namespace::is_default(&kv.namespace) || !call.scope.name().is_empty())
-        {
-            return Err(refused("keys have no namespaces: send the operations on keys without one"));
-        }
+
         ops.extend(request.config.map(|config| config.into_op(call)));
         ops.extend(request.kv.map(|kv| kv.into_op(call.host.agent.limits.value_max_bytes)).transpose()?);
         ops.extend(request.node.map(|node| node.into_op(call)).transpose()?);
         ops.extend(request.service.map(|service| service.into_op(call)).transpose()?);
         ops.extend(request.check.map(|check| check.into_op(call)).transpose()?);
     }
+
     if ops.len() > ops_max {
         let text = format!("Transaction contains too many operations ({} > {ops_max})", ops.len());
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
