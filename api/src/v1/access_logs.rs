@@ -62,6 +62,8 @@ pub(crate) async fn plain_callers(call: Call) -> Outcome {
     let view = StateView::new(&state);
     let filter = call.acl_filter(&state)?;
     let shows = |name: &ServiceName| filter.shows(&access::service(name, AccessLevel::Read));
+
+    // The callers of a permissive service may be incomplete if a server has just started, or a sidecar has not reported.
     let is_silent = |(node, sidecar): (&NodeName, &Service)| {
         let proxy = (node.to_string(), sidecar.id.to_string());
         sidecar.kind == ServiceKind::ConnectProxy && answers.iter().all(|answer| !answer.reporting.contains(&proxy))
@@ -73,13 +75,17 @@ pub(crate) async fn plain_callers(call: Call) -> Outcome {
             && (answers.iter().any(|answer| answer.is_new) || view.mesh_registrations(name).any(is_silent))
             && shows(name)
     });
+
+    // Add up what the servers know about each service and address.
     let mut sums = BTreeMap::<_, (u64, Timestamp)>::new();
     for PlainCaller { to, address, connections, last } in answers.into_iter().flat_map(|answer| answer.callers) {
         if shows(&to) {
-            let sum = sums.entry((to, address)).or_default();
-            *sum = (sum.0 + connections, sum.1.max(last));
+            let (total, latest) = sums.entry((to, address)).or_default();
+            *total += connections;
+            *latest = last.max(*latest);
         }
     }
+
     let row = |((to, address), (connections, last))| PlainCallerRow { address, to, connections, last: rfc3339(last) };
     let callers = sums.into_iter().map(row).collect();
     let other_datacenters = state.other_members();
@@ -88,33 +94,39 @@ pub(crate) async fn plain_callers(call: Call) -> Outcome {
 
 /// The refusals that other datacenters have for the edges from this one.
 async fn elsewhere(call: &Call, query: &RefusalQuery) -> Result<RefusalsAnswer, ApiError> {
-    let mut all = RefusalsAnswer::default();
+    let mut merged = RefusalsAnswer::default();
     let mut called = call.host.store.current().other_members();
     if called.is_empty() || call.query.has("local") {
-        return Ok(all);
+        return Ok(merged);
     }
+
     let known = call.host.server()?.edges.summary(query.clone()).await.edges;
     let known: BTreeSet<_> = known.iter().map(|edge| (&edge.datacenter, Some(&edge.from), &edge.to)).collect();
     called.retain(|name| known.iter().any(|(datacenter, ..)| *datacenter == name));
     let path = format!("/v1/weft/refusals?local&{}", edges::parameters(query).encode());
     let answers = join_all(called.iter().map(|name| members::ask::<RefusalsAnswer>(call, name, &path))).await;
+
     for (name, answer) in called.iter().zip(answers) {
-        let reason = answer.as_ref().map_or_else(
-            |why| Some(why.clone()),
-            |theirs| theirs.servers.unreported.first().map(|server| format!("its server {server} has not answered")),
-        );
-        all.not_known.extend(reason.map(|reason| (name.clone(), reason)));
+        let reason = match &answer {
+            Ok(theirs) => {
+                theirs.servers.unreported.first().map(|server| format!("its server {server} has not answered"))
+            }
+            Err(why) => Some(why.clone()),
+        };
+        merged.not_known.extend(reason.map(|reason| (name.clone(), reason)));
         let mut pairs = answer.unwrap_or_default().pairs;
         pairs.retain(|pair| pair.peer.is_none() && known.contains(&(name, pair.from.as_ref(), &pair.to)));
-        all.outgoing.extend(pairs.into_iter().map(|pair| RefusalCountRow { datacenter: Some(name.clone()), ..pair }));
+        merged
+            .outgoing
+            .extend(pairs.into_iter().map(|pair| RefusalCountRow { datacenter: Some(name.clone()), ..pair }));
     }
-    Ok(all)
+    Ok(merged)
 }
 
 /// Whether the token has this access to either service. The name of a peer's service means nothing to ACL rules.
 fn may(filter: &AclFilter<'_>, pair: &RefusedPair, level: AccessLevel) -> bool {
-    let from = pair.from.iter().filter(|_| pair.peer.is_none());
-    from.chain([&pair.to]).any(|name| filter.allows(&access::service(name, level)))
+    let allows = |name: &ServiceName| filter.allows(&access::service(name, level));
+    (pair.peer.is_none() && pair.from.as_ref().is_some_and(allows)) || allows(&pair.to)
 }
 
 fn count_row(row: &RefusalCount) -> RefusalCountRow {
@@ -123,11 +135,12 @@ fn count_row(row: &RefusalCount) -> RefusalCountRow {
 }
 
 fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refusal, with_path: bool) -> Value {
+    let path = if with_path { request.as_ref().map(|request| &request.path) } else { None };
     json!({
         "Time": rfc3339(*time), "From": pair.from, "Peer": pair.peer, "Address": address, "To": pair.to,
         "Node": proxy.node, "Proxy": proxy.id, "Protocol": if request.is_some() { "http" } else { "tcp" },
         "Method": request.as_ref().map(|request| &request.method),
-        "Path": request.as_ref().filter(|_| with_path).map(|request| &request.path),
+        "Path": path,
         "Rule": pair.rule, "Revision": revision,
     })
 }
@@ -139,11 +152,13 @@ pub(crate) async fn tap(call: Call) -> Outcome {
     let reader = call.clone();
     let service = query.service.clone();
     let authorize = move || {
-        let level =
-            reader.bearer(&reader.host.store.current()).map_or(AccessLevel::Write, |it| it.authorizer.tap_level());
+        let level = reader
+            .bearer(&reader.host.store.current())
+            .map_or(AccessLevel::Write, |bearer| bearer.authorizer.tap_level());
         reader.require_now(&access::service(&service, level))
     };
     authorize()?;
+
     let events = call.host.server()?.taps.tap(query);
     let events = events.map_err(|many| ApiError::new(StatusCode::TOO_MANY_REQUESTS, many.to_string()))?;
     let store = Arc::clone(&call.host.store);

@@ -49,20 +49,23 @@ pub(super) async fn ask(call: &Call, from: &ServiceName, routed: &RoutedCall) ->
     members::ask(call, datacenter, &format!("/v1/weft/explain/arrival?{}", query.encode())).await
 }
 
+/// Explains a call at its target in this datacenter, and counts the proxies that enforce the target's rules.
 async fn here(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<ArrivalRow, ApiError> {
     let mesh = &call.host.mesh;
     let target = &routed.target;
+
+    // The block releases the state before anything is awaited.
     let (mut arrival, in_force, gateways, cluster) = {
         let state = call.host.store.current();
         let view = StateView::new(&state);
         let domain = mesh.trust(&view).value.as_ref().map(|trust| trust.domain.clone()).unwrap_or_default();
-        (
-            explain::arrival(mesh, &call.calls(&view), from, routed),
-            provenance::in_force(call.host.server()?, &view, &target.service),
-            view.connect_instances(&target.service),
-            target.clone().named_in(&view).cluster_name(&domain).to_string(),
-        )
+        let arrival = explain::arrival(mesh, &call.calls(&view), from, routed);
+        let in_force = provenance::in_force(call.host.server()?, &view, &target.service);
+        let cluster = target.clone().named_in(&view).cluster_name(&domain).to_string();
+        (arrival, in_force, view.connect_instances(&target.service), cluster)
     };
+
+    // A terminating gateway gets the cluster of a service only if its token may write that service.
     if arrival.terminated.is_some() && arrival.outage.is_none() && all_lack(call, &gateways, &cluster).await {
         let Target { service, datacenter, .. } = target;
         arrival.outage = Some(Outage {
@@ -77,7 +80,11 @@ async fn here(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<Ar
 
 /// Whether gateways are connected, and none of them has a cluster. The state does not tell, because it depends on their tokens.
 async fn all_lack(call: &Call, gateways: &[Instance], cluster: &str) -> bool {
-    let (Ok(server), ..=GATEWAYS_MAX) = (call.host.server(), gateways.len()) else { return false };
+    let Ok(server) = call.host.server() else { return false };
+    if gateways.len() > GATEWAYS_MAX {
+        return false;
+    }
+
     let asked = gateways.iter().map(|Instance { node, service, .. }| {
         let node = node.value.name.to_string();
         let id = service.value.id.to_string();

@@ -12,7 +12,7 @@ use weft_model::acl::AccessLevel;
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{Command, Reply, rfc3339};
-use weft_policy::canary::{Action, Decision, Situation, Transition, versions, weight};
+use weft_policy::canary::{Action, CanaryError, Decision, Situation, Transition, versions, weight};
 use weft_state::{State, StateView};
 
 use super::changes::Wait;
@@ -44,14 +44,20 @@ pub(crate) async fn get(call: Call) -> Outcome {
     let state = call.caught_up().await?;
     let canary = find(&call, &state)?;
     let _permit = Wait::of(&call, "wait")?;
+
     let mut row = row(&StateView::untracked(&state), canary);
     if canary.phase().has_ended() {
-        let last = canary.progress.iter().filter(|it| it.routing.is_some()).find_map(|progress| progress.events.last());
+        let last = canary
+            .progress
+            .iter()
+            .filter(|progress| progress.routing.is_some())
+            .find_map(|progress| progress.events.last());
         if last.is_some_and(|last| weft_host::now().since(last.at) < SETTLING) {
             row.waiting = unconfirmed(&call.host, &state, &canary.name).await;
         }
         return Ok(Answer::json(row));
     }
+
     let (figures, decision) =
         assess(&call, &state, canary, |situation| (situation.figures(), situation.decide())).await?;
     let waiting = match decision {
@@ -65,6 +71,8 @@ pub(crate) async fn get(call: Call) -> Outcome {
 /// Checks a canary and begins its first step, also if an equal one has ended. A failed check writes nothing.
 pub(crate) async fn start(call: Call) -> Outcome {
     authorize(&call, AccessLevel::Write)?;
+
+    // The body is a config entry whose kind and name come from the path.
     let mut document = call.json("Request decode failed")?;
     if let Value::Object(fields) = &mut document {
         fields.retain(|key, _| !["kind", "name", "namespace"].contains(&key.to_ascii_lowercase().as_str()));
@@ -77,6 +85,8 @@ pub(crate) async fn start(call: Call) -> Outcome {
         .map_err(|error| if error.status.is_server_error() { ApiError::bad_request(error.text) } else { error })?;
     let wanted = entry.document::<Canary>().cloned().unwrap_or_default();
     call.require_now(&access::service(&wanted.name, AccessLevel::Write))?;
+
+    // Repeating the request for an active canary changes nothing, and an ended one is replaced.
     let choose = |state: &State| match StateView::untracked(state).document::<Canary>(&wanted.name) {
         Some(stored) if stored.phase().is_active() && stored.has_settings_of(&wanted) => Ok(stored.clone()),
         Some(stored) if stored.phase().is_active() => Err(conflict(format!(
@@ -92,7 +102,11 @@ pub(crate) async fn start(call: Call) -> Outcome {
         }
         None => Ok(wanted.clone()),
     };
-    write(&call, choose, |situation| situation.canary.progress.is_none().then(|| situation.start()).transpose()).await
+    let decide = |situation: &Situation<'_>| match situation.canary.progress {
+        Some(_) => Ok(None),
+        None => situation.start().map(Some),
+    };
+    write(&call, choose, decide).await
 }
 
 /// Pauses, resumes, promotes or aborts a canary.
@@ -115,15 +129,20 @@ pub(crate) async fn act(call: Call) -> Outcome {
 /// Refuses a write that moves the calls of a service with a canary, if the version that would get the calls cannot serve them.
 pub(crate) async fn check_returns(call: &Call, command: &Command, topics: &[Topic]) -> Result<(), ApiError> {
     let before = call.host.store.current();
-    let stored =
-        |state: &'_ State, name: &str| StateView::untracked(state).config_entry(Kind::Canary, name).map(|it| it.value);
+    let stored = |state: &'_ State, name: &str| {
+        StateView::untracked(state).config_entry(Kind::Canary, name).map(|entry| entry.value)
+    };
     let names =
         topics.iter().filter_map(|topic| if let Topic::ConfigEntry(_, name) = topic { Some(name) } else { None });
     let names: BTreeSet<_> = names.filter(|name| stored(&before, name).is_some()).collect();
-    let Some(server) = call.host.server.as_ref().filter(|_| !names.is_empty()) else { return Ok(()) };
+    let Some(server) = &call.host.server else { return Ok(()) };
+    if names.is_empty() {
+        return Ok(());
+    }
+
     let after = before.after(command.clone(), weft_host::now()).state;
     let is_derived =
-        |name| StateView::untracked(&before).document::<Canary>(name).is_some_and(|it| it.derived().is_some());
+        |name| StateView::untracked(&before).document::<Canary>(name).is_some_and(|canary| canary.derived().is_some());
     for name in names.into_iter().filter(|name| is_derived(name) || stored(&before, name) != stored(&after, name)) {
         weft_host::canary::check_return(server, [&before, &after], &call.host.agent.node.datacenter, name)
             .await
@@ -133,10 +152,11 @@ pub(crate) async fn check_returns(call: &Call, command: &Command, topics: &[Topi
 }
 
 /// Makes the change that `decide` wants for the canary that `choose` returns, and answers with the result.
+/// If another write comes first, it decides again on the new state.
 async fn write(
     call: &Call,
     choose: impl Fn(&State) -> Result<Canary, ApiError>,
-    decide: impl Fn(&Situation<'_>) -> Result<Option<Transition>, String>,
+    decide: impl Fn(&Situation<'_>) -> Result<Option<Transition>, CanaryError>,
 ) -> Outcome {
     let mut refusal = String::new();
     for _ in 0..ATTEMPTS_MAX {
@@ -147,14 +167,17 @@ async fn write(
             if !call.note.is_empty() {
                 change.reason = format!("{}: {}", change.reason, call.note);
             }
-            Ok::<_, String>(Some((situation.operations(&change)?, cut(&change.note(&canary)))))
+            Ok::<_, CanaryError>(Some((situation.operations(&change)?, cut(&change.note(&canary)))))
         };
-        if let Some((ops, note)) = assess(call, &state, &canary, plan).await?.map_err(conflict)?
+        let planned = assess(call, &state, &canary, plan).await?.map_err(|error| conflict(error.to_string()))?;
+
+        if let Some((ops, note)) = planned
             && let Reply::Txn(Err(errors)) = (Call { note, ..call.clone() }).propose(Command::Txn(ops)).await?
         {
             refusal = errors.into_iter().next().map(|error| error.what).unwrap_or_default();
             continue;
         }
+
         let state = call.host.store.current();
         return Ok(Answer::json(row(&StateView::untracked(&state), find(call, &state)?)));
     }
@@ -179,17 +202,21 @@ fn authorize(call: &Call, wanted: AccessLevel) -> Result<(), ApiError> {
 }
 
 fn find<'a>(call: &Call, state: &'a State) -> Result<&'a Canary, ApiError> {
-    let found = StateView::untracked(state).document(&call.rest);
-    found.ok_or_else(|| ApiError::not_found(format!("The service {:?} has no canary", call.rest)))
+    let canary = StateView::untracked(state).document(&call.rest);
+    canary.ok_or_else(|| ApiError::not_found(format!("The service {:?} has no canary", call.rest)))
 }
 
+/// The JSON of a canary as it is stored, without the live statistics of its step.
 fn row(view: &StateView<'_>, canary: &Canary) -> CanaryRow {
     let progress = canary.progress.as_deref();
     let timed = progress.filter(|progress| matches!(progress.phase, Phase::Pending | Phase::Running));
     let mut status = progress.map(Progress::status).unwrap_or_default();
+
+    // If somebody has changed the routes since, show the weight in effect instead of the one that the canary set.
     if let Some(routing) = progress.and_then(|progress| progress.routing.as_ref())
         && (routing.is_superseded
-            || (!routing.is_derived && view.document(&canary.name).is_none_or(|it| !routing.has_written(it))))
+            || (!routing.is_derived
+                && view.document(&canary.name).is_none_or(|splitter| !routing.has_written(splitter))))
     {
         status.weight = weight(view, canary).map_or(status.weight, |weight| f64::from(weight) / 100.0);
         if status.phase.has_ended() {
@@ -200,6 +227,7 @@ fn row(view: &StateView<'_>, canary: &Canary) -> CanaryRow {
             };
         }
     }
+
     CanaryRow {
         name: canary.name.clone(),
         settings: canary.settings(),

@@ -47,6 +47,7 @@ struct PointRow {
 pub(crate) async fn summary(call: Call) -> Outcome {
     let query = with_incoming(&call, query(&call, WINDOW_USUAL)?).await;
     let summary = call.host.server()?.edges.summary(query.clone()).await;
+
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let judge = Judge {
@@ -55,7 +56,8 @@ pub(crate) async fn summary(call: Call) -> Outcome {
         mesh_gateways: &query.incoming.mesh_gateways,
         filter: call.acl_filter(&state)?,
     };
-    let unused = unused::intentions(&view, (&query, &summary), weft_host::now(), &|need| judge.filter.allows(need));
+    let unused = unused::intentions(&view, &query, &summary, weft_host::now(), &|need| judge.filter.allows(need));
+
     let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known } = summary;
     Ok(Answer::json(EdgesAnswer {
         window: query.window.as_millis(),
@@ -68,7 +70,7 @@ pub(crate) async fn summary(call: Call) -> Outcome {
         remote_services: remote_services.into_iter().map(remote).collect(),
         not_known,
         total: total.into(),
-        unused_not_known: unused.as_ref().err().map(|reason| (*reason).to_owned()),
+        unused_not_known: unused.as_ref().err().map(ToString::to_string),
         unused: Some(unused.unwrap_or_default()),
     }))
 }
@@ -130,34 +132,35 @@ async fn with_incoming(call: &Call, mut query: EdgeQuery) -> EdgeQuery {
 
 /// The parameters that select the same calls in another datacenter.
 pub(super) fn parameters(query: &EdgeQuery) -> Query {
-    let names = [("service", &query.service), ("from", &query.from), ("to", &query.to)];
-    let window = Query::default().with("window", GoDuration(query.window).to_string());
-    let window = query.subset.iter().fold(window, |all, subset| all.with("subset", subset.as_str()));
-    names
-        .into_iter()
-        .fold(window, |all, (parameter, name)| all.with(parameter, name.as_ref().map_or("", ServiceName::as_str)))
+    let mut parameters = Query::default().with("window", GoDuration(query.window).to_string());
+    if let Some(subset) = &query.subset {
+        parameters = parameters.with("subset", subset.as_str());
+    }
+    for (parameter, name) in [("service", &query.service), ("from", &query.from), ("to", &query.to)] {
+        parameters = parameters.with(parameter, name.as_ref().map_or("", ServiceName::as_str));
+    }
+    parameters
 }
 
+/// Parses the parameters that select edges. `usual` is the default window.
 pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
     let name = |parameter| Some(call.query.text(parameter)).filter(|name| !name.is_empty()).map(ServiceName::from);
     let service = name("service");
     let from = name("from");
     let to = name("to");
+
     let state = call.host.store.current();
     let filter = call.acl_filter(&state)?;
-    let all = state.to_read_all_services();
-    // The other servers add up the edges, so they get the names that the token may read.
-    let readable = (!filter.allows(&all)).then(|| {
-        let view = StateView::new(&state);
-        let registered = view.registered_services().map(|service| service.proxy_identity().unwrap_or(&service.name));
-        let copied =
-            state.other_members().into_iter().flat_map(|name| view.imported_listings(&Origin::Datacenter(name)));
-        let copied: Vec<_> =
-            copied.filter_map(|list| if let Listing::Connect(name) = list { Some(name) } else { None }).collect();
-        let names: BTreeSet<_> =
-            registered.chain(&copied).chain([&service, &from, &to].into_iter().flatten()).collect();
-        names.into_iter().filter(|name| filter.shows(&access::service(name, AccessLevel::Read))).cloned().collect()
-    });
+
+    // The other servers add up the edges, so they get the names that the token may read, unless it may read all.
+    let mut readable = None;
+    if !filter.allows(&state.to_read_all_services()) {
+        let mut names = known_services(&StateView::new(&state));
+        names.extend([&service, &from, &to].into_iter().flatten().cloned());
+        names.retain(|name| filter.shows(&access::service(name, AccessLevel::Read)));
+        readable = Some(names);
+    }
+
     Ok(EdgeQuery {
         window: window(call.query.text("window"), usual)?,
         service,
@@ -167,6 +170,21 @@ pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError>
         readable,
         incoming: Incoming::default(),
     })
+}
+
+/// The services that are registered here, and those whose instances are copied from other datacenters.
+fn known_services(view: &StateView<'_>) -> BTreeSet<ServiceName> {
+    let registered = view.registered_services().map(|service| service.proxy_identity().unwrap_or(&service.name));
+    let mut names: BTreeSet<_> = BTreeSet::from_iter(registered).into_iter().cloned().collect();
+
+    for datacenter in view.state().other_members() {
+        for listing in view.imported_listings(&Origin::Datacenter(datacenter)) {
+            if let Listing::Connect(name) = listing {
+                names.insert(name);
+            }
+        }
+    }
+    names
 }
 
 fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
@@ -192,10 +210,11 @@ impl Judge<'_> {
         let ruling = self.ruling(&edge, from_datacenter.is_none());
         let allowed = ruling.as_ref().map(|ruling| ruling.action != Some(Action::Deny));
         let need = (self.with_needs && ruling.is_some()).then(|| suggest::need(&self.calls, &edge.from, &edge.to));
+
         let ObservedEdge { from, to, datacenter, peer, figures, last_call, last_heard } = edge;
         let last_call = last_call.map(rfc3339);
         let last_heard = rfc3339(last_heard);
-        let allowed_by = ruling.filter(|_| allowed == Some(true)).map(|ruling| ruling.to_string());
+        let allowed_by = ruling.filter(|ruling| ruling.action != Some(Action::Deny)).map(|ruling| ruling.to_string());
         let forwarded = self.mesh_gateways.contains(&from);
         EdgeRow {
             from,

@@ -29,8 +29,8 @@ use crate::wire::explain::{ExplanationRow, LegRow, RouteRow, Routed, RuleRow, Ta
 /// The largest number of calls about which the datacenters of their targets are asked.
 const ARRIVALS_MAX: usize = 32;
 
-/// What the datacenters of targets have told about calls.
-type Told = [(RoutedCall, Result<ArrivalRow, String>)];
+/// What the datacenters of the targets have reported about calls, or why they have not.
+type Reported = [(RoutedCall, Result<ArrivalRow, String>)];
 
 /// The parameters of a request.
 pub(super) struct Asked {
@@ -47,20 +47,10 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
     call.require(view.state(), &intentions(&asked.to))?;
     let explanation = answer(&call.host.mesh, view, asked.question(call));
     let reader = Reader::new(call, view.state())?;
-    let mut row = described(call, view, &reader, (asked.question(call), explanation.clone()), &[]);
-    for target in explanation
-        .legs()
-        .map(|leg| &leg.call.target)
-        .filter(|it| reader.0.allows(&access::service(&it.service, AccessLevel::Read)))
-    {
-        let Target { service, port, .. } = target;
-        let mut all = view.mesh_registrations(&target.service).peekable();
-        let is_asked = !port.is_empty() && origin(target, &call.host.mesh.scope().datacenter).is_none();
-        if is_asked && all.peek().is_some() && all.all(|(_, one)| one.port_named(port).is_none()) {
-            call.notices.note(Notice::new(format!("service {service}"), format!("no instance has the port {port:?}")));
-        }
-    }
-    let coverage = Coverage::of(call, view, &reader.0, asked.question(call), &explanation);
+    let mut row = described(call, view, &reader, asked.question(call), explanation.clone(), &[]);
+    note_unknown_ports(call, view, &reader, &explanation);
+    let coverage = Coverage::of(call, view, &reader.acl, asked.question(call), &explanation);
+
     // The proxies of the callers enforce the rules of a direct destination, and `Outside` may have decided before.
     let is_direct = view.is_direct_destination(&asked.to);
     if is_direct {
@@ -71,33 +61,66 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
         let call = call.clone();
         return Ok(Answer::later(async move { coverage.answer(&call, row).await }));
     }
-    let deciding = explanation.decision.as_ref().map(|decision| &decision.service);
-    let deciding =
-        deciding.or_else(|| explanation.legs().find(|leg| leg.outage.is_some()).map(|leg| &leg.call.target.service));
-    let service = deciding.filter(|service| reader.0.allows(&intentions(service))).unwrap_or(&asked.to);
+
+    let service =
+        enforcing_service(&explanation).filter(|service| reader.acl.allows(&intentions(service))).unwrap_or(&asked.to);
     let server = call.flag("in-force")?.then(|| call.host.server()).transpose()?;
     let in_force = OptionFuture::from(server.map(|server| provenance::in_force(server, view, service)));
     let open = open_calls(&explanation);
     let call = call.clone();
     let state = view.state().clone();
+
+    // The rest needs other servers, so it runs only once this result is the one to be sent.
     Ok(Answer::later(async move {
-        let (told, in_force) = futures::join!(ask_targets(&call, &asked.from, open), in_force);
-        if let (false, Ok(reader)) = (told.is_empty(), Reader::new(&call, &state)) {
-            let arrivals = arrivals(&told);
+        let (reported, in_force) = futures::join!(ask_targets(&call, &asked.from, open), in_force);
+        if !reported.is_empty()
+            && let Ok(reader) = Reader::new(&call, &state)
+        {
+            // Explain the call again, now with what the datacenters of its targets have reported.
+            let arrivals = arrivals(&reported);
             let view = StateView::new(&state);
             // The state may be a former one by now, which the shared cache must not get.
             let mesh = Mesh::new(call.host.mesh.scope().clone());
             let question = asked.question(&call);
             let whole = answer(&mesh, &view, Question { arrivals: &arrivals, ..question });
             let is_same = whole.decision == explanation.decision;
-            row = described(&call, &view, &reader, (question, whole), &told);
+            row = described(&call, &view, &reader, question, whole, &reported);
+
             // The history of this datacenter says nothing about a rule that only another one has.
             if !is_same {
-                (row.revision, row.before) = (None, None);
+                row.revision = None;
+                row.before = None;
             }
         }
         coverage.answer(&call, ExplanationRow { in_force, ..row }).await
     }))
+}
+
+/// The service whose intentions decide the call, or else the first one with an outage.
+fn enforcing_service(explanation: &Explanation) -> Option<&ServiceName> {
+    match &explanation.decision {
+        Some(decision) => Some(&decision.service),
+        None => explanation.legs().find(|leg| leg.outage.is_some()).map(|leg| &leg.call.target.service),
+    }
+}
+
+/// Adds a notice for each local target whose instances all lack the called port.
+fn note_unknown_ports(call: &Call, view: &StateView<'_>, reader: &Reader<'_>, explanation: &Explanation) {
+    for target in explanation.legs().map(|leg| &leg.call.target) {
+        let Target { service, port, .. } = target;
+        if !reader.acl.allows(&access::service(service, AccessLevel::Read)) {
+            continue;
+        }
+
+        let mut instances = view.mesh_registrations(service).peekable();
+        let is_local_port = !port.is_empty() && origin(target, &call.host.mesh.scope().datacenter).is_none();
+        if is_local_port
+            && instances.peek().is_some()
+            && instances.all(|(_, instance)| instance.port_named(port).is_none())
+        {
+            call.notices.note(Notice::new(format!("service {service}"), format!("no instance has the port {port:?}")));
+        }
+    }
 }
 
 /// The explanation with what other datacenters have told, and whether the token may not read its routes.
@@ -109,19 +132,22 @@ pub(super) async fn followed(
 ) -> Result<(Explanation, bool), ApiError> {
     let question = asked.question(call);
     let mut explanation = answer(mesh, &StateView::new(state), question);
-    let told = ask_targets(call, &asked.from, open_calls(&explanation)).await;
+    let reported = ask_targets(call, &asked.from, open_calls(&explanation)).await;
     let view = StateView::new(state);
     let reader = Reader::new(call, state)?;
-    if !told.is_empty() {
-        explanation = answer(mesh, &view, Question { arrivals: &arrivals(&told), ..question });
+    if !reported.is_empty() {
+        explanation = answer(mesh, &view, Question { arrivals: &arrivals(&reported), ..question });
     }
     let is_hidden =
         explanation.routes.is_ok() && reader.explanation(explanation.clone(), question, &[]).routes.is_none();
     Ok((explanation, is_hidden || (asked.peer.is_empty() && hides_routes(&reader, &view, &asked.from))))
 }
 
-fn arrivals(told: &Told) -> Vec<(RoutedCall, Result<weft_policy::explain::Arrival, String>)> {
-    told.iter().map(|(routed, row)| (routed.clone(), row.clone().map(|row| row.at(&routed.target.service)))).collect()
+fn arrivals(reported: &Reported) -> Vec<(RoutedCall, Result<weft_policy::explain::Arrival, String>)> {
+    reported
+        .iter()
+        .map(|(routed, row)| (routed.clone(), row.clone().map(|row| row.at(&routed.target.service))))
+        .collect()
 }
 
 /// The calls whose end the state does not show: those to other datacenters, and through terminating gateways.
@@ -136,7 +162,7 @@ fn open_calls(explanation: &Explanation) -> Vec<RoutedCall> {
     open
 }
 
-async fn ask_targets(call: &Call, from: &ServiceName, open: Vec<RoutedCall>) -> Box<Told> {
+async fn ask_targets(call: &Call, from: &ServiceName, open: Vec<RoutedCall>) -> Box<Reported> {
     let answers = join_all(open.iter().take(ARRIVALS_MAX).map(|routed| arrival::ask(call, from, routed))).await;
     let too_many = Err(format!("the routes have more than {ARRIVALS_MAX} targets: explain one request"));
     open.into_iter().zip(answers.into_iter().chain(std::iter::repeat(too_many))).collect()
@@ -147,58 +173,88 @@ fn described(
     call: &Call,
     view: &StateView<'_>,
     reader: &Reader<'_>,
-    (question, explanation): (Question<'_>, Explanation),
-    told: &Told,
+    question: Question<'_>,
+    explanation: Explanation,
+    reported: &Reported,
 ) -> ExplanationRow {
-    let Question { from, peer, to, .. } = question;
+    let Question { from, peer, .. } = question;
     let decision = explanation.decision.clone();
-    let mut row = reader.explanation(explanation, question, told);
-    if let Some(upstream) = row.upstream.as_mut().filter(|_| !view.state().other_members().is_empty()) {
+    let mut row = reader.explanation(explanation, question, reported);
+    if let Some(upstream) = &mut row.upstream
+        && !view.state().other_members().is_empty()
+    {
         upstream.datacenter = Some(call.host.mesh.scope().datacenter.clone());
     }
-    let of_legs = row.routes.iter_mut().flatten().flat_map(|route| &mut route.legs).flat_map(|leg| &mut leg.decision);
-    for rule in of_legs.chain(&mut row.decision).chain(&mut row.rules).filter(|_| !peer.is_empty()) {
-        // The source `*` without a peer can refuse peers too.
-        let intentions = rule.destination.as_ref().map(|name| Guard::stored(view, name)).unwrap_or_default();
-        let mut of_peer = intentions.iter().filter(|one| one.source_peer == peer);
-        rule.source_peer = of_peer.any(|one| Some(&one.source) == rule.source.as_ref()).then(|| peer.to_owned());
+
+    if !peer.is_empty() {
+        mark_rules_of_peer(&mut row, view, peer);
+        return row;
     }
-    if peer.is_empty() && hides_routes(reader, view, from) {
+
+    if hides_routes(reader, view, from) {
         row.routes = None;
         for text in row.fails.iter_mut().chain(&mut row.unknown) {
             "the reason is a route of a gateway that the token may not read".clone_into(text);
         }
     }
-    let decision = decision.filter(|decision| reader.0.allows(&intentions(&decision.service)));
-    if let Some(decision) = decision.as_ref().filter(|_| peer.is_empty()) {
-        let decided_before = |revision: &Revision| {
-            // The shared cache must not get values of a former state.
-            let past = view.state().as_of(revision.index - 1)?;
-            let mesh = Mesh::new(call.host.mesh.scope().clone());
-            answer(&mesh, &StateView::new(&past), Question { now: None, ..question }).decision
-        };
-        let readable = |(subject, revision)| {
-            reader.0.allows(&revisions::permission(&subject, AccessLevel::Read)).then_some(revision)
-        };
-        let of_rule = weft_policy::provenance::last_change(view.state(), decision).and_then(readable);
-        let is_detour =
-            |revision: &Revision| decided_before(revision).is_none_or(|one| one.service != decision.service);
-        let of_route = weft_policy::provenance::route_changes(view.state(), to, decision)
-            .find(|(_, revision)| is_detour(revision));
-        let of_route = of_route.and_then(readable);
-        let row_of = |revision| revisions::row(&reader.0, revision);
-        row.revision = of_rule.map(row_of);
-        row.routed = of_route.map(|revision| Routed { service: decision.service.clone(), revision: row_of(revision) });
-        let former = of_rule.into_iter().chain(of_route).max_by_key(|revision| revision.index).and_then(decided_before);
-        row.before = former.filter(|former| former != decision).map(|former| reader.decision(former));
+    if let Some(decision) = decision
+        && reader.acl.allows(&intentions(&decision.service))
+    {
+        add_history(&mut row, call, view.state(), reader, question, &decision);
     }
     row
+}
+
+/// Sets the peer in the rules that were written for it. Not all are: the source `*` without a peer can refuse peers too.
+fn mark_rules_of_peer(row: &mut ExplanationRow, view: &StateView<'_>, peer: &str) {
+    let of_legs = row.routes.iter_mut().flatten().flat_map(|route| &mut route.legs).flat_map(|leg| &mut leg.decision);
+    for rule in of_legs.chain(&mut row.decision).chain(&mut row.rules) {
+        let intentions = rule.destination.as_ref().map(|name| Guard::stored(view, name)).unwrap_or_default();
+        let is_for_peer = intentions
+            .iter()
+            .any(|intention| intention.source_peer == peer && Some(&intention.source) == rule.source.as_ref());
+        rule.source_peer = is_for_peer.then(|| peer.to_owned());
+    }
+}
+
+/// Adds the revisions that wrote the deciding rule and routed the call to it, and the decision before the later of them.
+fn add_history(
+    row: &mut ExplanationRow,
+    call: &Call,
+    state: &State,
+    reader: &Reader<'_>,
+    question: Question<'_>,
+    decision: &Decision,
+) {
+    let decided_before = |revision: &Revision| {
+        // The shared cache must not get values of a former state.
+        let past = state.as_of(revision.index - 1)?;
+        let mesh = Mesh::new(call.host.mesh.scope().clone());
+        answer(&mesh, &StateView::new(&past), Question { now: None, ..question }).decision
+    };
+    let readable = |(subject, revision)| {
+        reader.acl.allows(&revisions::permission(&subject, AccessLevel::Read)).then_some(revision)
+    };
+
+    let of_rule = weft_policy::provenance::last_change(state, decision).and_then(readable);
+    row.revision = of_rule.map(|revision| revisions::row(&reader.acl, revision));
+
+    // The change of routes that counts is the latest one before which this service did not decide.
+    let is_detour =
+        |revision: &Revision| decided_before(revision).is_none_or(|former| former.service != decision.service);
+    let mut route_changes = weft_policy::provenance::route_changes(state, question.to, decision);
+    let of_route = route_changes.find(|(_, revision)| is_detour(revision)).and_then(readable);
+    row.routed = of_route
+        .map(|revision| Routed { service: decision.service.clone(), revision: revisions::row(&reader.acl, revision) });
+
+    let former = of_rule.into_iter().chain(of_route).max_by_key(|revision| revision.index).and_then(decided_before);
+    row.before = former.filter(|former| former != decision).map(|former| reader.decision(former));
 }
 
 /// Whether the caller is a gateway whose config entries the token may not read.
 fn hides_routes(reader: &Reader<'_>, view: &StateView<'_>, from: &ServiceName) -> bool {
     let may_read =
-        |kind: Kind| kind.permission(from.as_str(), AccessLevel::Read).is_none_or(|need| reader.0.shows(&need));
+        |kind: Kind| kind.permission(from.as_str(), AccessLevel::Read).is_none_or(|need| reader.acl.shows(&need));
     let is_of = |kind: Kind| view.config_entry(kind, from.as_str()).is_some();
     (is_of(Kind::IngressGateway) && !may_read(Kind::IngressGateway))
         || (is_of(Kind::ApiGateway) && !(may_read(Kind::ApiGateway) && may_read(Kind::HttpRoute)))
@@ -251,17 +307,25 @@ fn with_peer<'a>(call: &'a Call, view: &StateView<'_>, parameter: &str) -> Resul
     }
 }
 
-/// Converts an explanation to JSON, without the names of services that the token may not read. The second filter is for
-/// the services of peers.
-struct Reader<'a>(AclFilter<'a>, AclFilter<'a>, State);
+/// Converts an explanation to JSON, without the names of services that the token may not read.
+struct Reader<'a> {
+    acl: AclFilter<'a>,
+    /// The filter for the services of peers.
+    imported_acl: AclFilter<'a>,
+    state: State,
+}
 
 impl<'a> Reader<'a> {
     fn new(call: &'a Call, state: &State) -> Result<Self, ApiError> {
-        Ok(Self(call.acl_filter(state)?, call.acl_filter(state)?.for_imported(true), state.clone()))
+        Ok(Self {
+            acl: call.acl_filter(state)?,
+            imported_acl: call.acl_filter(state)?.for_imported(true),
+            state: state.clone(),
+        })
     }
 
     fn may_read_imported(&self) -> bool {
-        self.1.shows(&Permission::Any(NamedResource::Service, AccessLevel::Read))
+        self.imported_acl.shows(&Permission::Any(NamedResource::Service, AccessLevel::Read))
     }
 
     fn may_read_target(&self, target: &Target) -> bool {
@@ -269,32 +333,32 @@ impl<'a> Reader<'a> {
     }
 
     fn may_read(&self, service: &ServiceName) -> bool {
-        self.0.shows(&access::service(service.as_str(), AccessLevel::Read))
+        self.acl.shows(&access::service(service.as_str(), AccessLevel::Read))
     }
 
-    fn explanation(&self, explanation: Explanation, question: Question<'_>, told: &Told) -> ExplanationRow {
+    /// The JSON of an explanation. A certain obstacle becomes `fails`, and a possible one `unknown`.
+    fn explanation(&self, explanation: Explanation, question: Question<'_>, reported: &Reported) -> ExplanationRow {
         let hides_imports = (explanation.has_imports || explanation.legs().any(|leg| !leg.call.target.peer.is_empty()))
             && !self.may_read_imported();
         let Explanation { decision, obstacle, rules, upstream, routes, has_imports: _ } = explanation;
         let Question { from, peer, to, .. } = question;
-        let obstacle = obstacle.map(|Obstacle { service, text, is_certain }| {
-            if service.map_or_else(|| self.may_read_imported(), |service| self.may_read(&service)) {
-                (is_certain, text)
-            } else {
-                (is_certain, "the reason is a setting of a service that the token may not read".to_owned())
-            }
-        });
-        let text_if = |wanted| obstacle.clone().filter(|(is_certain, _)| *is_certain == wanted).map(|(_, text)| text);
+
+        let (fails, unknown) = match obstacle {
+            Some(obstacle) if obstacle.is_certain => (Some(self.obstacle(obstacle)), None),
+            Some(obstacle) => (None, Some(self.obstacle(obstacle))),
+            None => (None, None),
+        };
         let upstream = UpstreamRow { sidecars: upstream.sidecars, configured: upstream.configured, datacenter: None };
         let (routes, fault) = match routes {
             _ if !self.may_read(to) || hides_imports => (None, String::new()),
-            Ok(routes) => (Some(routes.into_iter().map(|route| self.route(route, told)).collect()), String::new()),
+            Ok(routes) => (Some(routes.into_iter().map(|route| self.route(route, reported)).collect()), String::new()),
             Err(fault) => (None, self.fault(fault)),
         };
+
         ExplanationRow {
             decision: decision.map(|decision| self.decision(decision)),
-            fails: text_if(true),
-            unknown: text_if(false),
+            fails,
+            unknown,
             rules: rules.into_iter().map(RuleRow::from).collect(),
             upstream: (self.may_read(from) && peer.is_empty()).then_some(upstream),
             routes,
@@ -303,9 +367,21 @@ impl<'a> Reader<'a> {
         }
     }
 
+    fn obstacle(&self, obstacle: Obstacle) -> String {
+        let is_readable = match &obstacle.service {
+            Some(service) => self.may_read(service),
+            None => self.may_read_imported(),
+        };
+        if is_readable {
+            obstacle.text
+        } else {
+            "the reason is a setting of a service that the token may not read".to_owned()
+        }
+    }
+
     /// The reason why a discovery chain does not compile. It can name any service.
     fn fault(&self, fault: String) -> String {
-        if self.0.shows_all_services() {
+        if self.acl.shows_all_services() {
             fault
         } else {
             "the config entries of the service contradict one another".to_owned()
@@ -313,20 +389,20 @@ impl<'a> Reader<'a> {
     }
 
     fn decision(&self, decision: Decision) -> RuleRow {
-        if self.0.shows(&intentions(&decision.service)) {
+        if self.acl.shows(&intentions(&decision.service)) {
             RuleRow::from(decision.rule)
         } else {
             RuleRow::hidden(decision.rule.verdict.action)
         }
     }
 
-    fn route(&self, route: Route, told: &Told) -> RouteRow {
+    fn route(&self, route: Route, reported: &Reported) -> RouteRow {
         let Route { position, name, conditions, share, action } = route;
         let percent = f64::from(share) / 10_000.0;
         let mut row = RouteRow { position, name, conditions, percent, ..RouteRow::default() };
         match action {
             Ok(Action::Forward { legs, timeouts, retries }) => {
-                row.legs = legs.into_iter().map(|leg| self.leg(leg, told)).collect();
+                row.legs = legs.into_iter().map(|leg| self.leg(leg, reported)).collect();
                 row.timeouts = timeouts.into();
                 row.retries = retries.map(Into::into);
             }
@@ -336,12 +412,13 @@ impl<'a> Reader<'a> {
         row
     }
 
-    fn leg(&self, leg: Leg, told: &Told) -> LegRow {
+    fn leg(&self, leg: Leg, reported: &Reported) -> LegRow {
         let receiver = &leg.call.target;
         let is_shown = self.may_read_target(receiver);
-        let told = told
+        let reported = reported
             .iter()
-            .find(|(known, _)| *known == leg.call && is_shown && self.0.allows(&intentions(&receiver.service)));
+            .find(|(known, _)| *known == leg.call && is_shown && self.acl.allows(&intentions(&receiver.service)));
+
         LegRow {
             percent: f64::from(leg.share) / 100.0,
             targets: leg
@@ -349,10 +426,14 @@ impl<'a> Reader<'a> {
                 .iter()
                 .map(|(target, count)| self.target(target, *count, leg.remote.get(target)))
                 .collect(),
-            taken: leg.targets.iter().position(|(target, _)| target == receiver).filter(|_| leg.targets.len() > 1),
-            terminated: leg.terminated.filter(|_| is_shown),
-            outage: leg.outage.filter(|_| is_shown),
-            in_force: told.and_then(|(_, row)| Some(row.as_ref().ok()?.in_force.clone())),
+            taken: if leg.targets.len() > 1 {
+                leg.targets.iter().position(|(target, _)| target == receiver)
+            } else {
+                None
+            },
+            terminated: if is_shown { leg.terminated } else { None },
+            outage: if is_shown { leg.outage } else { None },
+            in_force: reported.and_then(|(_, row)| Some(row.as_ref().ok()?.in_force.clone())),
             path: leg.call.request.map(|request| request.path),
             decision: leg.decision.map(|decision| self.decision(decision)),
         }
@@ -363,7 +444,8 @@ impl<'a> Reader<'a> {
             return TargetRow::default();
         }
         let at_peer = (!target.peer.is_empty()).then(|| peers::routed_target(target));
-        let has_instances = at_peer.is_some() || !StateView::untracked(&self.2).is_direct_destination(&target.service);
+        let has_instances =
+            at_peer.is_some() || !StateView::untracked(&self.state).is_direct_destination(&target.service);
         TargetRow {
             service: Some(target.service.clone()),
             service_subset: at_peer.as_ref().map_or(&target.subset, |routed| &routed.subset).clone(),

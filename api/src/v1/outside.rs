@@ -27,35 +27,48 @@ pub(crate) async fn list(call: Call) -> Outcome {
     if let Some(host) = call.query.get("host") {
         let from =
             query.from.ok_or_else(|| ApiError::bad_request("from is missing: host needs the calling service"))?;
-        let asked = asked(from, host).ok_or_else(|| {
-            ApiError::bad_request(format!("host {host:?} is invalid: expected a name or an IP address, and a port"))
-        })?;
-        call.require_now(&access::service(&asked.from, AccessLevel::Read))?;
-        let state = call.host.store.current();
-        let calls = rows(&call, &StateView::new(&state), &call.acl_filter(&state)?, &answers, vec![asked]);
-        let mut open = outside::callers(&StateView::new(&state), false);
-        open.retain(|name| calls.iter().any(|row| row.from == *name));
-        let view = StateView::untracked(&state);
-        let lacks_sidecar = |name: &&ServiceName| !view.is_in_mesh(name) && !view.instances(name).is_empty();
-        open.extend(calls.iter().map(|row| &row.from).filter(lacks_sidecar).cloned());
-        return Ok(Answer::json(OutsideAnswer { calls, not_transparent: open, ..OutsideAnswer::default() }));
+        return about_host(&call, from, host, &answers);
     }
+
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let filter = call.acl_filter(&state)?;
     let is_shown = |name: &ServiceName| {
-        query.from.iter().all(|wanted| wanted == name) && filter.shows(&access::service(name, AccessLevel::Read))
+        query.from.as_ref().is_none_or(|wanted| wanted == name)
+            && filter.shows(&access::service(name, AccessLevel::Read))
     };
-    let is_new = answers.iter().any(|answer| weft_host::now().since(answer.since) < query.window);
-    let [mut not_known, mut not_transparent] =
-        [true, false].map(|is_transparent| outside::callers(&view, is_transparent));
-    not_known.retain(|name| is_shown(name) && (is_new || OutsideCalls::lacks_proxy(&answers, &view, name)));
+
+    // Name the services whose connections may be missing: their reports are incomplete, or they bypass the proxy.
+    let has_new_server = answers.iter().any(|answer| weft_host::now().since(answer.since) < query.window);
+    let mut not_known = outside::callers(&view, true);
+    not_known.retain(|name| is_shown(name) && (has_new_server || OutsideCalls::lacks_proxy(&answers, &view, name)));
+    let mut not_transparent = outside::callers(&view, false);
     not_transparent.retain(is_shown);
+
     let mut calls = OutsideCall::merge(&answers);
-    calls.retain(|one| is_shown(&one.from));
+    calls.retain(|outgoing| is_shown(&outgoing.from));
     let calls = rows(&call, &view, &filter, &answers, calls);
     let other_datacenters = state.other_members();
     Ok(Answer::json(OutsideAnswer { servers, calls, not_known, not_transparent, other_datacenters }))
+}
+
+/// Answers what would happen to a connection from a service to `host`, which is `NAME:PORT` or `ADDRESS:PORT`.
+fn about_host(call: &Call, from: ServiceName, host: &str, answers: &[OutsideCalls]) -> Outcome {
+    let asked = asked(from, host).ok_or_else(|| {
+        ApiError::bad_request(format!("host {host:?} is invalid: expected a name or an IP address, and a port"))
+    })?;
+    call.require_now(&access::service(&asked.from, AccessLevel::Read))?;
+
+    let state = call.host.store.current();
+    let view = StateView::untracked(&state);
+    let calls = rows(call, &view, &call.acl_filter(&state)?, answers, vec![asked]);
+
+    // The rules do not apply to a caller without a transparent sidecar.
+    let mut not_transparent = outside::callers(&view, false);
+    not_transparent.retain(|name| calls.iter().any(|row| row.from == *name));
+    let lacks_sidecar = |name: &&ServiceName| !view.is_in_mesh(name) && !view.instances(name).is_empty();
+    not_transparent.extend(calls.iter().map(|row| &row.from).filter(lacks_sidecar).cloned());
+    Ok(Answer::json(OutsideAnswer { calls, not_transparent, ..OutsideAnswer::default() }))
 }
 
 fn asked(from: ServiceName, text: &str) -> Option<OutsideCall> {
@@ -71,6 +84,7 @@ fn asked(from: ServiceName, text: &str) -> Option<OutsideCall> {
     })
 }
 
+/// The row of each called host: whether the current rules allow the connection, and which rule decides.
 fn rows(
     call: &Call,
     view: &StateView<'_>,
@@ -80,15 +94,19 @@ fn rows(
 ) -> Vec<OutsideRow> {
     let destinations = Destinations::of(view);
     let rules = call.calls(view);
-    let row = |one: OutsideCall| {
-        let host = one.host();
-        let OutsideCall { from, name, addresses, port, connections, refused, last } = one;
+
+    let row = |outgoing: OutsideCall| {
+        let host = outgoing.host();
+        let OutsideCall { from, name, addresses, port, connections, refused, last } = outgoing;
+
+        // Envoy cannot allow a host by its name alone, so it may refuse what the rules allow.
         let called = Called { name: name.as_deref(), address: addresses.first().copied(), port };
         let ruling = destinations.ruling(view, rules.default_policy(), &from, called);
         let is_refused_by_envoy = ruling.is_allowed
             && OutsideCalls::has_envoy(answers, view, &from)
             && destinations.envoy_refuses(view, rules.default_policy(), &from, called);
         let Ruling { is_allowed, destination } = if is_refused_by_envoy { Ruling::default() } else { ruling };
+
         let may_read = |to: &ServiceName| filter.allows(&Permission::Intention(to.to_string(), AccessLevel::Read));
         let rule = match &destination {
             None if is_refused_by_envoy => "Envoy, which only connects to allowed networks".to_owned(),
@@ -99,6 +117,7 @@ fn rows(
                 None => "default".to_owned(),
             },
         };
+
         let destination = destination.filter(may_read);
         let last = (connections + refused > 0).then(|| rfc3339(last));
         OutsideRow { from, host, port, addresses, connections, refused, last, destination, allowed: is_allowed, rule }

@@ -34,33 +34,43 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
     let differences = after.differences(&before);
     let candidate = Arc::new(after.clone());
     call.check_invariants(&before, &candidate).await?;
-    let written = differences.iter().filter_map(|one| match &one.after {
+
+    let written_invariants = differences.iter().filter_map(|difference| match &difference.after {
         Some(Setting::Entry(entry)) => entry.value.document::<Invariant>(),
         Some(Setting::DefaultPolicy(_) | Setting::CaConfig(_) | Setting::CaRoot { .. }) | None => None,
     });
-    note_unknown_names(call, &after, written.flat_map(Invariant::assertions).map(|one| one.calls))?;
+    note_unknown_names(
+        call,
+        &after,
+        written_invariants.flat_map(Invariant::assertions).map(|assertion| assertion.calls),
+    )?;
     call.notices.extend(lost_protections(&before, &after));
+
     let plan = prove_for_read(|| {
         let acl_filter = call.acl_filter(&before)?;
         let allows = |need: &Permission| acl_filter.allows(need);
         let shows = |need: &Permission| acl_filter.shows(need);
         note_written(call, &after, &differences, &allows);
-        Ok::<_, ApiError>(of_policy((&before, &after), call.host.mesh.scope(), &allows, &shows))
+        Ok::<_, ApiError>(of_policy(&before, &after, call.host.mesh.scope(), &allows, &shows))
     });
     let plan = plan.await??;
+
+    // The totals count all proxies, but only readable services are listed.
     let impact = call.host.server()?.proxies.impact(Arc::clone(&before), after).await;
     let mut services = impact.map_err(|why| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why.to_string()))?;
     let changed = services.iter().map(|service| service.changed).sum();
     let reconnecting = services.iter().map(|service| service.reconnecting).sum();
     let acl_filter = call.acl_filter(&before)?;
     acl_filter.retain(&mut services, |row| access::service(&row.service, AccessLevel::Read));
+    let proxies = PlannedProxies { changed, reconnecting, services, other_datacenters: before.other_members() };
+
+    // List the stored entries that carry the request's mark, so that the client can prune them.
     let marked = conditions::mark(call).map(|mark| {
         let shown = before.marked(mark).filter(|(kind, name)| {
             kind.permission(name, AccessLevel::Read).is_none_or(|need| acl_filter.allows(&need))
         });
         shown.map(|(kind, name)| SubjectRow::from(&Subject::Entry(kind, name.to_owned()))).collect()
     });
-    let proxies = PlannedProxies { changed, reconnecting, services, other_datacenters: before.other_members() };
     Ok(Answer::json(Plan { index: Some(index), proxies, marked, ..plan }))
 }
 
@@ -82,25 +92,32 @@ fn note_written(call: &Call, after: &State, differences: &[Difference], allows: 
 /// The part of a plan that needs no proxies: the changes of objects, and of access. `shows` is like `allows`, for values that
 /// are left out without the permission.
 pub(crate) fn of_policy(
-    (before, after): (&State, &State),
+    before: &State,
+    after: &State,
     scope: &Scope,
     allows: &dyn Fn(&Permission) -> bool,
     shows: &dyn Fn(&Permission) -> bool,
 ) -> Plan {
     let shows_accessor = allows(&Permission::Global(GlobalResource::Acl, AccessLevel::Read));
-    let planned = |difference: Difference| {
+    let planned = |mut difference: Difference| {
         let modify_index = difference.before.as_ref().map_or(0, Setting::modify_index);
         let reads_history = allows(&revisions::permission(&difference.subject, AccessLevel::Read));
         let overwritten = if reads_history { overwritten::revisions(before, &difference) } else { Vec::new() };
         let overwrites = overwritten.into_iter().map(|revision| RevisionRow::new(revision, shows_accessor)).collect();
+
         // A token can have the permission to write a gateway's entry without the one to read it.
-        let is_hidden = matches!(&difference.subject, Subject::Entry(kind, name)
-            if kind.permission(name, AccessLevel::Read).is_some_and(|need| !shows(&need)));
-        let shown = Difference { before: difference.before.filter(|_| !is_hidden), ..difference };
-        PlannedChange { change: ChangeRow::from(&shown), modify_index, overwrites }
+        if let Subject::Entry(kind, name) = &difference.subject
+            && kind.permission(name, AccessLevel::Read).is_some_and(|need| !shows(&need))
+        {
+            difference.before = None;
+        }
+        PlannedChange { change: ChangeRow::from(&difference), modify_index, overwrites }
     };
+
     let reads = |name: &ServiceName| allows(&Permission::Intention(name.to_string(), AccessLevel::Read));
-    let access = access_changes((before, after), scope.default_policy, reads, ACCESS_MAX + 1);
+    // One change beyond the limit shows that the list is incomplete.
+    let access = access_changes(before, after, scope.default_policy, reads, ACCESS_MAX + 1);
+
     Plan {
         changes: after.differences(before).into_iter().map(planned).collect(),
         has_more_access: access.len() > ACCESS_MAX,
@@ -139,12 +156,12 @@ fn without_hidden_gateway(row: AccessRow, states: [&State; 2], allows: &dyn Fn(&
 pub(super) fn note_unknown_names<'a>(
     call: &Call,
     state: &State,
-    all: impl Iterator<Item = &'a Calls>,
+    assertions: impl Iterator<Item = &'a Calls>,
 ) -> Result<(), ApiError> {
     let view = StateView::new(state);
     let acl_filter = call.acl_filter(state)?;
     let may_see = |name: &ServiceName| acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
-    let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect();
-    notices.into_iter().for_each(|notice| call.notices.note(notice));
+    let notices: BTreeSet<_> = assertions.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect();
+    call.notices.extend(notices);
     Ok(())
 }

@@ -25,8 +25,14 @@ use crate::wire::prove::{ProofRow, ProofsRow};
 const PARAMETERS: [&str; 10] =
     ["from", "to", "assert", "except", "through", "method", "path-exact", "path-prefix", "path-regex", "header"];
 
-/// An assertion with the name of its invariant, which is empty for that of a query.
-type Question = (String, AssertionMode, Calls, bool);
+/// An assertion to prove.
+struct Question {
+    /// The name of its invariant; empty for the assertion in a query.
+    invariant: String,
+    mode: AssertionMode,
+    calls: Calls,
+    except_grants: bool,
+}
 
 /// Proves the assertion in the query, or without one those of all invariants.
 pub(crate) async fn run(call: Call) -> Outcome {
@@ -61,7 +67,9 @@ pub(crate) fn offline(state: &State, default: DefaultPolicy, query: &Query) -> R
         let (mode, calls) = assertion(query)?;
         return Ok(ProofsRow::new(0, vec![row("", Assertion { mode, calls: &calls, except_grants: false })]));
     }
-    let rows = view.documents::<Invariant>().flat_map(|all| all.assertions().map(|one| row(&all.name, one)));
+    let rows = view
+        .documents::<Invariant>()
+        .flat_map(|invariant| invariant.assertions().map(|assertion| row(&invariant.name, assertion)));
     Ok(ProofsRow::new(0, rows.collect()))
 }
 
@@ -70,11 +78,12 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
     let default = call.host.mesh.scope().default_policy;
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
     let (questions, hidden) = if is_asked { asked(&call, &state)? } else { stored(&call, &state)? };
-    super::plan::note_unknown_names(&call, &state, questions.iter().map(|(_, _, calls, _)| calls))?;
+    super::plan::note_unknown_names(&call, &state, questions.iter().map(|question| &question.calls))?;
+
     let index = state.index();
     let mut rows = Vec::new();
     // Each proof waits for its turn, and none follows after the client has disconnected.
-    for (invariant, mode, calls, except_grants) in questions {
+    for Question { invariant, mode, calls, except_grants } in questions {
         let state = state.clone();
         let row = prove_for_read(move || {
             let assertion = Assertion { mode, calls: &calls, except_grants };
@@ -91,28 +100,37 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
 fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
     let view = StateView::new(state);
     let acl_filter = call.acl_filter(state)?;
+
+    // A team can have invariants in its namespace. Other readers need `mesh:read`.
     let is_of_team =
         state.uses_namespaces() && acl_filter.allows(&Permission::Any(NamedResource::Service, AccessLevel::Write));
     if !is_of_team {
         call.require(state, &Permission::Global(GlobalResource::Mesh, AccessLevel::Read))?;
     }
+
     let mut questions = Vec::new();
     let mut hidden = Vec::new();
-    for invariant in view.config_entries(Kind::Invariant).iter().filter_map(|one| one.value.document::<Invariant>()) {
+    for invariant in view.config_entries(Kind::Invariant).iter().filter_map(|entry| entry.value.document::<Invariant>())
+    {
         if Kind::Invariant.permission(&invariant.name, AccessLevel::Read).is_some_and(|need| !acl_filter.shows(&need)) {
-            // A refused write would name the invariant, too.
-            let writes = |one: Assertion<'_>| {
-                acl_filter.allows(&Permission::Intention(one.calls.to.to_string(), AccessLevel::Write))
+            // Name an unreadable invariant only to those whose writes it can refuse, because the refusal would too.
+            let writes = |assertion: Assertion<'_>| {
+                acl_filter.allows(&Permission::Intention(assertion.calls.to.to_string(), AccessLevel::Write))
             };
-            hidden.extend(invariant.assertions().any(writes).then(|| ProofRow::hidden(invariant.name.clone())));
+            if invariant.assertions().any(writes) {
+                hidden.push(ProofRow::hidden(invariant.name.clone()));
+            }
             continue;
         }
+
         let (shown, others): (Vec<_>, Vec<_>) =
-            invariant.assertions().partition(|one| may_prove(&view, *one, &|need| acl_filter.shows(need)));
-        questions.extend(
-            shown.into_iter().map(|one| (invariant.name.clone(), one.mode, one.calls.clone(), one.except_grants)),
-        );
-        hidden.extend((!others.is_empty()).then(|| ProofRow::hidden(invariant.name.clone())));
+            invariant.assertions().partition(|assertion| may_prove(&view, *assertion, &|need| acl_filter.shows(need)));
+        for Assertion { mode, calls, except_grants } in shown {
+            questions.push(Question { invariant: invariant.name.clone(), mode, calls: calls.clone(), except_grants });
+        }
+        if !others.is_empty() {
+            hidden.push(ProofRow::hidden(invariant.name.clone()));
+        }
     }
     Ok((questions, hidden))
 }
@@ -123,8 +141,9 @@ fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), A
     call.require(state, &Permission::Intention(calls.to.to_string(), AccessLevel::Read))?;
     let acl_filter = call.acl_filter(state)?;
     if may_prove(&StateView::new(state), assertion, &|need| acl_filter.allows(need)) {
-        return Ok((vec![(String::new(), mode, calls, false)], Vec::new()));
+        return Ok((vec![Question { invariant: String::new(), mode, calls, except_grants: false }], Vec::new()));
     }
+
     if mode == AssertionMode::NeverThrough {
         return Err(ApiError::forbidden(
             "Permission denied: ?through needs 'intention:read' on all services, or with the default policy deny on those from which calls lead to this one",

@@ -19,23 +19,24 @@ pub(super) fn in_force(
 ) -> impl Future<Output = InForce> + Send + use<> {
     let rules = [Topic::Intentions(service.clone()), Topic::Intentions(WILDCARD.into()), Topic::DefaultPolicy];
     let index = rules.iter().map(|topic| view.state().touched_at(topic)).max().unwrap_or(0);
+
     let mut instances = view.connect_instances(service);
     instances.retain(|instance| instance.service.value.proxy_identity().is_some());
     let id = |instance: &Instance| (instance.node.value.name.clone(), instance.service.value.id.clone());
     // `None` until a server reports a stream. Of two streams, the worse one counts.
     let mut proxies: BTreeMap<_, Option<bool>> = instances.iter().map(|instance| (id(instance), None)).collect();
+
     let server = Arc::clone(server);
     let service = service.clone();
     async move {
-        let (servers, streams) = server
-            .proxies
-            .streams(StreamsQuery { index, records: false, services: Some(BTreeSet::from([service.clone()])) })
-            .await;
+        let query = StreamsQuery { index, records: false, services: Some(BTreeSet::from([service.clone()])) };
+        let (servers, streams) = server.proxies.streams(query).await;
         for stream in streams {
             if let Some(known) = proxies.get_mut(&(stream.node, stream.id)) {
                 *known = Some(known.unwrap_or(true) && stream.in_force);
             }
         }
+
         let enforcing = proxies.values().filter(|known| **known == Some(true)).count();
         InForce { service, enforcing, total: proxies.len(), servers }
     }

@@ -36,6 +36,7 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
         call.require_now(&OPERATOR)?;
         return Ok(Answer::json(call.host.server()?.proxies.proxies()));
     }
+
     let state = call.host.store.current();
     let records = call.query.has("detailed");
     if records {
@@ -56,6 +57,7 @@ pub(super) async fn all(call: &Call, state: Arc<State>, query: StreamsQuery) -> 
     let mut proxies = registered(call, &StateView::untracked(&state), query.services.as_ref())?;
     let other_datacenters = state.other_members();
     drop(state);
+
     let (servers, streams) = call.host.server()?.proxies.streams(StreamsQuery { index: revision, ..query }).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
     for stream in streams {
@@ -64,6 +66,7 @@ pub(super) async fn all(call: &Call, state: Arc<State>, query: StreamsQuery) -> 
     for row in &mut proxies {
         add_streams(row, by_proxy.remove(&(row.node.clone(), row.id.clone())).unwrap_or_default());
     }
+
     let in_force = proxies.iter().filter(|row| row.in_force).count();
     Ok(AllProxies { servers, revision, in_force, total: proxies.len(), proxies, other_datacenters })
 }
@@ -82,12 +85,14 @@ fn registered(
     let acl_filter = call.acl_filter(view.state())?;
     let wanted = call.query.text("service");
     let reads_all = acl_filter.allows(&OPERATOR);
+
     let row = |node: &NodeName, proxy: &Service| {
         let service = proxy.proxy_identity().filter(|service| wanted.is_empty() || **service == wanted)?;
         let needs = [access::node(node, AccessLevel::Read), access::service(service, AccessLevel::Read)];
         if !reads_all && !needs.iter().all(|need| acl_filter.shows(need)) {
             return None;
         }
+
         Some(ProxyRow {
             node: node.clone(),
             id: proxy.id.clone(),
@@ -107,12 +112,13 @@ fn add_streams(row: &mut ProxyRow, mut streams: Vec<ProxyStream>) {
     row.streams = streams.iter_mut().filter_map(|stream| stream.record.take()).collect();
     row.in_force = !streams.is_empty() && streams.iter().all(|stream| stream.in_force);
     let Some(stream) = streams.into_iter().max_by_key(|stream| stream.state) else { return };
+
     let (program, version) = stream.agent.rsplit_once(' ').unwrap_or((&stream.agent, ""));
     [row.program, row.version] = [program, version].map(|text| (!text.is_empty()).then(|| text.to_owned()));
     row.server = Some(stream.server);
     row.state = stream.state.into();
     row.since = stream.since.map(rfc3339);
-    row.refusal = stream.refusal.filter(|_| row.shows_refusal);
+    row.refusal = if row.shows_refusal { stream.refusal } else { None };
     row.certificate_fault = stream.certificate_fault;
 }
 
@@ -155,17 +161,20 @@ fn mark_requested(call: &Call, proxy: &ProxyId, upstreams: &mut [UpstreamRow], r
     let offered = resources.iter().filter(|row| !row["Sent"].is_null());
     let names: BTreeSet<&str> = offered.filter_map(|row| row["Name"].as_str()).collect();
     let asked = names.iter().copied().filter_map(weft_names::on_demand::address).collect();
+
     let state = call.host.store.current();
     let mesh = &call.host.mesh;
     let view = StateView::new(&state);
     let plan = plan::plan_without(mesh, &view, proxy, ListenerForm::default(), &BTreeSet::new(), Some(&asked));
     let trust = mesh.trust(&view);
-    let (Some(plan), Some(trust)) = (plan, &trust.value) else { return };
+    let Some(plan) = plan else { return };
+    let Some(trust) = &trust.value else { return };
     let requested = plan.upstreams(&trust.domain);
+
     for row in upstreams.iter_mut().filter(|row| !row.ips.is_empty()) {
         if row.routes.iter().chain(&row.cluster).any(|name| !names.contains(name.as_str())) {
-            match requested.iter().find(|one| one.name == row.id && one.listener == row.listener) {
-                Some(one) => row.cluster.clone_from(&one.cluster),
+            match requested.iter().find(|upstream| upstream.name == row.id && upstream.listener == row.listener) {
+                Some(upstream) => row.cluster.clone_from(&upstream.cluster),
                 None => row.not_requested = true,
             }
         }
@@ -183,6 +192,8 @@ fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let acl_filter = call.acl_filter(&state)?;
+
+    // A proxy that the token may not read looks like one that does not exist.
     let missing =
         || ApiError::not_found(format!("Proxy {:?} not found on node {:?}", proxy.id.as_str(), proxy.node.as_str()));
     let registered = view.own_service(&proxy.node, &proxy.id).ok_or_else(missing)?;
@@ -193,9 +204,11 @@ fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<
     if full || !is_operator {
         call.require(&state, &access::service(service, AccessLevel::Write))?;
     }
+
     let plan = plan::plan(&call.host.mesh, &view, proxy, ListenerForm::default()).ok_or_else(missing)?;
     let trust = call.host.mesh.trust(&view);
     let domain = trust.value.as_ref().map_or("", |trust| &trust.domain);
+
     let upstreams = plan.upstreams(domain).into_iter().chain(plan.gateway_upstreams(&call.host.mesh, &view, domain));
     let row = |PlannedUpstream { name, listener, routes, cluster, clusters, ips }| UpstreamRow {
         id: name,

@@ -43,6 +43,7 @@ pub(super) fn request(call: &Call) -> Result<Option<Request>, ApiError> {
     if method.is_empty() && path.is_empty() && headers.is_empty() && tokens.is_empty() {
         return Ok(None);
     }
+
     let method = if method.is_empty() { "GET" } else { method };
     if Method::from_bytes(method.as_bytes()).is_err() {
         return Err(invalid("method", method, "expected an HTTP method such as GET"));
@@ -51,6 +52,7 @@ pub(super) fn request(call: &Call) -> Result<Option<Request>, ApiError> {
     if !path.starts_with('/') {
         return Err(invalid("path", path, "expected a path that begins with \"/\""));
     }
+
     let (hosts, headers): (Vec<_>, Vec<_>) = headers.into_iter().partition(|(name, _)| name == "host");
     let authority = hosts.first().map(|(_, host)| String::from_utf8_lossy(host).into_owned()).unwrap_or_default();
     Ok(Some(Request { method: method.to_ascii_uppercase(), path: path.to_owned(), authority, headers, tokens }))
@@ -66,11 +68,14 @@ fn tokens(call: &Call) -> Result<BTreeMap<String, Value>, ApiError> {
         if claim.is_empty() {
             continue;
         }
+
         let named = claim.split_once('=').filter(|(names, _)| !names.is_empty() && !provider.is_empty());
         let (names, value) = named.ok_or_else(|| invalid("claim", text, "expected provider:claim=value"))?;
         if names.split('.').count() > CLAIM_LEVELS_MAX || names.split('.').any(str::is_empty) {
             return Err(invalid("claim", text, "expected at most 16 names, separated by dots"));
         }
+
+        // Descend to the claim, creating the objects on the way.
         for name in names.split('.') {
             if !claims.is_object() {
                 return Err(invalid("claim", text, "another claim is a part of this one"));

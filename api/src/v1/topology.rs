@@ -29,19 +29,25 @@ const GROUP: &str = "group";
 pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let mesh = &call.host.mesh;
     let acl_filter = call.acl_filter(view.state())?;
+
+    // The answer reads most of the state, so it subscribes to whole tables instead of tracking each read.
     let tables = [Topic::Services, Topic::Checks, Topic::Queries, Topic::Datacenters, Topic::Peerings, Topic::JwtKeys];
     stream::configuration().chain(tables).for_each(|topic| view.note(topic));
     // The health of other clusters' instances decides where calls fail over to.
     let datacenters = view.datacenters().keys().cloned().map(Origin::Datacenter).collect::<Vec<_>>();
     let origins = datacenters.into_iter().chain(view.peers().into_keys().map(Origin::Peer));
     origins.for_each(|origin| view.note(Topic::Imports(origin)));
+
     let view = &StateView::untracked(view.state());
-    let services =
-        instances(&acl_filter, view).into_iter().filter_map(|(name, all)| service(view, name.clone(), &all)).collect();
+    let services = instances(&acl_filter, view)
+        .into_iter()
+        .filter_map(|(name, instances)| service(view, name.clone(), &instances))
+        .collect();
     let followed = call.calls(view);
     let has_needs = call.query.has("needs");
     let pairs = topology::pairs(mesh, &followed).into_iter();
-    let calls = pairs.filter_map(|pair| call_row(&acl_filter, pair, has_needs.then_some(&followed)));
+    let calls = pairs.filter_map(|(pair, calls)| call_row(&acl_filter, pair, calls, has_needs.then_some(&followed)));
+
     Ok(Answer::json(Topology {
         default_policy: Some(mesh.default_policy(view)),
         services,
@@ -57,23 +63,34 @@ fn instances<'a>(
 ) -> BTreeMap<&'a ServiceName, Vec<(&'a Service, CheckStatus)>> {
     let mut failing = BTreeMap::<NodeName, BTreeMap<ServiceId, CheckStatus>>::new();
     for check in view.checks().iter().map(|check| &check.value).filter(|check| check.status != CheckStatus::Passing) {
-        let checked =
-            view.service(&check.node, &check.service_id).filter(|it| it.value.kind == ServiceKind::ConnectProxy);
-        let application = checked.as_ref().and_then(|it| it.value.proxy.as_ref()).map(|it| &it.destination_service_id);
+        // The check of a sidecar counts for its application.
+        let checked = view
+            .service(&check.node, &check.service_id)
+            .filter(|service| service.value.kind == ServiceKind::ConnectProxy);
+        let application = checked
+            .as_ref()
+            .and_then(|sidecar| sidecar.value.proxy.as_ref())
+            .map(|proxy| &proxy.destination_service_id);
         let id = application.filter(|id| !id.is_empty()).unwrap_or(&check.service_id);
         let worst = failing.entry(check.node.clone()).or_default().entry(id.clone()).or_insert(check.status);
         *worst = check.status.max(*worst);
     }
-    let mut found = BTreeMap::<_, Vec<_>>::new();
+
+    let mut by_service = BTreeMap::<_, Vec<_>>::new();
     let of_node = ServiceId::default();
-    for (node, own) in view.registrations().filter(|(_, it)| it.kind != ServiceKind::ConnectProxy && it.name != SERVERS)
+    for (node, instance) in view
+        .registrations()
+        .filter(|(_, instance)| instance.kind != ServiceKind::ConnectProxy && instance.name != SERVERS)
     {
-        if acl_filter.shows(&access::node(node, Read)) && acl_filter.shows(&access::service(&own.name, Read)) {
-            let worst = failing.get(node).and_then(|all| all.get(&own.id).max(all.get(&of_node)));
-            found.entry(&own.name).or_default().push((own, worst.copied().unwrap_or(CheckStatus::Passing)));
+        if acl_filter.shows(&access::node(node, Read)) && acl_filter.shows(&access::service(&instance.name, Read)) {
+            let worst = failing.get(node).and_then(|statuses| statuses.get(&instance.id).max(statuses.get(&of_node)));
+            by_service
+                .entry(&instance.name)
+                .or_default()
+                .push((instance, worst.copied().unwrap_or(CheckStatus::Passing)));
         }
     }
-    found
+    by_service
 }
 
 fn service(view: &StateView<'_>, name: ServiceName, instances: &[(&Service, CheckStatus)]) -> Option<ServiceRow> {
@@ -96,28 +113,34 @@ fn service(view: &StateView<'_>, name: ServiceName, instances: &[(&Service, Chec
     })
 }
 
-/// With `needs`, the row also tells whether the pair needs a new intention.
-fn call_row(acl_filter: &AclFilter<'_>, (pair, calls): (Pair, Calls), needs: Option<&CallView<'_>>) -> Option<CallRow> {
+/// The row for a pair of services, without what the token may not read; `None` if it may not know of the pair. With
+/// `needs`, the row also tells whether the pair needs a new intention.
+fn call_row(acl_filter: &AclFilter<'_>, pair: Pair, calls: Calls, needs: Option<&CallView<'_>>) -> Option<CallRow> {
     let Pair { from, to, datacenter, peer } = pair;
     let Calls { reason, verdict, decided_at, refused_at } = calls;
     let intentions = |name: &ServiceName| Permission::Intention(name.to_string(), Read);
+
     // The name of a peer's service means nothing to ACL rules.
     let reads_callee = peer.is_empty() && acl_filter.allows(&access::service(&to, Read));
     if !reads_callee && !acl_filter.shows(&access::service(&from, Read)) {
         return None;
     }
+
     let (intention, rule) = match &verdict {
         Verdict::Ruled(ruling) => (ruling.intention.as_ref(), Some(ruling.to_string())),
         Verdict::Unguarded => (None, Some("no intention applies".to_owned())),
         Verdict::AtPeer => (None, None),
     };
-    let is_of_caller = intention.is_some_and(|by| by.0 == from) && acl_filter.allows(&intentions(&from));
+
+    // An intention can be read with the permission for its source or for its destination.
+    let is_of_caller = intention.is_some_and(|(source, _)| *source == from) && acl_filter.allows(&intentions(&from));
     let reads_rule =
         (is_of_caller && decided_at.len() == 1) || decided_at.iter().all(|at| acl_filter.shows(&intentions(at)));
-    let reads_own = peer.is_empty() && acl_filter.allows(&intentions(&to));
+    let reads_callee_rules = peer.is_empty() && acl_filter.allows(&intentions(&to));
     if reason == Reason::Intention && !is_of_caller && !acl_filter.shows(&intentions(&to)) {
         return None;
     }
+
     Some(CallRow {
         upstream: reason != Reason::Intention,
         failover: match reason {
@@ -127,10 +150,13 @@ fn call_row(acl_filter: &AclFilter<'_>, (pair, calls): (Pair, Calls), needs: Opt
             Reason::Intention | Reason::Upstream => None,
         },
         decision: reads_rule.then(|| verdict.action().map_or("depends", |action| action.as_str())),
-        rule: rule.filter(|_| reads_rule),
-        need: needs
-            .filter(|_| reads_own && verdict != Verdict::Unguarded)
-            .map(|calls| suggest::need(calls, &from, &to)),
+        rule: if reads_rule { rule } else { None },
+        need: match needs {
+            Some(calls) if reads_callee_rules && verdict != Verdict::Unguarded => {
+                Some(suggest::need(calls, &from, &to))
+            }
+            _ => None,
+        },
         from,
         to,
         datacenter,

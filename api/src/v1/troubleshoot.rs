@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
+use weft_calls::AllServers;
 use weft_host::pool::Queue;
 use weft_host::{OUTCOMES, PLAIN_CALLERS, REFUSALS};
 use weft_mesh::{Mesh, ProxyId};
@@ -18,7 +19,7 @@ use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::ConfigEntry;
 use weft_model::discovery_chain::Target;
-use weft_policy::diagnosis::report::{Diagnosis, Step, Verdict};
+use weft_policy::diagnosis::report::{Cause, Diagnosis, Step, Verdict};
 use weft_policy::diagnosis::{self, ACKNOWLEDGE_MAX, Case, Observations, PLAIN_MAX};
 use weft_policy::explain::Explanation;
 use weft_policy::observed::proxies::{ProxyRow, SyncState};
@@ -62,45 +63,77 @@ struct Way {
     hides_routes: bool,
 }
 
+/// What a diagnosis waits for before it is repeated.
+enum Pending {
+    /// Proxies have not acknowledged their newest configuration.
+    Acknowledgements,
+    /// The next report of each proxy.
+    Reports,
+    /// The access logs about refused calls, which can take this much longer than the reports.
+    Refusals(Duration),
+}
+
+/// Diagnoses a call, and repeats that while more evidence is due and the `wait` has not passed.
 pub(crate) async fn troubleshoot(call: Call) -> Outcome {
     let wait = wait(&call)?;
     let index = call.host.store.current().index();
     let (inquiry, detour) = Inquiry::read(call)?;
-    let mut reports = 0;
-    let mut has_refusals = false;
     let deadline = inquiry.begun + wait;
+    let mut awaited_reports = 0;
+    let mut has_awaited_refusals = false;
+
     loop {
         let way = inquiry.way().await?;
         let (seen, query) = inquiry.observe(&way).await?;
-        let (mut found, needs_calls) =
+        let (mut result, needs_calls) =
             Queue::Overviews.run(|| inquiry.with_case(&way, &seen, diagnosis::diagnose)).await?;
-        let is_lagging = |row: &ProxyRow| {
-            !row.state.is(SyncState::Refused)
-                && (row.state.is(SyncState::Waiting) || !row.in_force)
-                && is_among(row, &query)
+
+        // Wait for one round of reports, and for a second one if the first may show a transition.
+        let works = result.verdict == Verdict::Works;
+        let needs_reports =
+            awaited_reports == 0 || (awaited_reports == 1 && !works && diagnosis::may_change(&seen, index));
+        let is_explained = works || result.steps.iter().any(|step| step.has_cause(Cause::Intention));
+        let pending = if Instant::now() >= deadline {
+            None
+        } else if awaits_acknowledgements(&seen, &query) {
+            Some(Pending::Acknowledgements)
+        } else if needs_calls && needs_reports {
+            Some(Pending::Reports)
+        } else if needs_calls && !has_awaited_refusals && !is_explained {
+            diagnosis::refusals_due(&seen).map(Pending::Refusals)
+        } else {
+            None
         };
-        let is_settling = seen.waited <= ACKNOWLEDGE_MAX + POLL && seen.proxies.iter().any(is_lagging);
-        let is_open =
-            reports == 0 || (reports == 1 && found.verdict != Verdict::Works && diagnosis::may_change(&seen, index));
-        let is_explained = found.verdict == Verdict::Works || found.steps.iter().any(|step| step.code == "intention");
-        let due = diagnosis::refusals_due(&seen).filter(|_| !has_refusals && !is_explained);
-        if Instant::now() >= deadline || !(is_settling || (needs_calls && (is_open || due.is_some()))) {
-            found.steps.splice(..0, detour);
+
+        let Some(pending) = pending else {
+            result.steps.splice(..0, detour);
             let coverage = inquiry.coverage(&way)?;
             coverage.note(&inquiry.call).await;
-            return Ok(Answer::json(found));
-        }
+            return Ok(Answer::json(result));
+        };
+
+        // Do not keep an old state in memory while waiting.
         drop((way, seen));
-        if is_settling {
-            sleep(POLL).await;
-        } else if let Some(due) = due.filter(|_| !is_open) {
-            sleep_until(deadline.min(Instant::now() + due)).await;
-            has_refusals = true;
-        } else {
-            inquiry.next_reports(&query, deadline).await?;
-            reports += 1;
+        match pending {
+            Pending::Acknowledgements => sleep(POLL).await,
+            Pending::Reports => {
+                inquiry.next_reports(&query, deadline).await?;
+                awaited_reports += 1;
+            }
+            Pending::Refusals(due) => {
+                sleep_until(deadline.min(Instant::now() + due)).await;
+                has_awaited_refusals = true;
+            }
         }
     }
+}
+
+/// Whether a proxy on the way lacks its newest configuration, and still has time to acknowledge it.
+fn awaits_acknowledgements(seen: &Observations, query: &OutcomesQuery) -> bool {
+    let is_lagging = |row: &ProxyRow| {
+        !row.state.is(SyncState::Refused) && (row.state.is(SyncState::Waiting) || !row.in_force) && is_among(row, query)
+    };
+    seen.waited <= ACKNOWLEDGE_MAX + POLL && seen.proxies.iter().any(is_lagging)
 }
 
 fn wait(call: &Call) -> Result<Duration, ApiError> {
@@ -116,27 +149,55 @@ fn is_among(row: &ProxyRow, query: &OutcomesQuery) -> bool {
     query.proxies.iter().any(|(node, id)| *id == row.id && *node == row.node)
 }
 
+/// The proxy in the parameter `proxy`, which must belong to the caller.
+fn chosen_proxy(call: &Call, view: &StateView<'_>, asked: &Asked) -> Result<Option<ProxyId>, ApiError> {
+    let Some(text) = call.query.get("proxy") else { return Ok(None) };
+    let invalid =
+        || ApiError::bad_request(format!("proxy {text:?} is invalid: expected node/id of a proxy of the caller"));
+    let (node, id) = text.split_once('/').ok_or_else(invalid)?;
+    let proxy = ProxyId { node: node.into(), id: id.into() };
+
+    // A missing permission gets the same error, which does not reveal that the proxy exists.
+    let registration = view.own_service(&proxy.node, &proxy.id).ok_or_else(invalid)?;
+    if registration.value.proxy_identity() != Some(&asked.from)
+        || call.require(view.state(), &access::service(&asked.from, AccessLevel::Read)).is_err()
+    {
+        return Err(invalid());
+    }
+    Ok(Some(proxy))
+}
+
+/// The proxies and remote targets that take part in a call.
+struct Participants {
+    callers: BTreeSet<ProxyId>,
+    sidecars: BTreeSet<ProxyId>,
+    /// The targets in other datacenters.
+    remote: Vec<Target>,
+}
+
+impl Participants {
+    fn of(case: &Case<'_>) -> Self {
+        let sidecars = case.targets().into_iter().flat_map(|target| case.sidecars(target));
+        let remote = case.targets().into_iter().filter(|to| to.peer.is_empty() && !case.is_local(to)).cloned();
+        Self {
+            callers: case.callers().iter().map(diagnosis::id).collect(),
+            sidecars: sidecars.map(|sidecar| diagnosis::id(&sidecar)).collect(),
+            remote: remote.collect(),
+        }
+    }
+}
+
 impl Inquiry {
-    /// Also returns a step if the caller reaches the service under another name.
+    /// Parses and authorizes the request. If the caller reaches the service only through an upstream with another name,
+    /// that upstream is diagnosed instead, and the returned step says so.
     fn read(call: Call) -> Result<(Self, Option<Step>), ApiError> {
         let state = call.host.store.current();
         let view = StateView::new(&state);
         let mut asked = Asked::read(&call, &view)?;
         authorize(&call, &state, &asked)?;
-        let proxy = call.query.get("proxy").map(|text| {
-            let found = text.split_once('/').map(|(node, id)| ProxyId { node: node.into(), id: id.into() });
-            let is_own = |it: &ProxyId| {
-                view.own_service(&it.node, &it.id).is_some_and(|own| own.value.proxy_identity() == Some(&asked.from))
-            };
-            found
-                .filter(is_own)
-                .filter(|_| call.require(&state, &access::service(&asked.from, AccessLevel::Read)).is_ok())
-                .ok_or_else(|| {
-                    ApiError::bad_request(format!(
-                        "proxy {text:?} is invalid: expected node/id of a proxy of the caller"
-                    ))
-                })
-        });
+
+        let proxy = chosen_proxy(&call, &view, &asked)?;
+        // With `subset`, another datacenter asks about one of its targets here.
         let end = call.query.get("subset").map(|subset| Target {
             service: asked.to.clone(),
             subset: subset.to_owned(),
@@ -144,19 +205,22 @@ impl Inquiry {
             datacenter: call.host.mesh.scope().datacenter.clone(),
             ..Target::default()
         });
-        let proxy = proxy.transpose()?;
+
         let filter = call.acl_filter(&state)?;
-        let other = diagnosis::called_name(&call.host.mesh, &view, &asked.from, &asked.to).filter(|name| {
-            let needs = [question::intentions(name), access::service(name, AccessLevel::Read)];
-            let needs = [&needs[..], &[access::service(&asked.from, AccessLevel::Read)]].concat();
-            end.is_none() && proxy.is_none() && asked.peer.is_empty() && needs.iter().all(|need| filter.allows(need))
-        });
-        let detour = other.map(|name| {
-            let step = Step::note(format!("{} reaches {} through its upstream {name}", asked.from, asked.to));
-            (asked.to, asked.place) = (name, None);
-            step
-        });
+        let mut detour = None;
+        let is_plain_question = end.is_none() && proxy.is_none() && asked.peer.is_empty();
+        if is_plain_question
+            && let Some(name) = diagnosis::called_name(&call.host.mesh, &view, &asked.from, &asked.to)
+            && filter.allows(&question::intentions(&name))
+            && filter.allows(&access::service(&name, AccessLevel::Read))
+            && filter.allows(&access::service(&asked.from, AccessLevel::Read))
+        {
+            detour = Some(Step::note(format!("{} reaches {} through its upstream {name}", asked.from, asked.to)));
+            asked.to = name;
+            asked.place = None;
+        }
         drop(filter);
+
         Ok((Self { call, asked, proxy, end, begun: Instant::now() }, detour))
     }
 
@@ -194,25 +258,21 @@ impl Inquiry {
         }))
     }
 
-    /// Asks the servers and the other datacenters. Also returns the question about the connected proxies on the way.
+    /// Collects what the servers and the other datacenters know about the call. Also returns the query for the reports of
+    /// the connected proxies on its way.
     async fn observe(&self, way: &Way) -> Result<(Observations, OutcomesQuery), ApiError> {
         let Self { call, asked, .. } = self;
-        let all = &self.call.host.server()?.all;
-        let (callers, sidecars, remote) = self.with_case(way, &Observations::default(), |case| {
-            let sidecars =
-                case.targets().into_iter().flat_map(|target| case.sidecars(target)).map(|one| diagnosis::id(&one));
-            let remote = case.targets().into_iter().filter(|to| to.peer.is_empty() && !case.is_local(to)).cloned();
-            (
-                BTreeSet::from_iter(case.callers().iter().map(diagnosis::id)),
-                BTreeSet::from_iter(sidecars),
-                Vec::from_iter(remote),
-            )
-        })?;
-        let answers = join_all(remote.iter().map(|target| self.ask_datacenter(way, target))).await;
+        let servers = &call.host.server()?.all;
+        let Participants { callers, sidecars, remote } =
+            self.with_case(way, &Observations::default(), Participants::of)?;
+        let remote_diagnoses = join_all(remote.iter().map(|target| self.ask_datacenter(way, target))).await;
+
         let targets = way.explanation.legs().flat_map(|leg| &leg.targets).map(|(target, _)| &target.service);
         let services = Some(targets.chain([&asked.from, &asked.to]).cloned().collect());
         let on_the_way = weft_host::StreamsQuery { services, ..Default::default() };
         let streams = proxies::all(call, Arc::clone(&way.state), on_the_way).await?;
+
+        // Find the connected participants, and fetch the xDS resources of the caller's first up-to-date proxy.
         let mut connected = Vec::new();
         let mut resources = None;
         for row in streams.proxies.iter().filter(|row| !row.state.is(SyncState::Away)) {
@@ -220,38 +280,55 @@ impl Inquiry {
             if resources.is_none() && callers.contains(&id) && row.state.is(SyncState::InStep) && row.in_force {
                 resources = Some(proxies::resources_of(call, &id, false).await);
             }
-            connected.extend((callers.contains(&id) || sidecars.contains(&id)).then_some((id.node, id.id)));
+            if callers.contains(&id) || sidecars.contains(&id) {
+                connected.push((id.node, id.id));
+            }
         }
+
         let names = way.explanation.legs().flat_map(|leg| &leg.targets).map(|(target, _)| target.service.local());
         let clusters = BTreeSet::from_iter(names.chain(["local_app"])).into_iter().map(str::to_owned).collect();
         let query = OutcomesQuery { proxies: connected, clusters };
+        let mut seen = self.reported_calls(servers, &query).await;
+
+        seen.proxies = streams.proxies;
+        seen.unreported.extend(streams.servers.unreported);
+        seen.remote = remote.into_iter().zip(remote_diagnoses).collect();
+        if let Some(Ok(held)) = resources {
+            // Servers pass the resources on as JSON, and the diagnosis needs them typed.
+            seen.resources = weft_codec::json::from_value(&weft_codec::json::value(&held)).ok();
+        }
+        Ok((seen, query))
+    }
+
+    /// Asks all servers for the latest calls of the proxies in `query`, the refusals of the caller, and the connections
+    /// without an identity to the called service.
+    async fn reported_calls(&self, servers: &AllServers, query: &OutcomesQuery) -> Observations {
+        let asked = &self.asked;
         let refused =
             RefusalQuery { window: REFUSALS_WINDOW, from: Some(asked.from.clone()), ..RefusalQuery::default() };
         let plain = RefusalQuery { window: PLAIN_MAX, to: Some(asked.to.clone()), ..RefusalQuery::default() };
         let (outcomes, refusals, strangers, plain_callers) = futures::join!(
-            all.ask(OUTCOMES, &query, ANSWER_MAX),
-            all.ask(REFUSALS, &refused, ANSWER_MAX),
-            all.ask(REFUSALS, &plain, ANSWER_MAX),
-            all.ask(PLAIN_CALLERS, &plain, ANSWER_MAX)
+            servers.ask(OUTCOMES, query, ANSWER_MAX),
+            servers.ask(REFUSALS, &refused, ANSWER_MAX),
+            servers.ask(REFUSALS, &plain, ANSWER_MAX),
+            servers.ask(PLAIN_CALLERS, &plain, ANSWER_MAX)
         );
+
         let strangers = Refusals::merge(strangers.split().0).recent.into_iter();
-        let (outcomes, servers) = outcomes.split();
+        let (outcomes, asked_servers) = outcomes.split();
         let mut refusals = Refusals::merge(refusals.split().0).recent;
-        refusals.retain(|one| one.pair.peer.as_deref().unwrap_or_default() == asked.peer);
-        let seen = Observations {
+        refusals.retain(|refusal| refusal.pair.peer.as_deref().unwrap_or_default() == asked.peer);
+
+        Observations {
             now: weft_host::now(),
             waited: self.begun.elapsed(),
-            proxies: streams.proxies,
-            resources: resources
-                .and_then(|held| weft_codec::json::from_value(&weft_codec::json::value(&held.ok()?)).ok()),
             outcomes: ProxyOutcomes::merge(outcomes.concat()),
             refusals,
-            refused_strangers: strangers.filter(|one| one.pair.from.is_none()).collect(),
+            refused_strangers: strangers.filter(|refusal| refusal.pair.from.is_none()).collect(),
             plain_callers: plain_callers.split().0.into_iter().flat_map(|answer| answer.callers).collect(),
-            remote: remote.into_iter().zip(answers).collect(),
-            unreported: servers.unreported.into_iter().chain(streams.servers.unreported).collect(),
-        };
-        Ok((seen, query))
+            unreported: asked_servers.unreported.into_iter().collect(),
+            ..Observations::default()
+        }
     }
 
     async fn ask_datacenter(&self, way: &Way, target: &Target) -> Result<Diagnosis, String> {
@@ -272,8 +349,12 @@ impl Inquiry {
             sleep(POLL).await;
             let waited = begun.elapsed();
             let (answers, _) = self.call.host.server()?.all.ask(OUTCOMES, &query, ANSWER_MAX).await.split();
-            let fresh: BTreeSet<_> =
-                answers.into_iter().flatten().filter(|it| it.age < waited).map(|it| (it.node, it.id)).collect();
+            let fresh: BTreeSet<_> = answers
+                .into_iter()
+                .flatten()
+                .filter(|report| report.age < waited)
+                .map(|report| (report.node, report.id))
+                .collect();
             query.proxies.retain(|proxy| !fresh.contains(proxy));
         }
         Ok(())
@@ -282,12 +363,18 @@ impl Inquiry {
 
 fn authorize(call: &Call, state: &State, asked: &Asked) -> Result<(), ApiError> {
     let of_called = [question::intentions(&asked.to), access::service(&asked.to, AccessLevel::Read)];
-    let of_caller = asked.peer.is_empty().then(|| access::service(&asked.from, AccessLevel::Read));
-    let missing = of_called.iter().try_for_each(|need| call.require(state, need));
-    let both = [missing, of_caller.map_or(Ok(()), |need| call.require(state, &need))];
+    let called_side = of_called.iter().try_for_each(|need| call.require(state, need));
+    if !asked.peer.is_empty() {
+        return called_side;
+    }
+    let calling_side = call.require(state, &access::service(&asked.from, AccessLevel::Read));
+
     // Between two teams, each gets the steps of its own side.
-    let is_between_teams = asked.peer.is_empty() && asked.from.namespace() != asked.to.namespace();
-    if is_between_teams && both.iter().any(Result::is_ok) { Ok(()) } else { both.into_iter().collect() }
+    let is_between_teams = asked.from.namespace() != asked.to.namespace();
+    if is_between_teams && (called_side.is_ok() || calling_side.is_ok()) {
+        return Ok(());
+    }
+    called_side.and(calling_side)
 }
 
 fn shown(stored: Indexed<ConfigEntry>) -> Value {

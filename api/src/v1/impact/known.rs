@@ -26,10 +26,12 @@ impl KnownCalls {
         let state = call.host.store.current();
         let mesh = &*call.host.mesh;
         let view = StateView::new(&state);
-        let own = &mesh.scope().datacenter;
+        let local = &mesh.scope().datacenter;
         let gateways = view.instances_of(ServiceKind::MeshGateway);
         let followed = call.calls(&view);
-        let mut all: BTreeMap<_, _> = Declared::of(mesh, &followed).working().map(|ends| (ends, None)).collect();
+
+        // Start with the declared calls, and add the observed ones with the time of their last call.
+        let mut last_calls: BTreeMap<_, _> = Declared::of(mesh, &followed).working().map(|ends| (ends, None)).collect();
         let is_denied = |edge: &ObservedEdge| {
             edge.peer.is_empty()
                 && !topology::is_unguarded(&view, &edge.to)
@@ -39,33 +41,38 @@ impl KnownCalls {
             // A mesh gateway forwards the calls of others.
             let is_forwarded = gateways.iter().any(|gateway| gateway.service.value.name == edge.from);
             if edge.last_call.is_some() && !is_forwarded && !is_denied(&edge) {
-                all.insert(ends(own, edge.from, (edge.to, edge.datacenter, edge.peer)), edge.last_call.map(rfc3339));
+                let ends = ends(local, edge.from, edge.to, edge.datacenter, edge.peer);
+                last_calls.insert(ends, edge.last_call.map(rfc3339));
             }
         }
-        let calls = all.into_iter().map(|((from, to), last_call)| KnownCall { from, to, last_call });
-        let calls = calls.filter(|one| one.ends().any(|end| end.peer.is_empty() && query.may_read(&end.service)));
-        let silent = summary
-            .servers
-            .unreported
-            .iter()
-            .map(|name| format!("the server {name} of {own} has not reported its calls"));
-        let hidden = query.readable.as_ref().map(|_| format!("the token may not read all services of {own}"));
-        let omitted = (summary.omitted > 0).then(|| format!("{own} has {} more edges than it lists", summary.omitted));
-        Ok(Self { calls: calls.collect(), not_known: silent.chain(hidden).chain(omitted).collect() })
+        let calls = last_calls.into_iter().map(|((from, to), last_call)| KnownCall { from, to, last_call });
+        let calls = calls.filter(|known| known.ends().any(|end| end.peer.is_empty() && query.may_read(&end.service)));
+
+        let mut not_known = Vec::new();
+        for name in &summary.servers.unreported {
+            not_known.push(format!("the server {name} of {local} has not reported its calls"));
+        }
+        if query.readable.is_some() {
+            not_known.push(format!("the token may not read all services of {local}"));
+        }
+        if summary.omitted > 0 {
+            not_known.push(format!("{local} has {} more edges than it lists", summary.omitted));
+        }
+        Ok(Self { calls: calls.collect(), not_known })
     }
 
     /// The calls of all datacenters of the federation that answer.
-    pub(crate) async fn everywhere(call: &Call) -> Result<Self, ApiError> {
-        let mut all = Self::here(call).await?;
+    pub(crate) async fn in_all_datacenters(call: &Call) -> Result<Self, ApiError> {
+        let mut known = Self::here(call).await?;
         let members = call.host.store.current().other_members();
         let answers = join_all(members.iter().map(|name| ask::<Self>(call, name, "/v1/weft/impact/calls"))).await;
         for (name, answer) in members.iter().zip(answers) {
             let missing = |why| vec![format!("{name} has not told the calls that begin there: {why}")];
             let theirs = answer.unwrap_or_else(|why| Self { calls: Vec::new(), not_known: missing(why) });
-            all.calls.extend(theirs.calls);
-            all.not_known.extend(theirs.not_known);
+            known.calls.extend(theirs.calls);
+            known.not_known.extend(theirs.not_known);
         }
-        Ok(all)
+        Ok(known)
     }
 
     /// The impact of an operation. `stops` returns why a call would stop.
@@ -91,13 +98,13 @@ pub(super) struct Declared(BTreeMap<(CallEnd, CallEnd), (Reason, Option<Action>)
 
 impl Declared {
     pub(super) fn of(mesh: &Mesh, calls: &CallView<'_>) -> Self {
-        let own = &mesh.scope().datacenter;
+        let local = &mesh.scope().datacenter;
         let upstreams = topology::pairs(mesh, calls).into_iter().filter(|(_, calls)| calls.reason != Reason::Intention);
         let upstreams = upstreams.map(|(Pair { from, to, datacenter, peer }, calls)| {
-            (ends(own, from, (to, datacenter, peer)), (calls.reason, calls.verdict.action()))
+            (ends(local, from, to, datacenter, peer), (calls.reason, calls.verdict.action()))
         });
         let of_peers = topology::of_peers(mesh, calls).into_iter().map(|(from, to)| {
-            let (to, from) = ends(own, to, (from.service, Datacenter::default(), from.peer));
+            let (to, from) = ends(local, to, from.service, Datacenter::default(), from.peer);
             ((from, to), (Reason::Upstream, None))
         });
         Self(upstreams.chain(of_peers).collect())
@@ -105,7 +112,7 @@ impl Declared {
 
     /// Whether `former` provides for these calls and this does not. A failover target does not replace an upstream.
     pub(super) fn lacks(&self, former: &Self, ends: &(CallEnd, CallEnd)) -> bool {
-        let [was, is] = [former, self].map(|all| all.0.get(ends).map(|(reason, _)| *reason));
+        let [was, is] = [former, self].map(|declared| declared.0.get(ends).map(|(reason, _)| *reason));
         was.is_some() && (is.is_none() || (was == Some(Reason::Upstream) && is != was))
     }
 
@@ -122,10 +129,12 @@ impl Declared {
 
 /// A service of this datacenter, and one anywhere.
 fn ends(
-    own: &Datacenter,
+    local: &Datacenter,
     here: ServiceName,
-    (service, datacenter, peer): (ServiceName, Datacenter, String),
+    service: ServiceName,
+    datacenter: Datacenter,
+    peer: String,
 ) -> (CallEnd, CallEnd) {
-    let datacenter = if datacenter.is_empty() || !peer.is_empty() { own.clone() } else { datacenter };
-    (CallEnd { service: here, datacenter: own.clone(), peer: String::new() }, CallEnd { service, datacenter, peer })
+    let datacenter = if datacenter.is_empty() || !peer.is_empty() { local.clone() } else { datacenter };
+    (CallEnd { service: here, datacenter: local.clone(), peer: String::new() }, CallEnd { service, datacenter, peer })
 }

@@ -42,19 +42,25 @@ pub(crate) async fn lint(call: Call) -> Outcome {
     let query = EdgeQuery { window: WINDOW_MAX, ..EdgeQuery::default() };
     let edges = call.host.server()?.edges.summary(query.clone()).await;
     let others = members::ask_all(&call, SERVICES).await;
+
     in_pool(move || {
         let state = call.host.store.current();
-        let mut found = findings(&call, &state, &others)?;
+        let mut findings = findings(&call, &state, &others)?;
         let acl_filter = call.acl_filter(&state)?;
         let view = StateView::new(&state);
-        let unused = unused::intentions(&view, (&query, &edges), weft_host::now(), &|need| acl_filter.allows(need));
-        found.extend(unused.unwrap_or_default().into_iter().filter_map(|one| {
-            let message = format!("{} may call {}, but has not in the last hour", one.from, one.to);
-            Code::UnusedIntention.in_entry(&view.config_entry(Kind::ServiceIntentions, one.to.as_str())?.value, message)
+
+        let unused = unused::intentions(&view, &query, &edges, weft_host::now(), &|need| acl_filter.allows(need));
+        findings.extend(unused.unwrap_or_default().into_iter().filter_map(|intention| {
+            let message = format!("{} may call {}, but has not in the last hour", intention.from, intention.to);
+            Code::UnusedIntention
+                .in_entry(&view.config_entry(Kind::ServiceIntentions, intention.to.as_str())?.value, message)
         }));
-        let shown =
-            edges.services.iter().filter(|one| acl_filter.shows(&crate::access::service(&one.name, AccessLevel::Read)));
-        found.extend(shown.flat_map(|service| weft_policy::lint::undeclared_protocol(&view, service)));
+
+        let shown = edges
+            .services
+            .iter()
+            .filter(|service| acl_filter.shows(&crate::access::service(&service.name, AccessLevel::Read)));
+        findings.extend(shown.flat_map(|service| weft_policy::lint::undeclared_protocol(&view, service)));
 
         if call.host.access.enabled()
             && let Some(until) = unrevocable_until(&state)
@@ -62,13 +68,13 @@ pub(crate) async fn lint(call: Call) -> Outcome {
             let message = format!(
                 "certificates from before revocation was turned on are valid until {until}, and cannot be revoked"
             );
-            found.insert(Code::UnrevocableCertificates.about(
+            findings.insert(Code::UnrevocableCertificates.about(
                 "datacenter",
                 call.host.mesh.scope().datacenter.as_str(),
                 message,
             ));
         }
-        Ok(found)
+        Ok(findings)
     })
     .await
 }
@@ -81,16 +87,19 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
     call.require_now(&ANY_SERVICE)?;
     let others = members::ask_all(&call, SERVICES).await;
     let before = call.host.store.current();
+
     let find = || {
         let ops = match candidate::of_body(&call)? {
             Ok(ops) => ops,
             Err(errors) => return Ok(txn::answer(Err(errors), None)),
         };
+
         let overrides: Vec<_> = call.query.all("override").collect();
         for need in overrides.iter().filter_map(|name| Kind::Invariant.permission(name, AccessLevel::Read)) {
             call.require(&before, &need)?;
         }
         invariants::check_overrides(&before, &overrides)?;
+
         let acl_filter = call.acl_filter(&before)?;
         let linter = Linter {
             mesh: &call.host.mesh,
@@ -124,40 +133,61 @@ impl Linter<'_> {
     /// and only if the transaction would be refused.
     pub(crate) fn transaction(&self, before: &State, ops: &[TxnOp]) -> BTreeSet<Finding> {
         let subjects: Vec<_> = ops.iter().map(candidate::subject).collect();
-        let about = |code: Code, op: usize, message: String| {
-            let (kind, name) = subjects.get(op).map(Subject::kind_and_name).unwrap_or_default();
-            code.about(kind, name, message)
-        };
-        let (after, mut found) = match candidate::for_reader(before, ops, self.allows) {
+        let mut findings = BTreeSet::new();
+
+        let after = match candidate::for_reader(before, ops, self.allows) {
             Ok(after) => {
-                let broken =
-                    weft_policy::invariants::refusals((before, &after), self.mesh.scope().default_policy, self.allows);
-                let broken = broken.into_iter().filter(|(name, _)| !self.overrides.contains(&name.as_str()));
-                let finding = |(name, reason): (String, String)| {
-                    if Kind::Invariant.permission(&name, AccessLevel::Read).is_none_or(|need| (self.allows)(&need)) {
-                        return Code::BrokenInvariant.about(Kind::Invariant.as_str(), &name, reason);
-                    }
-                    about(
-                        Code::BrokenInvariant,
-                        0,
-                        "a write would break an invariant that the token may not read".into(),
-                    )
-                };
-                (Some(after), broken.map(finding).collect::<BTreeSet<_>>())
+                findings.extend(self.broken_invariants(before, &after, subjects.first()));
+                Some(after)
             }
             Err(errors) => {
+                for TxnError { op, what } in &errors {
+                    findings.insert(about(
+                        Code::Refused,
+                        subjects.get(*op),
+                        format!("a write would be refused: {what}"),
+                    ));
+                }
+
+                // Still check the operations that are not at fault.
                 let rest = ops.iter().enumerate().filter(|(op, _)| errors.iter().all(|error| error.op != *op));
                 let rest: Vec<_> = rest.map(|(_, op)| op.clone()).collect();
-                let finding =
-                    |TxnError { op, what }| about(Code::Refused, op, format!("a write would be refused: {what}"));
-                (candidate::after(before, &rest).ok(), errors.into_iter().map(finding).collect())
+                candidate::after(before, &rest).ok()
             }
         };
-        let findings = |state: &State| lint::lint(self.mesh, &StateView::untracked(state), self.others, self.shows);
-        let known = findings(before);
-        let given = subjects.iter().map(Subject::kind_and_name).collect::<BTreeSet<_>>();
-        let is_shown = |one: &Finding| given.contains(&(one.kind, one.name.as_str())) || !known.contains(one);
-        found.extend(after.iter().flat_map(findings).filter(is_shown));
-        found
+
+        let lint_of = |state: &State| lint::lint(self.mesh, &StateView::untracked(state), self.others, self.shows);
+        let known = lint_of(before);
+        let written: BTreeSet<_> = subjects.iter().map(Subject::kind_and_name).collect();
+        let is_shown =
+            |finding: &Finding| written.contains(&(finding.kind, finding.name.as_str())) || !known.contains(finding);
+        if let Some(after) = &after {
+            findings.extend(lint_of(after).into_iter().filter(is_shown));
+        }
+        findings
     }
+
+    /// A finding for each invariant that would refuse the write. That of an unreadable one is attached to `fallback`.
+    fn broken_invariants(&self, before: &State, after: &State, fallback: Option<&Subject>) -> Vec<Finding> {
+        let default = self.mesh.scope().default_policy;
+        let mut findings = Vec::new();
+
+        for (name, reason) in weft_policy::invariants::refusals(before, after, default, self.allows) {
+            if self.overrides.contains(&name.as_str()) {
+                continue;
+            }
+            if Kind::Invariant.permission(&name, AccessLevel::Read).is_none_or(|need| (self.allows)(&need)) {
+                findings.push(Code::BrokenInvariant.about(Kind::Invariant.as_str(), &name, reason));
+            } else {
+                let message = "a write would break an invariant that the token may not read";
+                findings.push(about(Code::BrokenInvariant, fallback, message.to_owned()));
+            }
+        }
+        findings
+    }
+}
+
+fn about(code: Code, subject: Option<&Subject>, message: String) -> Finding {
+    let (kind, name) = subject.map(Subject::kind_and_name).unwrap_or_default();
+    code.about(kind, name, message)
 }

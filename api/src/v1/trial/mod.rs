@@ -32,7 +32,8 @@ const GRACE: Duration = Duration::from_secs(120);
 const BYTES_MAX: usize = 1 << 20;
 
 /// Starts a trial of the candidate `after`, and answers with its first report, or with `null` if no service would
-/// enforce other intentions. No trial starts if calls can fail in a way that it would not see. The token has the permissions for the write.
+/// enforce other intentions. No trial starts if calls can fail in a way that it would not see. The caller has checked
+/// the permissions for the write.
 pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outcome {
     let duration = duration(call.query.text("trial"))?;
     let budget = report::budget(call)?;
@@ -40,21 +41,26 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
     if let Some(reason) = budget.unjudged_datacenters(&before) {
         return Err(ApiError::bad_request(reason));
     }
+
     let after = Arc::new(after);
     let default_policy = StateView::new(&after)
         .default_policy()
         .filter(|tried| Some(*tried) != StateView::new(&before).default_policy());
     call.check_invariants(&before, &after).await?;
+
+    // Find what the trial has to try, and what it cannot.
     let reader = call.clone();
     let default = call.host.mesh.scope().default_policy;
     let compare = move || -> Result<_, ApiError> {
         let acl_filter = reader.acl_filter(&before)?;
         let shows = |name: &ServiceName| acl_filter.allows(&Permission::Intention(name.to_string(), AccessLevel::Read));
-        let services = weft_policy::trial::services(&before, &after).map_err(ApiError::bad_request)?;
+        let services =
+            weft_policy::trial::services(&before, &after).map_err(|error| ApiError::bad_request(error.to_string()))?;
         let outside = weft_policy::trial::outside_callers(&before, &after, default);
-        Ok((services, outside, weft_policy::trial::unjudged((&before, &after), default, &shows)))
+        Ok((services, outside, weft_policy::trial::unjudged(&before, &after, default, &shows)))
     };
     let (services, outside, unjudged) = prove_for_read(compare).await??;
+
     if !unjudged.is_empty() {
         return Ok(Answer::json(report::not_started(unjudged)));
     }
@@ -64,10 +70,13 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
     if !weft_codec::json::to_vec(&(&services, &outside)).is_ok_and(|json| json.len() <= BYTES_MAX) {
         return Err(ApiError::bad_request("the intentions of the trial's services exceed 1 MiB: try a smaller change"));
     }
+
     let since = weft_host::now();
     let trial = Trial { services, default_policy, outside, based_on, since, until: since.plus(duration + GRACE) };
     require(call, &trial, AccessLevel::Write)?;
     call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
+
+    // The ID of a trial is the index at which it was stored.
     let state = call.host.store.current();
     let started = StateView::new(&state).trials().find(|started| *started.value == trial);
     let id = started.ok_or_else(|| ApiError::failed("another client has ended the trial"))?.create_index;

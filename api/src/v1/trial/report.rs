@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::OptionFuture;
 use weft_host::{OUTSIDE_CALLS, TRIAL_COUNTS};
 use weft_model::acl::AccessLevel;
 use weft_model::rfc3339;
@@ -46,21 +45,26 @@ pub(super) async fn report(
     let server = call.host.server()?;
     let counts = server.all.ask(TRIAL_COUNTS, &id, ANSWER_MAX).await.split();
     let coverage = trial::coverage(&call.calls(&StateView::new(state)), trial);
+
+    // Sidecars judge only requests. Connections are judged here, from what proxies have reported anyway.
     let has_tcp = coverage.values().any(|service| service.has_tcp);
-    let edges =
-        OptionFuture::from(has_tcp.then(|| server.edges.summary(EdgeQuery { window: PAST, ..EdgeQuery::default() })));
     let past = EdgeQuery { window: PAST, ..EdgeQuery::default() };
-    let outside =
-        OptionFuture::from((!trial.outside.is_empty()).then(|| server.all.ask(OUTSIDE_CALLS, &past, ANSWER_MAX)));
-    let outside = outside.await.map(|answers| answers.split());
-    let reports = Reports { counts, outside, edges: edges.await, now: weft_host::now() };
+    let outside = if trial.outside.is_empty() {
+        None
+    } else {
+        Some(server.all.ask(OUTSIDE_CALLS, &past, ANSWER_MAX).await.split())
+    };
+    let edges = if has_tcp { Some(server.edges.summary(past).await) } else { None };
+    let reports = Reports { counts, outside, edges, now: weft_host::now() };
+
     let Judgement { pairs, total, proxies, reporting, excess, gaps, awaits_new_proxies } =
-        trial::judge(&call.calls(&StateView::new(state)), (trial, &coverage), budget, reports);
+        trial::judge(&call.calls(&StateView::new(state)), trial, &coverage, budget, reports);
     let (result, reasons) = match excess {
         Some(excess) => (TrialResult::Exceeded, vec![excess]),
         None if gaps.is_empty() => (TrialResult::Passed, gaps),
         None => (TrialResult::Unknown, gaps),
     };
+
     let acl_filter = call.acl_filter(state)?;
     let changed = pairs.iter().filter(|(_, judged, _)| judged.refused + judged.allowed > 0);
     let rows: Vec<_> = changed.map(|(pair, judged, protocol)| row(pair, judged, protocol, &acl_filter)).collect();
@@ -82,8 +86,12 @@ pub(super) async fn report(
 
 /// As for refusals, the paths of requests need `service:write`.
 fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &AclFilter<'_>) -> TrialPairRow {
-    let examples = judged.examples.iter().filter(|_| acl_filter.shows(&access::service(&pair.to, AccessLevel::Write)));
-    let examples: Vec<_> = examples.map(|line| format!("{} {}", line.method, line.path)).collect();
+    let mut examples = Vec::new();
+    // `shows` marks the response as filtered, so ask only if there is something to hide.
+    if !judged.examples.is_empty() && acl_filter.shows(&access::service(&pair.to, AccessLevel::Write)) {
+        examples.extend(judged.examples.iter().map(|line| format!("{} {}", line.method, line.path)));
+    }
+
     let TrialPair { to, from, peer } = pair.clone();
     let &JudgedRequests { requests, refused, allowed, .. } = judged;
     TrialPairRow { from, peer, to, protocol: protocol.to_owned(), requests, refused, allowed, examples }
