@@ -93,7 +93,9 @@ impl Pages {
     /// the name of a file, so the header `Accept` tells a page from a missing script.
     async fn find(&self, head: &Parts) -> Option<(&'static str, Bytes)> {
         let path = unescape(head.uri.path().strip_prefix(self.0.content_path())?, Plus::IsItself).ok()?;
-        if let Some(content_type) = source::content_type(&path).filter(|_| path != INDEX) {
+        if path != INDEX
+            && let Some(content_type) = source::content_type(&path)
+        {
             if let Some(content) = source::read(self.0.dir.as_ref(), &path).await {
                 return Some((content_type, content));
             }

@@ -109,6 +109,7 @@ pub(crate) async fn get(call: Call) -> Outcome {
     let index = call.rest.parse::<u64>().ok().filter(|index| *index > 0).ok_or_else(|| {
         ApiError::bad_request(format!("Invalid change {:?}: expected the index in X-Weft-Change", call.rest))
     })?;
+
     let is_allowed = {
         let acl_filter = call.acl_filter(&call.host.store.current())?;
         [OPERATOR, Permission::Global(GlobalResource::Mesh, Read)].iter().any(|need| acl_filter.allows(need))
@@ -116,6 +117,7 @@ pub(crate) async fn get(call: Call) -> Outcome {
     if !is_allowed {
         call.require_now(&Permission::Any(NamedResource::Service, Read))?;
     }
+
     let since = call.query.get("since").map_or(Some(index), |text| text.parse().ok());
     let since = since.filter(|since| (1..=index).contains(since)).ok_or_else(|| {
         ApiError::bad_request(format!("Invalid ?since: expected the index in X-Weft-Change-Since, from 1 to {index}"))
@@ -123,12 +125,15 @@ pub(crate) async fn get(call: Call) -> Outcome {
     // A request without a wait asks all servers too, and so counts for the limit.
     let wait = Wait::of(&call, "wait")?;
     let max_wait = if call.query.has("wait") { wait.duration } else { Duration::ZERO };
+
+    // This server may not have applied the change yet.
     if call.host.store.current().index() < index {
         let newest = call.caught_up().await?.index();
         if newest < index {
             return Err(ApiError::not_found(format!("Change {index} not found: the newest index is {newest}")));
         }
     }
+
     let report = ChangeReport::of(&call, Change { index, since }, max_wait).await;
     let counts = report.counts();
     let mut answer = Answer::json(report);

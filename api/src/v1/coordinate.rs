@@ -21,14 +21,17 @@ pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> Outcome {
         area_id: "wan".into(),
         coordinates: NodeCoordinateRows(places),
     };
-    let own = &call.host.agent.node;
+
+    let node = &call.host.agent.node;
     let links = call.host.server()?.datacenters.links();
     let servers = view.instances(&SERVERS.into());
     let mut rows = vec![row(
-        &own.datacenter,
+        &node.datacenter,
         servers.iter().filter_map(|server| view.coordinate(&server.node.value.name)).collect(),
     )];
-    let here = view.coordinate(&own.name).map(|place| place.coord).unwrap_or_default();
+
+    // Place the other servers straight above this one, so that their distance equals the measured round trip.
+    let here = view.coordinate(&node.name).map(|place| place.coord).unwrap_or_default();
     for other in view.datacenters().values() {
         let round_trip = links.get(&other.name).and_then(|link| link.round_trip);
         let there = round_trip.map(|time| Coordinate {

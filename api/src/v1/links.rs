@@ -48,17 +48,19 @@ pub(crate) async fn links(call: Call) -> Outcome {
         ask_all::<Roots>(&call, "/v1/connect/ca/roots?stale"),
         weft_host::peering_streams(&server.all),
     );
+
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let own = Overview::new(&call.host, &*server.datacenters, &view);
+    let local = Overview::new(&call.host, &*server.datacenters, &view);
     let mut links = server.datacenters.links();
     let ca = view.ca().map(|ca| ca.value).unwrap_or_default();
+
     let mut datacenters = vec![DatacenterRow {
-        name: own.datacenter,
-        role: own.role,
+        name: local.datacenter,
+        role: local.role,
         reachable: true,
-        lag_ms: own.lag_ms,
-        problems: own.problems,
+        lag_ms: local.lag_ms,
+        problems: local.problems,
         gateways: Some(gateways(&view.instances_of(ServiceKind::MeshGateway))),
         trust: ca.active_root().map(|root| TrustRow {
             domain: ca.trust_domain.clone(),
@@ -68,14 +70,16 @@ pub(crate) async fn links(call: Call) -> Outcome {
         }),
         ..DatacenterRow::default()
     }];
-    for other in own.others {
+
+    for other in local.others {
         let link = links.remove(&other.name).unwrap_or_default();
-        let told = overviews.remove(&other.name);
+        let overview = overviews.remove(&other.name);
         let copies =
-            told.is_some().then(|| view.imported(&Origin::Datacenter(other.name.clone()), &Listing::MeshGateways));
+            overview.is_some().then(|| view.imported(&Origin::Datacenter(other.name.clone()), &Listing::MeshGateways));
         let not_known = Some(link.error).filter(|error| !link.is_reachable && !error.is_empty());
-        let not_known = not_known.or_else(|| told.as_ref()?.as_ref().err().cloned());
-        let told = told.and_then(Result::ok).unwrap_or_default();
+        let not_known = not_known.or_else(|| overview.as_ref()?.as_ref().err().cloned());
+        let overview = overview.and_then(Result::ok).unwrap_or_default();
+
         datacenters.push(DatacenterRow {
             trust: roots.remove(&other.name).and_then(Result::ok).map(|theirs| trust(&ca, theirs)),
             name: other.name,
@@ -84,14 +88,16 @@ pub(crate) async fn links(call: Call) -> Outcome {
             not_known,
             round_trip_ms: link.round_trip.map(|time| time.as_secs_f64() * 1e3),
             last_contact: link.last_contact.map(rfc3339),
-            lag_ms: told.lag_ms,
-            problems: told.problems,
+            lag_ms: overview.lag_ms,
+            problems: overview.problems,
             gateways: copies.as_deref().map(gateways),
         });
     }
+
     let reads_peerings =
         call.acl_filter(&state)?.shows(&Permission::Global(GlobalResource::Peering, AccessLevel::Read));
-    let peers = reads_peerings.then(|| view.peerings().into_iter().map(|one| peer(&view, one, &streams)).collect());
+    let peers =
+        reads_peerings.then(|| view.peerings().into_iter().map(|peering| peer(&view, peering, &streams)).collect());
     Ok(Answer::json(Links { datacenters, peers }))
 }
 

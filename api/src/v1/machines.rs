@@ -57,6 +57,7 @@ pub(crate) async fn token(call: Call) -> Outcome {
     let node = NodeName::from(request.node.as_str());
     let services = services(&request)?;
     let ttl = super::datacenters::token_ttl(&request.ttl, TTL_DEFAULT)?;
+
     if !call.host.access.enabled() {
         return Err(conflict(
             "join tokens of machines need ACLs: set acl.enabled on the servers, or configure new ones with `weft init`",
@@ -71,6 +72,7 @@ pub(crate) async fn token(call: Call) -> Outcome {
             "Node: {node} exists already: choose another name, or let the token's user take its place with --replace"
         )));
     }
+
     let secret = Secret::from(Uuid::new_v4().to_string().as_str());
     let grant = MachineGrant { secret: secret_hash(&secret), services, expires: weft_host::now().plus(ttl) };
     let token = call.host.server()?.cluster.machine_token(node.clone(), secret).map_err(conflict)?;
@@ -117,12 +119,14 @@ pub(crate) fn token_directory(call: &Call, _: &StateView<'_>) -> Outcome {
     Ok(Answer::json(ServiceTokensAnswer { directory }))
 }
 
+/// Validates the services and gateways that a machine may run, and returns the kind of each.
 fn services(request: &MachineTokenRequest) -> Result<MachineServices, ApiError> {
     let mut services = MachineServices::new();
     for name in &request.services {
         check_name("Services", namespace::split(name).1)?;
         services.insert(name.clone(), ServiceKind::Typical);
     }
+
     for (name, kind) in &request.gateways {
         check_name("Gateways", namespace::split(name).1)?;
         let Some(kind) = GATEWAYS.into_iter().find(|known| known.as_str() == kind) else {
@@ -133,6 +137,7 @@ fn services(request: &MachineTokenRequest) -> Result<MachineServices, ApiError> 
             return Err(ApiError::bad_request(format!("Gateways: {name} is in Services too: remove one of the two")));
         }
     }
+
     if services.contains_key(SERVERS) {
         return Err(ApiError::bad_request(format!("Services: {SERVERS} is the service of the servers: remove it")));
     }

@@ -25,20 +25,25 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
             "this cluster lists its namespaces only with the setting list_namespaces, or with consul_enterprise_compatibility",
         ));
     }
+
     let mut names = BTreeSet::from([DEFAULT.to_owned()]);
     let mut add = |name: &str, need| {
-        let own = namespace::split(name).0;
-        if namespace::is_valid(own) && !names.contains(own) && !state.is_literal(name) && acl_filter.shows(&need) {
-            names.insert(own.to_owned());
+        let prefix = namespace::split(name).0;
+        if namespace::is_valid(prefix) && !names.contains(prefix) && !state.is_literal(name) && acl_filter.shows(&need)
+        {
+            names.insert(prefix.to_owned());
         }
     };
+
     for name in view.services(|_| true).into_keys() {
         add(name.as_str(), access::service(name.as_str(), AccessLevel::Read));
     }
     for kind in KINDS.iter().map(|row| row.kind).filter(|kind| kind.is_of_service()) {
         for entry in view.config_entries(kind) {
             let name = entry.value.name();
-            kind.permission(name, AccessLevel::Read).into_iter().for_each(|need| add(name, need));
+            if let Some(need) = kind.permission(name, AccessLevel::Read) {
+                add(name, need);
+            }
         }
     }
     Ok(Answer::json(names.into_iter().map(|name| json!({ "Name": name })).collect::<Value>()))

@@ -24,12 +24,14 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let state = view.state();
     let reader = Reader::of(call, view)?;
     let floor = as_of::floor(call, state)?;
+
     let kind = call.query.text("kind");
     let name = call.query.text("name");
     let others = [Subject::DefaultPolicy, Subject::CaConfig, Subject::CaRoot].map(|subject| subject.kind_and_name().0);
     if !kind.is_empty() && Kind::parse(kind).is_none() && !others.contains(&kind) {
         return Err(invalid("kind", kind, &format!("a kind of config entry, {}", others.join(" or "))));
     }
+
     let before = match call.query.text("before") {
         "" => u64::MAX,
         text => index("before", text)?,
@@ -39,18 +41,20 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
         text => (text.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit)))
             .ok_or_else(|| invalid("limit", text, &format!("a number from 1 to {LIMIT_MAX}")))?,
     };
+
     let is_wanted = |subject: &&Subject| {
-        let found = subject.kind_and_name();
-        (kind.is_empty() || kind == found.0) && (name.is_empty() || name == found.1) && reader.shows(subject)
+        let (subject_kind, subject_name) = subject.kind_and_name();
+        (kind.is_empty() || kind == subject_kind) && (name.is_empty() || name == subject_name) && reader.shows(subject)
     };
     let listed = |revision: &Revision| {
         let objects: Vec<_> = revision.subjects().filter(is_wanted).map(SubjectRow::from).collect();
         (!objects.is_empty()).then(|| ListedRevision { revision: row(&reader.0, revision), objects })
     };
-    let mut found = state.revisions().filter(|revision| revision.index < before).filter_map(listed);
-    let revisions: Vec<_> = found.by_ref().take(limit).collect();
+
+    let mut matching = state.revisions().filter(|revision| revision.index < before).filter_map(listed);
+    let revisions: Vec<_> = matching.by_ref().take(limit).collect();
     let floor = FloorRow { index: floor.index, time: rfc3339(floor.at) };
-    Ok(Answer::json(HistoryAnswer { floor, revisions, more: found.next().is_some() }))
+    Ok(Answer::json(HistoryAnswer { floor, revisions, more: matching.next().is_some() }))
 }
 
 /// Returns one revision, with the values before and after it.

@@ -27,14 +27,15 @@ pub(super) fn rows(state: &State) -> Vec<RevivedRow> {
 
 /// Names the first objects; `None` if there are none.
 pub(super) fn summary(state: &State, selects: &dyn Fn(&Object) -> bool) -> Option<String> {
-    let all = || state.revived().filter(|object| selects(object));
+    let selected = || state.revived().filter(|object| selects(object));
     let view = StateView::new(state);
-    let count = all().count();
-    let mut named: Vec<_> = all().take(NAMED_MAX).map(|object| row(&view, object).to_string()).collect();
+    let count = selected().count();
+    let mut named: Vec<_> = selected().take(NAMED_MAX).map(|object| row(&view, object).to_string()).collect();
     named.extend((count > NAMED_MAX).then(|| format!("and {} more", count - NAMED_MAX)));
     (count > 0).then(|| named.join(", "))
 }
 
+/// Describes a revived object by its kind, its name, and a detail that helps to recognize it.
 fn row(view: &StateView<'_>, object: &Object) -> RevivedRow {
     let row = |kind: &str, name: &dyn ToString, detail: Option<String>| RevivedRow {
         kind: kind.to_owned(),
@@ -43,34 +44,38 @@ fn row(view: &StateView<'_>, object: &Object) -> RevivedRow {
         changed_back: view.state().has_changed_back(object),
         ..RevivedRow::default()
     };
+
     match object {
         Object::Intention { destination, peer, source, allows } => {
             let action = allows.map_or("permissions", |allows| if allows { "allow" } else { "deny" });
             let is_gone = view.intention_of_peer(peer, &source.into(), &destination.into()).is_none();
+            let detail = if is_gone { format!("{action}, now missing") } else { action.into() };
             RevivedRow {
                 source: source.clone(),
                 source_peer: peer.clone(),
-                ..row(
-                    "intention",
-                    destination,
-                    Some(if is_gone { format!("{action}, now missing") } else { action.into() }),
-                )
+                ..row("intention", destination, Some(detail))
             }
         }
         Object::Entry(kind, name) => {
-            let canary = view.document::<Canary>(name).filter(|_| *kind == Kind::Canary);
-            let status = canary.and_then(|canary| Some(canary.progress.as_ref()?.status().to_string()));
-            row(
-                kind.as_str(),
-                name,
-                status.or_else(|| view.config_entry(*kind, name).is_none().then(|| "now missing".into())),
-            )
+            let detail = if let Some(canary) = view.document::<Canary>(name)
+                && *kind == Kind::Canary
+                && let Some(progress) = &canary.progress
+            {
+                Some(progress.status().to_string())
+            } else if view.config_entry(*kind, name).is_none() {
+                Some("now missing".to_owned())
+            } else {
+                None
+            };
+            row(kind.as_str(), name, detail)
         }
         Object::Query(id) => row("query", id, None),
         Object::Instance(node, id) => row("instance", id, Some(node.to_string())),
-        Object::DefaultPolicy => row("default-policy", &view.default_policy().map_or("", |it| it.as_str()), None),
+        Object::DefaultPolicy => {
+            row("default-policy", &view.default_policy().map_or("", |policy| policy.as_str()), None)
+        }
         Object::BindingRule(id) => {
-            row("acl-binding-rule", id, view.binding_rule(*id).map(|it| it.value.description.clone()))
+            row("acl-binding-rule", id, view.binding_rule(*id).map(|rule| rule.value.description.clone()))
         }
         Object::AuthMethod(name) => row("acl-auth-method", name, None),
         Object::Token(id) => row("acl-token", id, view.token(*id).map(|token| token.value.description.clone())),

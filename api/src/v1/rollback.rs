@@ -31,6 +31,7 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
             place.primary
         )));
     }
+
     let reader = Reader(call.acl_filter(&state)?);
     let (revision, mut changes) = find(&call, &state, &reader)?;
     // The error for a missing permission names the object.
@@ -43,13 +44,9 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
             crate::v1::config_entry::check_destination(&call, &former.value)?;
         }
     }
-    // Alone, a grant that has ended since is refused below. It does not keep the rest of a revision from a rollback.
-    if !changes.iter().all(has_ended) {
-        for change in changes.iter_mut().filter(|change| has_ended(change)) {
-            call.notices.note(Notice::new(change.subject.to_string(), "has ended, and is not restored"));
-            change.before = None;
-        }
-    }
+
+    skip_ended_grants(&call, &mut changes);
+
     let ops = state.rollback(&changes, later).map_err(|error| refused(&error))?;
     let after = match state.with(&ops, weft_host::now()) {
         Ok(after) => after,
@@ -58,28 +55,25 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
             return Err(failed(&errors));
         }
     };
+
     let younger = changes.iter().filter(|change| after.lost_age(change).is_some());
     let younger: Vec<_> = younger.take(NAMED_MAX).map(|change| change.subject.to_string()).collect();
-    let with_notice = |answer: Answer| {
-        if younger.is_empty() {
-            answer
-        } else {
-            answer.notice(&format!(
-                "until all servers are upgraded, a restored route is the newest one, and older routes win over it: {}",
-                younger.join(", ").escape_default()
-            ))
-        }
-    };
+    let with_notice = |answer| with_age_notice(answer, &younger);
     if call.flag("dry-run")? {
         return plan::answer(&call, state, after).await.map(with_notice);
     }
+
     let undone = reader.changes(&after.differences(&state));
     let topics: Vec<_> = revision.subjects().map(Subject::topic).collect();
     if ops.is_empty() {
-        call.policy.iter().for_each(|policy| policy.found_written(topics.clone()));
+        if let Some(policy) = &call.policy {
+            policy.found_written(topics);
+        }
     } else {
         // Proxies may still lack the earlier write that has undone a part of the revision.
-        call.policy.iter().for_each(|policy| policy.relying_on(topics.clone()));
+        if let Some(policy) = &call.policy {
+            policy.relying_on(topics);
+        }
         let reason = if call.note.is_empty() { String::new() } else { format!(": {}", call.note) };
         call.note = format!("rollback of {}{reason}", revision.index);
         if let Reply::Txn(Err(errors)) = call.propose_once(Command::Txn(ops)).await? {
@@ -87,6 +81,29 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
         }
     }
     Ok(with_notice(Answer::json(RollbackAnswer { changes: undone })))
+}
+
+/// Leaves out the grants that have ended since, so that they do not block the rest of the rollback. If the revision has
+/// nothing else, they stay, and the rollback is refused.
+fn skip_ended_grants(call: &Call, changes: &mut [Difference]) {
+    if changes.iter().all(has_ended) {
+        return;
+    }
+    for change in changes.iter_mut().filter(|change| has_ended(change)) {
+        call.notices.note(Notice::new(change.subject.to_string(), "has ended, and is not restored"));
+        change.before = None;
+    }
+}
+
+/// Warns about the restored routes that lose their age, and with it their precedence.
+fn with_age_notice(answer: Answer, younger: &[String]) -> Answer {
+    if younger.is_empty() {
+        return answer;
+    }
+    answer.notice(&format!(
+        "until all servers are upgraded, a restored route is the newest one, and older routes win over it: {}",
+        younger.join(", ").escape_default()
+    ))
 }
 
 /// Whether the value before a change is a grant whose end has passed.

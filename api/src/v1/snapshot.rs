@@ -125,6 +125,7 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
     if call.flag("dry-run")? {
         return Err(ApiError::bad_request("nothing was restored: a dry run is PUT /v1/weft/snapshot/dry-run"));
     }
+
     let accepts_loss = call.flag("accept-loss")?;
     let Prepared { meta, state, report } = prepare(&call, upload).await?;
     let losses: Vec<_> = report.with(Treatment::Lost).map(ToString::to_string).collect();
@@ -135,6 +136,7 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
             losses.join("\n")
         )));
     }
+
     // Log first: a restore that times out may still take effect.
     for row in report.rows.iter().filter(|row| row.treatment != Treatment::Taken) {
         warn!(treatment = ?row.treatment, count = row.count, what = ?row.to_string(), "in the snapshot of Consul");
@@ -144,6 +146,7 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
         lengthen_log(&call, meta.index.min(REVISIONS_MAX as u64).saturating_sub(before.index())).await?;
     }
     put_in_place(&call, state).await?;
+
     let after = call.host.store.current();
     // The former state is freed in the pool too.
     for note in Queue::Snapshots.run(move || impact::restore::notes(&before, &after)).await {
@@ -160,7 +163,7 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
 /// Restores a snapshot archive into a copy of the state, and returns the report.
 pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
     let Prepared { mut state, report, .. } = prepare(&call, upload).await?;
-    let known = KnownCalls::everywhere(&call).await?;
+    let known = KnownCalls::in_all_datacenters(&call).await?;
     let before = call.host.store.current();
     let impact = Queue::Snapshots
         .run(move || {
@@ -190,6 +193,8 @@ struct Prepared {
     report: Report,
 }
 
+/// Receives and verifies a snapshot, and returns the state to restore. A snapshot of Consul is converted, and one from a
+/// newer feature level is refused.
 async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
     let spool = spool(upload).await?;
     let keys = call.host.server()?.cluster.seal_keys();
@@ -201,11 +206,14 @@ async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
             Ok::<_, ApiError>((meta, state, is_consul))
         })
         .await?;
+
     if is_consul {
-        let (call, present) = (call.clone(), call.caught_up().await?);
+        let call = call.clone();
+        let present = call.caught_up().await?;
         let (state, report) = Queue::Snapshots.run(move || convert(&call, &present, state)).await?;
         return Ok(Prepared { meta, state, report });
     }
+
     if stated_policy(call)?.is_some() {
         return Err(refused("default-intention-policy is only for snapshots of Consul"));
     }
@@ -215,6 +223,7 @@ async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
     if meta.level > call.host.store.current().level() {
         return Err(call.too_early("a snapshot from a newer cluster", meta.level));
     }
+
     if call.flag("isolated")? {
         state = Queue::Snapshots
             .run(move || encode(&State::decode(&read(&mut state, STATE_MAX_BYTES)?).map_err(refused)?.isolated()))
@@ -285,6 +294,7 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
     let mut pieces = upload.into_data_stream();
     let mut size = 0;
     let mut beginning = Some(Vec::new());
+
     loop {
         let piece = match tokio::time::timeout(UPLOAD_PATIENCE, pieces.next()).await {
             Err(_) => {
@@ -296,19 +306,25 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
                 piece.map_err(|error| ApiError::bad_request(format!("Request body could not be read: {error}")))?
             }
         };
+
         size += piece.len() as u64;
         if size > STATE_MAX_BYTES {
             let text = format!("Request body too large, max size: {STATE_MAX_BYTES} bytes.");
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         file.write_all(&piece).await.map_err(spool_error)?;
-        beginning.iter_mut().for_each(|bytes| bytes.extend_from_slice(&piece));
+
+        // Look at the first bytes once, to stop early if the upload is no archive.
+        if let Some(bytes) = &mut beginning {
+            bytes.extend_from_slice(&piece);
+        }
         if beginning.take_if(|bytes| bytes.len() >= PIECE_BYTES).is_some_and(|bytes| !archive::may_begin_with(&bytes)) {
             // The check of the archive says what is wrong.
             body::discard(Body::from_stream(pieces));
             break;
         }
     }
+
     file.flush().await.map_err(spool_error)?;
     Ok(file.into_std().await)
 }
@@ -344,23 +360,26 @@ async fn put_in_place(call: &Call, state: File) -> Result<(), ApiError> {
     let mut reader = BufReader::new(state);
     let mut sum = Sha256::new();
     let mut chunks = 0;
+
     loop {
-        let (next, outcome) = weft_tasks::spawn_blocking(move || {
+        let (next, result) = weft_tasks::spawn_blocking(move || {
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-            let outcome = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
-            (reader, outcome.map(|_| chunk))
+            let result = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
+            (reader, result.map(|_| chunk))
         })
         .await
         .map_err(|failure| ApiError::failed(format!("reading the snapshot was interrupted: {failure}")))?;
         reader = next;
-        let chunk = outcome.map_err(spool_error)?;
+        let chunk = result.map_err(spool_error)?;
         if chunk.is_empty() && chunks > 0 {
             break;
         }
+
         sum.update(&chunk);
         call.propose(Command::RestoreChunk { id, seq: chunks, bytes: chunk.into() }).await?;
         chunks += 1;
     }
+
     call.propose(Command::RestoreCommit { id, chunks, sha256: sum.finalize().into() }).await?;
     Ok(())
 }

@@ -76,19 +76,26 @@ pub(crate) async fn stream(call: Call) -> Outcome {
     let topics = wanted(&call)?;
     let since = options::index(&call.query)?;
     let store = Arc::clone(&call.host.store);
+
     let readable = readable(&call, &topics)?.len();
-    if let Some(need) = topics.first().and_then(|topic| topic.needs.first()).filter(|_| readable == 0) {
+    if readable == 0
+        && let Some(need) = topics.first().and_then(|topic| topic.needs.first())
+    {
         call.require_now(need)?;
     }
+
     let permit = Arc::clone(&call.host.event_streams.0).try_acquire_owned().map_err(|_| {
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, format!("This agent already has {STREAMS_MAX} event streams"))
     })?;
+
+    // Subscribe before looking for what the client has missed, so that no change falls in between.
     let watched: BTreeSet<Topic> = topics.iter().flat_map(|topic| topic.of_state.clone()).collect();
     let changes = store.subscribe(watched.clone());
     let state = store.current();
     let missed = watched.into_iter().filter(|topic| state.touched_at(topic) > since).collect();
     let interval = if topics.iter().any(|topic| topic.ticks) { TICK } else { HEARTBEAT };
     let events = Events { call, topics, changes, interval, due: Instant::now() + interval, _permit: permit };
+
     let first = events.message(&missed, false);
     let later = futures::stream::unfold(events, |mut events| async move { Some((events.next().await?, events)) });
     let messages = futures::stream::iter(first).chain(later).take_until(async move { store.waits_ended().await });

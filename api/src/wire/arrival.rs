@@ -24,7 +24,9 @@ pub(crate) struct ArrivalRow {
 
 impl ArrivalRow {
     pub(crate) fn new(Arrival { count, terminated, outage, decision, obstacle }: Arrival, in_force: InForce) -> Self {
-        let text_if = |wanted| obstacle.as_ref().filter(|one| one.is_certain == wanted).map(|one| one.text.clone());
+        let text_if = |wanted| {
+            obstacle.as_ref().filter(|obstacle| obstacle.is_certain == wanted).map(|obstacle| obstacle.text.clone())
+        };
         let decision = decision.map(|decision| decision.rule.into());
         Self { endpoints: count, terminated, outage, decision, fails: text_if(true), unknown: text_if(false), in_force }
     }

@@ -66,7 +66,10 @@ fn convert(value: &mut Value, path: &str, fields: &[&str], form: Form) {
     let Value::Object(block) = value else { return };
     if !path.is_empty() {
         let (first, rest) = path.split_once('.').unwrap_or((path, ""));
-        return block.get_mut(first).into_iter().for_each(|inner| convert(inner, rest, fields, form));
+        if let Some(inner) = block.get_mut(first) {
+            convert(inner, rest, fields, form);
+        }
+        return;
     }
     for field in fields {
         let converted = match (form, block.get(*field)) {

@@ -124,10 +124,11 @@ impl StoredPeering {
                 last_heartbeat: stream.last_heartbeat.map(rfc3339),
                 last_receive: stream.last_receive.map(rfc3339),
                 last_send: stream.last_send.map(rfc3339),
-                last_error: stream
-                    .error
-                    .map(|(_, why)| why)
-                    .filter(|_| matches!(state, PeeringState::Failing | PeeringState::Deleting)),
+                last_error: if matches!(state, PeeringState::Failing | PeeringState::Deleting) {
+                    stream.error.map(|(_, why)| why)
+                } else {
+                    None
+                },
             },
             create_index,
             modify_index,

@@ -45,6 +45,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
             "Bad request: NamespaceRules cannot be enforced, because tokens have no namespaces: use NAMESPACE/NAME as a BindName",
         ));
     }
+
     let mut method = AuthMethod {
         name: if body.name.is_empty() { call.rest.clone() } else { body.name },
         kind: body.kind,
@@ -54,6 +55,8 @@ pub(crate) async fn put(call: Call) -> Outcome {
         token_locality: body.token_locality.as_str().into(),
         config: body.config,
     };
+
+    // An update keeps the type of the method, and the secrets that reads hide.
     let state = call.host.store.current();
     let former = StateView::new(&state).auth_method(&method.name);
     if let Some(former) = &former {
@@ -65,9 +68,11 @@ pub(crate) async fn put(call: Call) -> Outcome {
         }
         keep_hidden(&mut method.config, &former.value.config);
     }
+
     method.validate(call.host.store.current().level()).map_err(ApiError::failed)?;
     let fault = |text: String| ApiError::failed(format!("Invalid Auth Method: {text}"));
     let method = call.host.access.check_method(method, &state).map_err(fault)?;
+
     let name = method.name.clone();
     propose(&call, AclOp::MethodSet(Box::new(method))).await?;
     let state = call.host.store.current();

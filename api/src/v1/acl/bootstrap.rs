@@ -25,6 +25,7 @@ pub(crate) async fn bootstrap(call: Call) -> Outcome {
             Ok(_) | Err(_) => return Err(ApiError::bad_request("Bad request: BootstrapSecret must be a UUID")),
         },
     };
+
     let mut token = Token {
         accessor: Uuid::new_v4(),
         description: "Bootstrap Token (Global Management)".to_owned(),
@@ -34,6 +35,7 @@ pub(crate) async fn bootstrap(call: Call) -> Outcome {
     secret::set(&call, &mut token, &secret)?;
     let accessor = token.accessor;
     propose(&call, AclOp::Bootstrap { token: Box::new(token), reset: call.host.access.bootstrap_reset() }).await?;
+
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let token = view.token(accessor).ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;

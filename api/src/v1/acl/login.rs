@@ -26,11 +26,13 @@ pub(crate) async fn login(call: Call) -> Outcome {
             "Bad request: Node metadata cannot contain more than {META_MAX} key pairs"
         )));
     }
+
     let state = call.caught_up().await?;
     let method = StateView::new(&state).auth_method(&request.auth_method);
     let method = method.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?.value;
     let verified = call.host.access.verify((*method).clone(), request.bearer_token).await;
     let verified = verified.map_err(|error| refused(&call, &method.name, error))?;
+
     let created = now();
     let mut granted = Token {
         accessor: Uuid::new_v4(),
@@ -41,6 +43,7 @@ pub(crate) async fn login(call: Call) -> Outcome {
         created,
         ..Token::default()
     };
+
     // Read the state again: binding rules may have changed during the verification.
     let state = call.host.store.current();
     for rule in StateView::new(&state).binding_rules() {
@@ -48,6 +51,7 @@ pub(crate) async fn login(call: Call) -> Outcome {
             binding::grant(&rule.value, &verified, call.host.agent.node.datacenter.as_str(), &mut granted);
         }
     }
+
     let secret = Uuid::new_v4().to_string();
     secret::set(&call, &mut granted, &secret)?;
     let accessor = granted.accessor;

@@ -17,11 +17,13 @@ pub(crate) fn replication(call: &Call, view: &StateView<'_>) -> Outcome {
     let Some(place) = view.federation().filter(|place| place.is_secondary()) else {
         return Ok(Answer::json(Replication::default()));
     };
+
     let link = call.host.server()?.datacenters.links().remove(&place.primary).unwrap_or_default();
     let now = weft_host::now();
     let running = link.is_reachable && link.in_step_at.is_some_and(|at| now.since(at) <= LAG_MAX);
-    let reasons = std::iter::once(link.error).chain(call.host.server()?.datacenters.problems());
+    let mut reasons = std::iter::once(link.error).chain(call.host.server()?.datacenters.problems());
     let index = view.state().cursor(&Feed::Primary(place.primary.clone())).source_index;
+
     Ok(Answer::json(Replication {
         enabled: true,
         running,
@@ -32,6 +34,10 @@ pub(crate) fn replication(call: &Call, view: &StateView<'_>) -> Outcome {
         replicated_token_index: index,
         last_success: link.in_step_at,
         last_error: (!running).then_some(now),
-        last_error_message: reasons.filter(|_| !running).find(|reason| !reason.is_empty()).unwrap_or_default(),
+        last_error_message: if running {
+            String::new()
+        } else {
+            reasons.find(|reason| !reason.is_empty()).unwrap_or_default()
+        },
     }))
 }

@@ -35,8 +35,14 @@ pub(super) fn shown(call: &Call, view: &StateView<'_>, token: &Token) -> String 
         call.token.reveal().to_owned()
     } else {
         // With a global secret, a local token of a secondary datacenter would gain rights in all others.
-        let is_global_caller = || view.token_by_secret(&secret_hash(&call.token)).is_some_and(|own| !own.value.local);
-        let keys = keys(call, view).filter(|_| token.local || !view.state().is_secondary() || is_global_caller());
-        keys.and_then(|keys| sealing::open_secret(keys, token)).as_ref().map_or(HIDDEN, Secret::reveal).to_owned()
+        let is_global_caller =
+            || view.token_by_secret(&secret_hash(&call.token)).is_some_and(|caller| !caller.value.local);
+        if let Some(keys) = keys(call, view)
+            && (token.local || !view.state().is_secondary() || is_global_caller())
+            && let Some(secret) = sealing::open_secret(keys, token)
+        {
+            return secret.reveal().to_owned();
+        }
+        HIDDEN.to_owned()
     }
 }

@@ -38,6 +38,7 @@ fn token_of(body: TokenBody, accessor: Uuid, created: Timestamp) -> Result<Token
     })
 }
 
+/// When a new token expires, from its `ExpirationTTL` or its `ExpirationTime`. The TTL is a Go duration or nanoseconds.
 fn expires(body: &TokenBody, created: Timestamp) -> Result<Option<Timestamp>, ApiError> {
     let refused = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
     let (is_negative, ttl) = match &body.expiration_ttl {
@@ -57,6 +58,7 @@ fn expires(body: &TokenBody, created: Timestamp) -> Result<Option<Timestamp>, Ap
             (false, GoDuration::default())
         }
     };
+
     let time = match body.expiration_time.as_deref() {
         None | Some("" | "0001-01-01T00:00:00Z") => None,
         Some(text) => {
@@ -64,6 +66,7 @@ fn expires(body: &TokenBody, created: Timestamp) -> Result<Option<Timestamp>, Ap
             Some(Timestamp(i64::try_from(time.as_nanosecond()).unwrap_or(i64::MAX)))
         }
     };
+
     if is_negative {
         return Err(ApiError::failed(format!("Token Expiration TTL '-{ttl}' should be > 0")));
     }
@@ -154,20 +157,22 @@ pub(crate) async fn clone(call: Call) -> Outcome {
     if !former.auth_method.is_empty() {
         return Err(ApiError::failed("Cannot clone a token created from an auth method"));
     }
+
     let secret = Uuid::new_v4().to_string();
     let created = now();
-    let lived = former.expires.map(|expires| expires.since(former.created));
-    let known = StateView::new(&state);
+    let lifetime = former.expires.map(|expires| expires.since(former.created));
+    let view = StateView::new(&state);
     let by_id = |links: Vec<Link>| links.into_iter().map(|link| Link::to(link.id)).collect();
     let mut token = Token {
         accessor: Uuid::new_v4(),
         description: if body.description.is_empty() { former.description.clone() } else { body.description },
-        policies: by_id(known.named_policies(&former.policies)),
-        roles: by_id(known.named_roles(&former.roles)),
-        expires: lived.map(|lived| created.plus(lived)),
+        policies: by_id(view.named_policies(&former.policies)),
+        roles: by_id(view.named_roles(&former.roles)),
+        expires: lifetime.map(|lifetime| created.plus(lifetime)),
         created,
         ..(*former).clone()
     };
+
     secret::set(&call, &mut token, &secret)?;
     let accessor = token.accessor;
     propose(&call, AclOp::TokenSet { token: Box::new(token), form: TokenForm::Create }).await?;

@@ -36,10 +36,16 @@ const DRAIN: Duration = Duration::from_millis(1200);
 /// How much longer than its certificates a revocation lasts.
 const CLOCK_ERROR: Duration = Duration::from_secs(3600);
 
-/// The number of proxies that an answer names for each reason, of tokens in a request, and of attempts to write the CA.
+/// The number of proxies that an answer names for each reason.
 const NAMED_MAX: usize = 1000;
+
+/// The largest number of tokens in a request, and of services for each token.
 const TOKENS_MAX: usize = 1000;
+
+/// How often a write of the CA is attempted.
 const ATTEMPTS_MAX: usize = 8;
+
+/// The size limit of the subject of a revocation, in bytes.
 const SUBJECT_MAX: usize = 256;
 
 const REVOCABLE_KEY: &str = REVOCABLE_LEAVES.about.key;
@@ -67,7 +73,8 @@ fn not_revocable() -> ApiError {
 /// Says for how long the certificates of deleted tokens go on working. They may have a longer lifetime than new ones.
 pub(crate) fn note_valid(call: &Call, state: &State, subject: &str, accessors: BTreeSet<Uuid>) {
     let lifetime = StateView::new(state).ca().and_then(|ca| weft_ca::config::settings(&ca.value.config).ok());
-    let recorded = accessors.into_iter().chain([Uuid::nil()]).filter_map(|one| Some(state.holding(one)?.until));
+    let recorded =
+        accessors.into_iter().chain([Uuid::nil()]).filter_map(|accessor| Some(state.holding(accessor)?.until));
     let until = rfc3339(recorded.fold(weft_host::now().plus(lifetime.unwrap_or_default().leaf_cert_ttl.0), Ord::max));
     call.notices
         .note(Notice::new(subject, format!("its certificates stay valid until {until} at the latest. {DISTRUST}")));
@@ -99,12 +106,16 @@ pub(crate) async fn revoke(
     for accessor_id in accessors {
         let mut request = RevocationRequest { accessor_id, subject: subject.to_owned(), ..Default::default() };
         complete(call, &state, &mut request, is_local).await;
-        requests.extend((!request.services.is_empty()).then_some(request));
+        if !request.services.is_empty() {
+            requests.push(request);
+        }
     }
     if requests.is_empty() {
         return Ok(());
     }
-    let again = |one: &RevocationRequest| format!("\n  weft connect ca revoke --accessor-id {}", one.accessor_id);
+
+    let again =
+        |request: &RevocationRequest| format!("\n  weft connect ca revoke --accessor-id {}", request.accessor_id);
     let again = String::from_iter(requests.iter().map(again));
     let written = match state.place().filter(|place| place.is_secondary()) {
         Some(place) => members::put(call, &place.primary, PATH, &weft_codec::json::value(&requests)).await,
@@ -124,11 +135,13 @@ async fn complete(call: &Call, state: &State, request: &mut RevocationRequest, i
         answers
             .extend(members::ask_all(call, &format!("{LOCAL}?accessor={}", request.accessor_id)).await.into_values());
     }
-    for found in answers.iter().flatten() {
-        request.services.extend(found.services.iter().cloned());
-        request.valid_seconds = request.valid_seconds.max(found.valid_seconds);
+    for certificates in answers.iter().flatten() {
+        request.services.extend(certificates.services.iter().cloned());
+        request.valid_seconds = request.valid_seconds.max(certificates.valid_seconds);
     }
-    request.services.extend(answers.iter().any(Result::is_err).then(|| weft_model::names::ALL.into()));
+    if answers.iter().any(Result::is_err) {
+        request.services.insert(weft_model::names::ALL.into());
+    }
 }
 
 fn held(state: &State, accessor: Uuid) -> LocalCertificates {
@@ -141,14 +154,15 @@ fn held(state: &State, accessor: Uuid) -> LocalCertificates {
 pub(crate) async fn put(call: Call) -> Outcome {
     let mut requests: Vec<RevocationRequest> = call.decode()?;
     if requests.len() > TOKENS_MAX
-        || requests
-            .iter()
-            .any(|one| one.accessor_id.is_nil() || one.subject.len() > SUBJECT_MAX || one.services.len() > TOKENS_MAX)
+        || requests.iter().any(|request| {
+            request.accessor_id.is_nil() || request.subject.len() > SUBJECT_MAX || request.services.len() > TOKENS_MAX
+        })
     {
         let expected =
             format!("at most {TOKENS_MAX} items, each with an AccessorID and a Subject of at most {SUBJECT_MAX} bytes");
         return Err(ApiError::bad_request(format!("Request decode failed: expected {expected}")));
     }
+
     call.require_primary()?;
     let state = call.caught_up().await?;
     for request in requests.iter_mut().filter(|request| request.services.is_empty()) {
@@ -161,6 +175,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
     Ok(Answer::json(true))
 }
 
+/// Adds revocations to the CA and removes the expired ones. The write is a check-and-set, which is retried if it fails.
 async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiError> {
     let mut failure = ApiError::failed("CA is uninitialized");
     for _ in 0..ATTEMPTS_MAX {
@@ -168,7 +183,8 @@ async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiE
         let mut ca = weft_model::ca::CaState::clone(&stored.value);
         let now = weft_host::now();
         let retention = weft_ca::rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
-        ca.revoked.retain(|_, one| one.until > now);
+
+        ca.revoked.retain(|_, revocation| revocation.until > now);
         for RevocationRequest { accessor_id, services, subject, valid_seconds } in requests.iter().cloned() {
             let until = now.plus(retention.max(Duration::from_secs(valid_seconds.into()) + CLOCK_ERROR));
             let subject = if subject.is_empty() { format!("token {accessor_id}") } else { subject };
@@ -183,6 +199,7 @@ async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiE
                 ),
             ));
         }
+
         match call.propose(Command::CaUpdate { expected_modify_index: stored.modify_index, ca: Box::new(ca) }).await {
             Ok(_) => return Ok(()),
             Err(error) => failure = error,
@@ -198,75 +215,90 @@ pub(crate) async fn list(call: Call) -> Outcome {
     let wait = Wait::of(&call, "wait")?;
     let revoked = StateView::untracked(&state).revoked();
     let duration = if call.query.has("wait") { wait.duration } else { Duration::ZERO };
-    let row = |(holder, one): (&String, &Revocation)| RevocationRow {
+
+    let row = |(holder, revocation): (&String, &Revocation)| RevocationRow {
         holder: holder.clone(),
-        subject: one.subject.clone(),
-        services: one.services.clone(),
-        until: rfc3339(one.until),
+        subject: revocation.subject.clone(),
+        services: revocation.services.clone(),
+        until: rfc3339(revocation.until),
     };
     let mut answer = Revocations { revocations: revoked.iter().map(row).collect(), ..Revocations::default() };
     let Some(id) = revocations_id(revoked.keys()) else {
-        answer.not_known = everywhere(&call, |found| found.not_enforcing).await?;
+        answer.not_known = in_all_datacenters(&call, |certificates| certificates.not_enforcing).await?;
         return Ok(Answer::json(answer));
     };
+
     let server = call.host.server()?;
     let deadline = Instant::now() + duration;
-    let own = &call.host.mesh.scope().datacenter;
+    let local = &call.host.mesh.scope().datacenter;
     let of_peers = async {
         loop {
             let mut open = server.datacenters.distribute_revocations(id.clone()).await;
-            open.retain(|one| !one.peer.is_empty() || !one.connected);
-            if open.iter().all(|one| !one.connected) || Instant::now() >= deadline {
+            open.retain(|cluster| !cluster.peer.is_empty() || !cluster.connected);
+            if open.iter().all(|cluster| !cluster.connected) || Instant::now() >= deadline {
                 return open;
             }
         }
     };
     let (report, peers) =
         tokio::join!(ChangeReport::of(&call, Change::at(state.touched_at(&Topic::Ca)), duration), of_peers);
+
     answer.enforced = report.enforced;
-    for one in &report.open {
-        let place = one.datacenter.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
-        answer.not_known.push(format!("the proxy {} on {}{place}: {}", one.proxy, one.node, one.why));
-    }
-    let unnamed = report.concerned - report.enforced - report.open.len();
-    answer.not_known.extend((unnamed > 0).then(|| format!("{unnamed} more proxies")));
-    let silent = report
-        .datacenters
-        .iter()
-        .flatten()
-        .filter_map(|one| Some(format!("the datacenter {}: {}", one.name, one.unreported.as_ref()?)));
-    answer.not_known.extend(silent);
-    answer.not_known.extend(peers.iter().map(|one| match one.peer.as_str() {
-        "" => format!("the peers of {}: it does not answer", one.datacenter),
+    answer.not_known = unconfirmed_proxies(&report);
+    answer.not_known.extend(peers.iter().map(|cluster| match cluster.peer.as_str() {
+        "" => format!("the peers of {}: it does not answer", cluster.datacenter),
         peer => format!(
             "the peer {peer} of {}: it has not confirmed them; `weft proxies --lagging` there names its proxies",
-            one.datacenter
+            cluster.datacenter
         ),
     }));
-    let is_open = |name: &String| peers.iter().any(|one| one.peer == *name && one.datacenter == *own);
+
+    let is_open = |name: &String| peers.iter().any(|cluster| cluster.peer == *name && cluster.datacenter == *local);
     answer.peers = StateView::untracked(&state).peers().keys().filter(|name| !is_open(name)).cloned().collect();
     if !call.flag("roots")? {
-        answer.not_known.extend(everywhere(&call, |found| found.not_enforcing).await?);
+        answer.not_known.extend(in_all_datacenters(&call, |certificates| certificates.not_enforcing).await?);
     }
+
     if !duration.is_zero() {
         tokio::time::sleep(DRAIN).await;
     }
     Ok(Answer::json(answer))
 }
 
+/// Describes the proxies and datacenters that have not confirmed a change.
+fn unconfirmed_proxies(report: &ChangeReport) -> Vec<String> {
+    let mut lines = Vec::new();
+    for open in &report.open {
+        let place = open.datacenter.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
+        lines.push(format!("the proxy {} on {}{place}: {}", open.proxy, open.node, open.why));
+    }
+
+    let unnamed = report.concerned - report.enforced - report.open.len();
+    if unnamed > 0 {
+        lines.push(format!("{unnamed} more proxies"));
+    }
+
+    for datacenter in report.datacenters.iter().flatten() {
+        if let Some(why) = &datacenter.unreported {
+            lines.push(format!("the datacenter {}: {why}", datacenter.name));
+        }
+    }
+    lines
+}
+
 /// One list of [`LocalCertificates`], from all datacenters.
-pub(super) async fn everywhere(
+pub(super) async fn in_all_datacenters(
     call: &Call,
     list: fn(LocalCertificates) -> Vec<String>,
 ) -> Result<Vec<String>, ApiError> {
-    let mut all = list(here(call).await?);
+    let mut lines = list(here(call).await?);
     for (name, answer) in members::ask_all::<LocalCertificates>(call, LOCAL).await {
         match answer {
-            Ok(found) => all.extend(list(found).into_iter().map(|text| format!("in {name}, {text}"))),
-            Err(why) => all.push(format!("the datacenter {name}: {why}")),
+            Ok(certificates) => lines.extend(list(certificates).into_iter().map(|text| format!("in {name}, {text}"))),
+            Err(why) => lines.push(format!("the datacenter {name}: {why}")),
         }
     }
-    Ok(all)
+    Ok(lines)
 }
 
 pub(crate) async fn local(call: Call) -> Outcome {
@@ -276,22 +308,29 @@ pub(crate) async fn local(call: Call) -> Outcome {
     Ok(Answer::json(held(&*call.caught_up().await?, accessor)))
 }
 
+/// Lists what does not enforce revocations in this datacenter, and the proxies that lack a certificate of the active root.
 async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
     let state = call.caught_up().await?;
     let view = StateView::untracked(&state);
     let query = StreamsQuery { index: state.touched_at(&Topic::Ca), ..StreamsQuery::default() };
     let (servers, streams) = call.host.server()?.proxies.streams(query).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
-    streams.iter().for_each(|stream| by_proxy.entry((&stream.node, &stream.id)).or_default().push(stream));
+    for stream in &streams {
+        by_proxy.entry((&stream.node, &stream.id)).or_default().push(stream);
+    }
+
     // A secondary signs with a former root until it has the intermediate of the new one.
-    let ca = view.primary_roots().filter(|_| state.is_secondary()).or_else(|| Some(view.ca()?.value));
+    let primary_roots = if state.is_secondary() { view.primary_roots() } else { None };
+    let ca = primary_roots.or_else(|| Some(view.ca()?.value));
     let active: BTreeSet<_> = ca.iter().filter_map(|ca| Some(ca.active_root()?.id.clone())).collect();
-    let mut found = LocalCertificates::default();
+
+    let mut certificates = LocalCertificates::default();
     if state.has_unrevocable_leaves(weft_host::now()) {
-        found.not_enforcing.push(format!(
+        certificates.not_enforcing.push(format!(
             "the certificates that were issued without {REVOCABLE_KEY}: they name no holder. {DISTRUST}"
         ));
     }
+
     for (node, service) in view.registrations() {
         let streams = by_proxy.remove(&(node, &service.id)).unwrap_or_default();
         let name = format!("{} on {node}", service.id);
@@ -300,19 +339,25 @@ async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
             .iter()
             .find_map(|stream| stream.ignores_revocations())
             .or(service.native.then_some("it is Connect-native"));
-        found.not_enforcing.extend(obstacle.map(|why| format!("{name}: {why}, and does not check for revocations")));
+        certificates
+            .not_enforcing
+            .extend(obstacle.map(|why| format!("{name}: {why}, and does not check for revocations")));
+
         if is_proxy && streams.is_empty() {
             let silent = servers.unreported.join(", ");
-            found.not_enforcing.extend((!silent.is_empty()).then(|| format!("{name}: {silent} does not answer")));
-            found.not_replaced.push(format!("{name}: it is not connected"));
+            certificates
+                .not_enforcing
+                .extend((!silent.is_empty()).then(|| format!("{name}: {silent} does not answer")));
+            certificates.not_replaced.push(format!("{name}: it is not connected"));
         } else if streams
             .iter()
             .any(|stream| !stream.leaf_roots.is_subset(&active) || stream.state != SyncState::InStep)
         {
-            found.not_replaced.push(format!("{name}: it does not have its new certificate yet"));
+            certificates.not_replaced.push(format!("{name}: it does not have its new certificate yet"));
         }
     }
-    found.not_enforcing.truncate(NAMED_MAX);
-    found.not_replaced.truncate(NAMED_MAX);
-    Ok(found)
+
+    certificates.not_enforcing.truncate(NAMED_MAX);
+    certificates.not_replaced.truncate(NAMED_MAX);
+    Ok(certificates)
 }

@@ -59,7 +59,7 @@ async fn distrust_former(call: &Call) -> Outcome {
     let open = match is_staged {
         true => vec!["the new root is not active yet: see `weft connect ca rotation`".to_owned()],
         false if call.flag("force")? => Vec::new(),
-        false => super::revocation::everywhere(call, |found| found.not_replaced).await?,
+        false => super::revocation::in_all_datacenters(call, |found| found.not_replaced).await?,
     };
     if !open.is_empty() {
         let text = format!("The former root stays trusted:\n{}", open.join("\n"));
@@ -82,10 +82,12 @@ fn refused(error: AuthorityError) -> ApiError {
     }
 }
 
+/// Answers with the phase of the CA rotation, the role of each root, and who still lacks the staged one.
 fn describe(call: &Call, distribution: Option<RootDistribution>) -> Outcome {
     let ca = StateView::new(&call.host.store.current()).ca();
     let ca = ca.ok_or_else(|| ApiError::failed("CA is uninitialized"))?.value;
     let retention = rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
+
     let row = |root: &CaRoot| RootRow {
         id: root.id.clone(),
         role: match (root.active, root.rotated_out_at) {
@@ -98,22 +100,25 @@ fn describe(call: &Call, distribution: Option<RootDistribution>) -> Outcome {
         outside_ca: outside::has_signed(root),
         trusted_until: root.rotated_out_at.map(|at| rfc3339(at.plus(retention))),
     };
+
     let phase = match (rotation::staged(&ca), ca.roots.len()) {
         (Some(_), _) => RotationPhase::Staged,
         (None, 2..) => RotationPhase::Active,
         (None, _) => RotationPhase::Done,
     };
-    let distribution = distribution.map(|found| Distribution {
-        proxies: ChangeReport::new(call, found.index, found.proxies),
-        open_datacenters: found
+
+    let distribution = distribution.map(|distribution| Distribution {
+        proxies: ChangeReport::new(call, distribution.index, distribution.proxies),
+        open_datacenters: distribution
             .clusters
             .iter()
-            .filter(|one| one.peer.is_empty())
-            .map(|one| one.datacenter.clone())
+            .filter(|cluster| cluster.peer.is_empty())
+            .map(|cluster| cluster.datacenter.clone())
             .collect(),
-        open_clusters: found.clusters,
-        absent_count_until: rfc3339(found.absent_count_until),
+        open_clusters: distribution.clusters,
+        absent_count_until: rfc3339(distribution.absent_count_until),
     });
+
     let roots = ca.roots.iter().map(row).collect();
     Ok(Answer::json(RotationAnswer {
         phase: phase.into(),

@@ -19,14 +19,16 @@ pub(crate) fn behind(call: &Call, view: &StateView<'_>) -> Outcome {
     let acl_filter = call.acl_filter(view.state())?;
     let datacenter = call.host.agent.node.datacenter.as_str();
     let domain = call.host.agent.dns_domain.as_str();
-    let mut shown = Vec::new();
+
+    let mut rows = Vec::new();
     for (service, ports) in gateway::ports_behind(view, name) {
         let mut instances = view.instances(&service);
         acl_filter.instances(&mut instances);
         if !acl_filter.shows(&access::service(service.as_str(), AccessLevel::Read)) {
             continue;
         }
-        let mut short = summary(service.as_str(), datacenter, &instances);
+
+        let mut row = summary(service.as_str(), datacenter, &instances);
         let address = |(host, port): (Option<String>, u16)| {
             let host = host.unwrap_or_else(|| {
                 if service.is_in_default() {
@@ -37,25 +39,25 @@ pub(crate) fn behind(call: &Call, view: &StateView<'_>) -> Outcome {
             });
             format!("{host}:{port}")
         };
-        short.gateway_config.addresses = ports.into_iter().map(address).collect();
-        shown.push(short);
+        row.gateway_config.addresses = ports.into_iter().map(address).collect();
+        rows.push(row);
     }
-    Ok(Answer::json(shown))
+    Ok(Answer::json(rows))
 }
 
 /// Lists the intentions whose destination is a service of a gateway.
 pub(crate) fn intentions(call: &Call, view: &StateView<'_>) -> Outcome {
     let name = call.path_name("Missing gateway name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
-    let mut found = Vec::<Intention>::new();
+    let mut instance = Vec::<Intention>::new();
     for (service, _) in gateway::ports_behind(view, name) {
         for intention in view.stored_intentions_to(&ServiceName::from(service.as_str())) {
-            if !found.contains(&intention) {
-                found.push(intention);
+            if !instance.contains(&intention) {
+                instance.push(intention);
             }
         }
     }
     call.acl_filter(view.state())?
-        .retain(&mut found, |intention| Permission::Intention(intention.destination.to_string(), AccessLevel::Read));
-    Ok(Answer::json(IntentionRows(found)))
+        .retain(&mut instance, |intention| Permission::Intention(intention.destination.to_string(), AccessLevel::Read));
+    Ok(Answer::json(IntentionRows(instance)))
 }

@@ -40,12 +40,14 @@ pub(crate) fn exported(call: &Call, view: &StateView<'_>) -> Outcome {
     Ok(Answer::json(summaries(call, view, names)?))
 }
 
+/// Summarizes each of these services by the instances that the token may read and that the `filter` selects.
 fn summaries(call: &Call, view: &StateView<'_>, names: Vec<ServiceName>) -> Result<Vec<Summary>, ApiError> {
     let filter = call.filter(&HEALTH_ROW)?;
     let acl_filter = call.acl_filter(view.state())?;
     let datacenter = call.host.agent.node.datacenter.as_str();
     let behind_gateways = gateway::behind_any(view);
-    let mut shown = Vec::new();
+
+    let mut rows = Vec::new();
     for name in names {
         let mut instances = view.instances(&name);
         acl_filter.instances(&mut instances);
@@ -53,16 +55,18 @@ fn summaries(call: &Call, view: &StateView<'_>, names: Vec<ServiceName>) -> Resu
         if instances.is_empty() {
             continue;
         }
-        let mut short = summary(name.as_str(), datacenter, &instances);
-        let is_sidecar = |found: &Instance| found.service.value.kind == ServiceKind::ConnectProxy;
+
+        let mut row = summary(name.as_str(), datacenter, &instances);
+        let is_sidecar = |instance: &Instance| instance.service.value.kind == ServiceKind::ConnectProxy;
         let mut proxies = view.connect_instances(&name);
         acl_filter.instances(&mut proxies);
-        short.connected_with_proxy = Some(proxies.iter().any(is_sidecar));
-        short.connected_with_gateway = Some(behind_gateways.contains(&name));
+        row.connected_with_proxy = Some(proxies.iter().any(is_sidecar));
+        row.connected_with_gateway = Some(behind_gateways.contains(&name));
+
         let behind = gateway::ports_behind(view, name.as_str()).into_keys();
         let seen = behind.filter(|service| acl_filter.shows(&access::service(service.as_str(), AccessLevel::Read)));
-        short.gateway_config.associated_service_count = seen.count();
-        shown.push(short);
+        row.gateway_config.associated_service_count = seen.count();
+        rows.push(row);
     }
-    Ok(shown)
+    Ok(rows)
 }

@@ -14,35 +14,39 @@ pub(super) const EXTERNAL_SOURCE: &str = "external-source";
 
 /// Summarizes the instances of one service. A node check counts once, even if the node has several instances.
 pub(super) fn summary(name: &str, datacenter: &str, instances: &[Instance]) -> Summary {
-    let mut short = Summary { name: name.to_owned(), datacenter: datacenter.to_owned(), ..Summary::default() };
+    let mut row = Summary { name: name.to_owned(), datacenter: datacenter.to_owned(), ..Summary::default() };
     let mut tags = BTreeSet::new();
     let mut nodes = BTreeSet::new();
     let mut sources = BTreeSet::new();
     let mut proxied = BTreeSet::new();
     let mut checks = BTreeMap::<(&NodeName, &CheckId), CheckStatus>::new();
+
     for instance in instances {
         let service = &*instance.service.value;
-        short.kind = service.kind.as_str();
-        short.instance_count += 1;
-        short.connect_native |= service.native;
+        row.kind = service.kind.as_str();
+        row.instance_count += 1;
+        row.connect_native |= service.native;
         tags.extend(service.tags.iter().cloned());
         nodes.insert(instance.node.value.name.to_string());
         sources.extend(service.meta.get(EXTERNAL_SOURCE).filter(|source| !source.is_empty()).cloned());
-        if let Some(proxy) = service.proxy.as_deref().filter(|_| service.kind == ServiceKind::ConnectProxy) {
-            short.transparent_proxy |= proxy.is_transparent();
+        if service.kind == ServiceKind::ConnectProxy
+            && let Some(proxy) = &service.proxy
+        {
+            row.transparent_proxy |= proxy.is_transparent();
             proxied.insert(proxy.destination_service_name.to_string());
         }
         checks.extend(instance.checks.iter().map(|check| ((&check.value.node, &check.value.id), check.value.status)));
     }
+
     let of = |wanted: CheckStatus| checks.values().filter(|status| **status == wanted).count();
-    short.checks_passing = of(CheckStatus::Passing);
-    short.checks_warning = of(CheckStatus::Warning);
-    short.checks_critical = of(CheckStatus::Critical);
-    short.tags = filled(tags);
-    short.nodes = filled(nodes);
-    short.external_sources = filled(sources);
-    short.proxy_for = filled(proxied);
-    short
+    row.checks_passing = of(CheckStatus::Passing);
+    row.checks_warning = of(CheckStatus::Warning);
+    row.checks_critical = of(CheckStatus::Critical);
+    row.tags = filled(tags);
+    row.nodes = filled(nodes);
+    row.external_sources = filled(sources);
+    row.proxy_for = filled(proxied);
+    row
 }
 
 /// Like [`summary`], but includes the checks of the service's proxies. The service counts as transparent if all its

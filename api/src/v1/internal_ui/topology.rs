@@ -35,12 +35,14 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
         return Err(ApiError::bad_request(format!("Unsupported service kind {kind:?}")));
     }
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
+
     let name = ServiceName::from(name);
     // The summaries have intentions, which do not depend on the protocols of sidecars.
     let mut calls = call.calls(view);
     calls.basis = Basis::Entries;
     let context =
         TopologyContext { call, view, calls, acl_filter: call.acl_filter(view.state())?, sidecars: sidecars(view) };
+
     let is_gateway = kind == "ingress-gateway";
     let upstreams = if is_gateway { context.gateway_services(&name) } else { context.upstreams(&name) };
     let downstreams = if is_gateway { BTreeMap::new() } else { context.downstreams(&name) };
@@ -48,6 +50,7 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let mut upstreams: Vec<_> = upstreams.collect();
     upstreams.sort_by_key(|shown| shown.source == Source::Routing);
     let downstreams = downstreams.into_iter().filter_map(|(from, source)| context.shown(&from, source, &from, &name));
+
     Ok(Answer::json(Topology {
         protocol: if is_gateway { context.outer_protocol(&name) } else { protocol(view, name.as_str()) },
         transparent_proxy: context.is_transparent(&name),
@@ -209,6 +212,7 @@ impl TopologyContext<'_> {
         self.acl_filter.instances(&mut instances);
         let kinds = [ServiceKind::Typical, ServiceKind::IngressGateway];
         instances.retain(|instance| kinds.contains(&instance.service.value.kind));
+
         let datacenter = self.call.host.agent.node.datacenter.as_str();
         let intention = self.decision(from, to);
         if !instances.is_empty() {
@@ -220,6 +224,8 @@ impl TopologyContext<'_> {
                 intention,
             });
         }
+
+        // A name without any instances is shown only as an upstream whose routes lead elsewhere.
         let leads_elsewhere = || self.chain(name, |chain| !chain.default);
         let may_see = || self.acl_filter.shows(&access::service(name.as_str(), AccessLevel::Read));
         if is_known || name != to || !leads_elsewhere() || !may_see() {

@@ -29,6 +29,7 @@ pub(crate) fn count(view: &StateView<'_>) -> Usage {
     );
     let mut instances = 0;
     let mut billable = 0;
+
     for node in &nodes {
         for service in view.node_services(&node.value.name) {
             let service = &*service.value;
@@ -40,6 +41,7 @@ pub(crate) fn count(view: &StateView<'_>) -> Usage {
             names.insert(service.name.clone());
         }
     }
+
     Usage {
         nodes: nodes.len(),
         services: names.len(),

@@ -43,7 +43,7 @@ pub(super) fn read(
     mut query: Indexed<PreparedQuery>,
 ) -> Result<Indexed<PreparedQuery>, ApiError> {
     let manages = call.acl_filter(view.state())?.allows(&MANAGEMENT);
-    if let Some(need) = need(&query.value, AccessLevel::Read).filter(|_| !manages) {
+    if !manages && let Some(need) = need(&query.value, AccessLevel::Read) {
         call.require(view.state(), &need)?;
     }
     show_token(call, &mut query, manages);
@@ -53,7 +53,7 @@ pub(super) fn read(
 /// Replaces the stored token of a query by the token in clear text for a management token, else by a placeholder.
 fn show_token(call: &Call, query: &mut Indexed<PreparedQuery>, manages: bool) {
     if !query.value.token.is_empty() {
-        let open = manages.then(|| sealing::open_token(&call.host.agent.sealing_keys, &query.value).ok()).flatten();
+        let open = if manages { sealing::open_token(&call.host.agent.sealing_keys, &query.value).ok() } else { None };
         Arc::make_mut(&mut query.value).token = open.unwrap_or_else(|| REDACTED_TOKEN.into());
     }
 }

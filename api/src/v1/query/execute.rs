@@ -27,12 +27,14 @@ pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
     let connect = connect(call)?;
     let acl_filter = call.acl_filter(view.state())?;
     let Some(query) = resolve(call, view)? else { return Ok(ApiError::not_found("Query not found").into()) };
+
     let mut instances = view.query_instances(&query.value.service, connect);
     let peer = Some(query.value.service.peer.clone()).filter(|peer| !peer.is_empty());
     acl_filter.for_imported(peer.is_some()).instances(&mut instances);
     if instances.is_empty() && query.value.service.failover.is_set() {
         return fail_over(call, query, connect, limit);
     }
+
     instances.shuffle(&mut rand::rng());
     // The `near` parameter of the request takes precedence over that of the prepared query.
     let near = Some(call.query.text("near")).filter(|near| !near.is_empty());
@@ -40,7 +42,10 @@ pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
     if let Some(node) = view.query_origin(near, call.own_node(), call.stated_source.or(call.caller)) {
         view.put_near_first(&node, &mut instances);
     }
-    instances.truncate(limit.unwrap_or(usize::MAX));
+    if let Some(limit) = limit {
+        instances.truncate(limit);
+    }
+
     if peer.is_none() {
         tagged::add_virtual(view, instances.iter_mut().map(|instance| &mut instance.service));
     }
