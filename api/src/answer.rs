@@ -29,7 +29,7 @@ const NOTICE: HeaderName = HeaderName::from_static("x-weft-notice");
 const HEADERS: usize = 12;
 
 /// The result of an endpoint's handler: a response or an error.
-pub(crate) type Outcome = Result<Answer, ApiError>;
+pub(crate) type ApiResult = Result<Answer, ApiError>;
 
 pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");

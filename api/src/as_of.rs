@@ -10,7 +10,7 @@ use weft_model::{Timestamp, rfc3339};
 use weft_state::history::Floor;
 use weft_state::{State, StateView};
 
-use crate::answer::Outcome;
+use crate::answer::ApiResult;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::Query;
@@ -46,8 +46,8 @@ pub(crate) fn evaluate(
     route: &Route,
     call: &Call,
     view: &StateView<'_>,
-    read: impl FnOnce(&StateView<'_>) -> Outcome,
-) -> Outcome {
+    read: impl FnOnce(&StateView<'_>) -> ApiResult,
+) -> ApiResult {
     if !is_asked(route, &call.query) {
         return read(view);
     }

@@ -14,7 +14,7 @@ use weft_model::acl::{AclOp, TokenForm};
 use weft_model::{Command, Datacenter};
 use weft_state::StateView;
 
-use crate::answer::{Answer, Layout, Outcome};
+use crate::answer::{Answer, ApiResult, Layout};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::Query;
@@ -99,7 +99,7 @@ pub(crate) fn remove_parameter(head: &mut Parts, name: &str) {
 }
 
 /// Lets the primary answer a write.
-pub(crate) async fn forward_to_primary(host: &Host, primary: &str, mut head: Parts, body: Bytes) -> Outcome {
+pub(crate) async fn forward_to_primary(host: &Host, primary: &str, mut head: Parts, body: Bytes) -> ApiResult {
     // During a promotion, two datacenters can name each other for a moment.
     if head.headers.insert(FOR_PRIMARY, HeaderValue::from_static("true")).is_some() {
         return Err(ApiError::failed(format!("The primary datacenter is {primary} now: try again")));

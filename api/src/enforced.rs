@@ -23,7 +23,7 @@ use weft_model::feature::REVISIONS;
 use weft_model::names::ALL;
 use weft_model::{Command, ServiceName};
 
-use crate::answer::{Answer, Layout, Outcome};
+use crate::answer::{Answer, ApiResult, Layout};
 use crate::call::Call;
 use crate::datacenter;
 use crate::error::ApiError;
@@ -73,7 +73,7 @@ impl PolicyWrite {
     }
 
     /// Lets the primary datacenter write, and names the change by its copy in this one.
-    pub(crate) async fn forward(self, primary: &str, mut head: Parts, body: Bytes) -> Outcome {
+    pub(crate) async fn forward(self, primary: &str, mut head: Parts, body: Bytes) -> ApiResult {
         if self.wait.is_some() {
             datacenter::remove_parameter(&mut head, PARAMETER);
             datacenter::remove_parameter(&mut head, CUT);

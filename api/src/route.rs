@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 use weft_host::pool::Queue;
 use weft_state::{Rows, StateView};
 
-use crate::answer::Outcome;
+use crate::answer::ApiResult;
 use crate::call::Call;
 use crate::limits::BodyLimit;
 use crate::namespace::{Named, Namespaces};
@@ -37,9 +37,9 @@ impl Verb {
 }
 
 /// A handler that is a pure function of the state.
-pub(crate) type View = fn(&Call, &StateView<'_>) -> Outcome;
-type Task = fn(Call) -> BoxFuture<'static, Outcome>;
-type UploadTask = fn(Call, Body) -> BoxFuture<'static, Outcome>;
+pub(crate) type View = fn(&Call, &StateView<'_>) -> ApiResult;
+type Task = fn(Call) -> BoxFuture<'static, ApiResult>;
+type UploadTask = fn(Call, Body) -> BoxFuture<'static, ApiResult>;
 
 /// The handler function of an endpoint. Its type decides how the router calls it.
 #[derive(Clone, Copy)]

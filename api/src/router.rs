@@ -31,7 +31,7 @@ use weft_metrics::{Timer, TraceParent};
 use weft_state::{Reads, StateView};
 
 use crate::accept::Accept;
-use crate::answer::{Answer, INDEX, Layout, Outcome};
+use crate::answer::{Answer, ApiResult, INDEX, Layout};
 use crate::call::Call;
 use crate::clean_path::{clean, escape, has_dots, normalized};
 use crate::consistency::Freshness;
@@ -283,7 +283,7 @@ async fn run(
     query: Query,
     layout: Layout,
     request: Request,
-) -> Outcome {
+) -> ApiResult {
     let (head, content) = request.into_parts();
     let mut call = parse_head(host, route, pattern, query, layout, &head)?;
 
@@ -405,7 +405,7 @@ fn parse_head(
 
 /// Checks the route's permission and runs its handler: a read that can block, a read that cannot, or an async task.
 /// Costly handlers run in the worker pool, where their JSON is encoded too.
-async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Outcome {
+async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> ApiResult {
     match route.run {
         Run::Read(view) => read(route, shared, &call, view).await,
         Run::Look(view) => {
@@ -461,7 +461,7 @@ fn declared_length(headers: &HeaderMap) -> Option<u64> {
 }
 
 /// Runs a read with its consistency mode and blocking options, and adds the index and consistency headers.
-async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) -> Outcome {
+async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) -> ApiResult {
     let cluster = &*call.host.cluster;
     let fresh = Freshness::reach(cluster, &call.options).await?;
 
@@ -496,7 +496,7 @@ async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) ->
 }
 
 /// Runs a handler in its own task, so that a write completes even if the client disconnects.
-async fn complete(task: futures::future::BoxFuture<'static, Outcome>) -> Outcome {
+async fn complete(task: futures::future::BoxFuture<'static, ApiResult>) -> ApiResult {
     tokio::spawn(task).await.unwrap_or_else(|failure| {
         error!(%failure, "a request handler panicked or was aborted");
         Err(ApiError::failed("internal error"))

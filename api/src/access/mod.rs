@@ -24,7 +24,7 @@ use weft_model::acl::Permission;
 use weft_model::mutant::{self, Mutant};
 use weft_state::State;
 
-use crate::answer::Outcome;
+use crate::answer::ApiResult;
 use crate::authorization_state::AuthorizationState;
 use crate::call::Call;
 use crate::error::ApiError;
@@ -108,7 +108,7 @@ fn is_for_proxies(route: &Route, call: &Call) -> bool {
 }
 
 /// Verifies that the handler checked a permission, and marks responses from which ACLs removed elements.
-pub(crate) fn verify_authorized(enabled: bool, authorization: &AuthorizationState, result: Outcome) -> Outcome {
+pub(crate) fn verify_authorized(enabled: bool, authorization: &AuthorizationState, result: ApiResult) -> ApiResult {
     let answer = result?;
     if enabled && !authorization.is_checked() {
         tracing::error!("a handler returned without checking ACL permissions; its response is withheld");

@@ -3,7 +3,7 @@
 use weft_state::StateView;
 
 use super::{AS_OF, param, task};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::namespace::Named;
 use crate::namespace::Namespaces::FullNames;
@@ -138,6 +138,6 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Show this OpenAPI document"),
 ];
 
-fn describe(call: &Call, _: &StateView<'_>) -> Outcome {
+fn describe(call: &Call, _: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(super::openapi_document(&call.host.agent.weft_version)))
 }

@@ -22,7 +22,7 @@ use weft_state::StateView;
 
 use super::edges;
 use crate::access::{self, AclFilter};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::members;
@@ -39,7 +39,7 @@ const RATE_USUAL: u16 = 100;
 const RATE_MAX: u16 = 1000;
 
 /// Returns who was refused by which rule.
-pub(crate) async fn refusals(call: Call) -> Outcome {
+pub(crate) async fn refusals(call: Call) -> ApiResult {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (refusals, servers) = call.host.server()?.all.ask(REFUSALS, &query, ANSWER_MAX).await.split();
     let refusals = Refusals::merge(refusals);
@@ -55,7 +55,7 @@ pub(crate) async fn refusals(call: Call) -> Outcome {
 }
 
 /// Returns who has reached a permissive service without TLS.
-pub(crate) async fn plain_callers(call: Call) -> Outcome {
+pub(crate) async fn plain_callers(call: Call) -> ApiResult {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (answers, servers) = call.host.server()?.all.ask(PLAIN_CALLERS, &query, ANSWER_MAX).await.split();
     let state = call.host.store.current();
@@ -147,7 +147,7 @@ fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refus
 
 /// Streams the requests of a service's proxies. It needs the permission with which a proxy of the service runs, because
 /// paths can contain personal data. The stream ends when the token loses the permission.
-pub(crate) async fn tap(call: Call) -> Outcome {
+pub(crate) async fn tap(call: Call) -> ApiResult {
     let query = tap_query(&call)?;
     let reader = call.clone();
     let service = query.service.clone();

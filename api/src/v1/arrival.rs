@@ -9,7 +9,7 @@ use weft_state::{Instance, StateView};
 
 use super::question::{intentions, named, request};
 use super::{provenance, proxies};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::Query;
@@ -20,7 +20,7 @@ use crate::{access, members};
 const GATEWAYS_MAX: usize = 8;
 
 /// Explains a call that has passed the routes of its caller.
-pub(crate) async fn arrival(call: Call) -> Outcome {
+pub(crate) async fn arrival(call: Call) -> ApiResult {
     let from = named(&call, "from")?;
     let service = named(&call, "to")?;
     call.require_now(&intentions(&service))?;

@@ -16,7 +16,7 @@ use weft_policy::canary::{Action, CanaryError, Decision, Situation, Transition, 
 use weft_state::{State, StateView};
 
 use super::changes::Wait;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
@@ -30,7 +30,7 @@ const ATTEMPTS_MAX: usize = 5;
 const SETTLING: Duration = Duration::from_secs(60);
 
 /// Lists the canaries of the services that the token may read.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     let filter = call.acl_filter(view.state())?;
     let scope = call.scope.with_full_names();
     let listed = view.documents::<Canary>().filter(|canary| scope.lists(view.state(), &canary.name));
@@ -39,7 +39,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Returns one canary with the figures of its step.
-pub(crate) async fn get(call: Call) -> Outcome {
+pub(crate) async fn get(call: Call) -> ApiResult {
     authorize(&call, AccessLevel::Read)?;
     let state = call.caught_up().await?;
     let canary = find(&call, &state)?;
@@ -69,7 +69,7 @@ pub(crate) async fn get(call: Call) -> Outcome {
 }
 
 /// Checks a canary and begins its first step, also if an equal one has ended. A failed check writes nothing.
-pub(crate) async fn start(call: Call) -> Outcome {
+pub(crate) async fn start(call: Call) -> ApiResult {
     authorize(&call, AccessLevel::Write)?;
 
     // The body is a config entry whose kind and name come from the path.
@@ -110,7 +110,7 @@ pub(crate) async fn start(call: Call) -> Outcome {
 }
 
 /// Pauses, resumes, promotes or aborts a canary.
-pub(crate) async fn act(call: Call) -> Outcome {
+pub(crate) async fn act(call: Call) -> ApiResult {
     authorize(&call, AccessLevel::Write)?;
     let action = match call.query.text("action") {
         "pause" => Action::Pause,
@@ -157,7 +157,7 @@ async fn write(
     call: &Call,
     choose: impl Fn(&State) -> Result<Canary, ApiError>,
     decide: impl Fn(&Situation<'_>) -> Result<Option<Transition>, CanaryError>,
-) -> Outcome {
+) -> ApiResult {
     let mut refusal = String::new();
     for _ in 0..ATTEMPTS_MAX {
         let state = call.caught_up().await?;

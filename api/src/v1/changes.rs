@@ -11,7 +11,7 @@ use weft_model::acl::AccessLevel::Read;
 use weft_model::acl::{GlobalResource, NamedResource, Permission};
 use weft_model::{Datacenter, GoDuration};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::changes::{ChangeReport, DatacenterReport, OpenRow};
@@ -105,7 +105,7 @@ impl ChangeReport {
 }
 
 /// Reports how far a change is enforced. Every token that can write policy may ask.
-pub(crate) async fn get(call: Call) -> Outcome {
+pub(crate) async fn get(call: Call) -> ApiResult {
     let index = call.rest.parse::<u64>().ok().filter(|index| *index > 0).ok_or_else(|| {
         ApiError::bad_request(format!("Invalid change {:?}: expected the index in X-Weft-Change", call.rest))
     })?;

@@ -21,7 +21,7 @@ use weft_policy::policy_document::HIDDEN_KEY;
 use weft_state::StateView;
 
 use super::api_gateway;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::candidate::Target;
 use crate::error::ApiError;
@@ -38,7 +38,7 @@ pub(crate) const NO_STORED_KEY: &str =
     "failed to parse private key PEM: \"hidden\" stands for the stored key, and this certificate has none";
 
 /// Creates or replaces a config entry. The error lists all faults of the document.
-pub(crate) async fn put(call: Call) -> Outcome {
+pub(crate) async fn put(call: Call) -> ApiResult {
     let cas = cas(&call)?;
     let mut document = crate::grants::with_end(&call, call.json(DECODE_FAILED)?)?;
 
@@ -230,7 +230,7 @@ fn refuse_legacy(entry: &ConfigEntry) -> Result<(), String> {
 }
 
 /// Lists the config entries of a kind.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     let name = call.rest.as_str();
     if name.is_empty() || is_enterprise(name) {
         call.bearer(view.state())?;
@@ -281,7 +281,7 @@ fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry
 }
 
 /// Returns one entry.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
     let (kind_name, name) = call.path_pair();
     if is_enterprise(kind_name) {
         call.bearer(view.state())?;
@@ -300,7 +300,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Deletes a config entry. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> ApiResult {
     let (kind_name, name) = call.path_pair();
     if !call.rest.contains('/') {
         return Err(ApiError::not_found("Must provide both a kind and name to delete"));

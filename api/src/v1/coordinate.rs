@@ -8,14 +8,14 @@ use weft_model::{Command, Datacenter};
 use weft_state::StateView;
 
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::coordinate::{DatacenterRow, NodeCoordinateRows};
 
 /// Lists the coordinates of the servers by datacenter. Those of other datacenters lie at the measured round-trip time
 /// from this server.
-pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> ApiResult {
     let row = |datacenter: &Datacenter, places| DatacenterRow {
         datacenter: datacenter.clone(),
         area_id: "wan".into(),
@@ -48,7 +48,7 @@ pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Lists the coordinates of all nodes.
-pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
     let mut places = view.coordinates();
     places.retain(|place| in_segment(call, place));
     let acl_filter = call.acl_filter(view.state())?;
@@ -57,7 +57,7 @@ pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Returns the coordinate of a node, as a list.
-pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn node(call: &Call, view: &StateView<'_>) -> ApiResult {
     call.require(view.state(), &access::node(&call.rest, AccessLevel::Read))?;
     let place = view.coordinate(&call.rest.as_str().into()).filter(|place| in_segment(call, place));
     Ok(place.map_or_else(Answer::missing, |place| Answer::json(NodeCoordinateRows(vec![place]))))
@@ -68,7 +68,7 @@ fn in_segment(call: &Call, place: &NodeCoordinate) -> bool {
 }
 
 /// Updates the coordinate of a node.
-pub(crate) async fn update(call: Call) -> Outcome {
+pub(crate) async fn update(call: Call) -> ApiResult {
     let place: NodeCoordinate = call.decode()?;
     if !place.coord.is_valid() {
         return Err(ApiError::failed("incompatible coordinate"));

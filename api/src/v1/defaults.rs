@@ -5,13 +5,13 @@ use weft_model::settings::{Field, Inputs, Row, Scope, Source};
 use weft_policy::defaults;
 use weft_state::StateView;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::wire::defaults::{Defaults, SettingRow};
 
 /// Lists every row of the table of settings.
 #[expect(clippy::disallowed_methods, reason = "shows the release")]
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     let state = view.state();
     let own = &call.host.mesh.scope().datacenter;
 

@@ -10,7 +10,7 @@ use weft_model::time::GoDuration;
 use weft_state::StateView;
 
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::go_types;
@@ -29,17 +29,17 @@ struct Customization {
 const KNOWN: [&str; 3] = ["OverrideConnectTimeout", "OverrideProtocol", "OverrideMeshGateway"];
 
 /// Returns the discovery chain of a service. A service without config entries has a default chain.
-pub(crate) fn chain(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn chain(call: &Call, view: &StateView<'_>) -> ApiResult {
     compiled(call, view, Overrides::default())
 }
 
 /// Returns the discovery chain with an upstream's overrides applied.
-pub(crate) fn customized(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn customized(call: &Call, view: &StateView<'_>) -> ApiResult {
     let overrides = overrides(call)?;
     compiled(call, view, overrides)
 }
 
-fn compiled(call: &Call, view: &StateView<'_>, overrides: Overrides) -> Outcome {
+fn compiled(call: &Call, view: &StateView<'_>, overrides: Overrides) -> ApiResult {
     let name = call.path_name("Bad request: Missing chain name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let datacenter = match call.query.text("compile-dc") {

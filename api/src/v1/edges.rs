@@ -21,7 +21,7 @@ use weft_policy::{suggest, topology};
 use weft_state::StateView;
 
 use crate::access::{self, AclFilter};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::members;
@@ -44,7 +44,7 @@ struct PointRow {
 }
 
 /// Returns the sums of each edge and of each service in a window.
-pub(crate) async fn summary(call: Call) -> Outcome {
+pub(crate) async fn summary(call: Call) -> ApiResult {
     let query = with_incoming(&call, query(&call, WINDOW_USUAL)?).await;
     let summary = call.host.server()?.edges.summary(query.clone()).await;
 
@@ -90,7 +90,7 @@ fn remote(RemoteService { name, datacenter, peer, figures }: RemoteService) -> R
 }
 
 /// Returns the sum of the selected edges for each step of a window.
-pub(crate) async fn history(call: Call) -> Outcome {
+pub(crate) async fn history(call: Call) -> ApiResult {
     let query = with_incoming(&call, of_subset(&call, query(&call, WINDOW_MAX)?)?).await;
     let history = call.host.server()?.edges.history(query).await;
     let row = |EdgePoint { time, figures }| PointRow { time: rfc3339(time), gap: figures.is_none(), figures };
@@ -103,7 +103,7 @@ pub(crate) async fn history(call: Call) -> Outcome {
 }
 
 /// Returns the counts of the edges to another datacenter.
-pub(crate) async fn outgoing(call: Call) -> Outcome {
+pub(crate) async fn outgoing(call: Call) -> ApiResult {
     let query = of_subset(&call, query(&call, WINDOW_USUAL)?)?;
     let to = Datacenter::parse(call.query.text("to-dc"));
     let to = to.map_err(|fault| ApiError::bad_request(format!("to-dc is invalid: {fault}")))?;

@@ -10,14 +10,14 @@ use weft_model::regexp;
 use weft_state::StateView;
 
 use crate::access::{self, AclFilter};
-use crate::answer::{Answer, INDEX, Outcome};
+use crate::answer::{Answer, ApiResult, INDEX};
 use crate::blocking;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::event::{EventRow, EventRows};
 
 /// Fires a user event.
-pub(crate) async fn fire(call: Call) -> Outcome {
+pub(crate) async fn fire(call: Call) -> ApiResult {
     let event = UserEvent {
         id: Uuid::new_v4(),
         name: call.path_name("Missing name")?.to_owned(),
@@ -53,7 +53,7 @@ fn validate(event: &UserEvent) -> Result<(), String> {
 
 /// Lists the events for this agent, oldest first. The index is derived from the newest event's ID, so it is not
 /// ordered: a blocking query waits for a different index, not for a greater one.
-pub(crate) async fn list(call: Call) -> Outcome {
+pub(crate) async fn list(call: Call) -> ApiResult {
     let asked = call.options.index;
     let evaluate = |view: &StateView<'_>| Ok(concerning(&call, view, &call.acl_filter(view.state())?));
     let events = if asked == 0 {

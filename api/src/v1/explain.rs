@@ -19,7 +19,7 @@ use weft_state::{State, StateView};
 use super::bypasses::Coverage;
 use super::question::{intentions, invalid, named, request};
 use crate::access::{self, AclFilter};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::v1::{arrival, provenance, revisions};
@@ -42,7 +42,7 @@ pub(super) struct Asked {
 }
 
 /// Explains one HTTP request, or without one all calls from one service to another.
-pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> ApiResult {
     let asked = Asked::read(call, view)?;
     call.require(view.state(), &intentions(&asked.to))?;
     let explanation = answer(&call.host.mesh, view, asked.question(call));

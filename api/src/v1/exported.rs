@@ -7,11 +7,11 @@ use weft_model::config_entry::{ExportedServices, Kind};
 use weft_model::names::namespace;
 use weft_state::StateView;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 
 /// Lists the services that peers export to this cluster, sorted by service and peer.
-pub(crate) fn imported(_: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn imported(_: &Call, view: &StateView<'_>) -> ApiResult {
     let peers = view.peers();
     let all = peers.iter().flat_map(|(name, peer)| peer.services.keys().map(move |service| (service, name)));
     let rows = all.collect::<BTreeSet<_>>().into_iter();
@@ -19,7 +19,7 @@ pub(crate) fn imported(_: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Lists the exported services with their consumers. `*` expands to all services.
-pub(crate) fn list(_: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(_: &Call, view: &StateView<'_>) -> ApiResult {
     let mut peers = BTreeMap::<String, BTreeSet<String>>::new();
     for entry in view.config_entries(Kind::ExportedServices) {
         let Some(entry) = entry.value.document::<ExportedServices>() else { continue };

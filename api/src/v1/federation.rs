@@ -7,14 +7,14 @@ use weft_model::catalog::ServiceKind;
 use weft_model::replication::{Listing, Origin};
 use weft_state::{Instance, StateView};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::consistency::CONFIRMED;
 use crate::wire::QueryMeta;
 use crate::wire::federation::{FederationState, Gateways, WholeState};
 
 /// Lists all datacenters.
-pub(crate) fn states(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn states(call: &Call, view: &StateView<'_>) -> ApiResult {
     let all = all_gateways(call, view);
     let index = view.reads().index;
     let state = |(datacenter, gateways)| FederationState::new(datacenter, Gateways(gateways), index);
@@ -22,7 +22,7 @@ pub(crate) fn states(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Returns one datacenter.
-pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn state(call: &Call, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Bad request: Missing datacenter name")?;
     let Some((datacenter, gateways)) = all_gateways(call, view).remove_entry(name) else {
         return Ok(Answer::missing());
@@ -33,7 +33,7 @@ pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Lists the mesh gateways that the token may read, by datacenter. A datacenter without any is omitted.
-pub(crate) fn gateways(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn gateways(call: &Call, view: &StateView<'_>) -> ApiResult {
     let acl_filter = call.acl_filter(view.state())?;
     let readable = all_gateways(call, view).into_iter().filter_map(|(datacenter, mut gateways)| {
         acl_filter.instances(&mut gateways);

@@ -16,7 +16,7 @@ use weft_model::rfc3339;
 use weft_state::{Instance, StateView};
 
 use super::health::worst;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::members::ask_all;
 use crate::wire::datacenters::Overview;
@@ -41,7 +41,7 @@ struct Root {
 }
 
 /// Describes this datacenter, the others and its peers.
-pub(crate) async fn links(call: Call) -> Outcome {
+pub(crate) async fn links(call: Call) -> ApiResult {
     let server = call.host.server()?;
     let (mut overviews, mut roots, streams) = futures::join!(
         ask_all::<Overview>(&call, "/v1/weft/datacenters?stale"),

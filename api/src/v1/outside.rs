@@ -12,7 +12,7 @@ use weft_state::StateView;
 
 use super::edges;
 use crate::access::{self, AclFilter};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::access_logs::{OutsideAnswer, OutsideRow};
@@ -21,7 +21,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 const WINDOW_USUAL: Duration = Duration::from_secs(3600);
 
 /// Returns the hosts that services have called, or with `host` the row that a connection to it would get.
-pub(crate) async fn list(call: Call) -> Outcome {
+pub(crate) async fn list(call: Call) -> ApiResult {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (answers, servers) = call.host.server()?.all.ask(OUTSIDE_CALLS, &query, ANSWER_MAX).await.split();
     if let Some(host) = call.query.get("host") {
@@ -53,7 +53,7 @@ pub(crate) async fn list(call: Call) -> Outcome {
 }
 
 /// Answers what would happen to a connection from a service to `host`, which is `NAME:PORT` or `ADDRESS:PORT`.
-fn about_host(call: &Call, from: ServiceName, host: &str, answers: &[OutsideCalls]) -> Outcome {
+fn about_host(call: &Call, from: ServiceName, host: &str, answers: &[OutsideCalls]) -> ApiResult {
     let asked = asked(from, host).ok_or_else(|| {
         ApiError::bad_request(format!("host {host:?} is invalid: expected a name or an IP address, and a port"))
     })?;

@@ -11,7 +11,7 @@ use weft_model::secret::Secret;
 use weft_model::{Faults, config_entry};
 use weft_state::{StateView, secret_hash};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::peering::{EstablishRequest, PeeringTokenAnswer, PeeringTokenRequest, StoredPeering};
@@ -19,7 +19,7 @@ use crate::wire::peering::{EstablishRequest, PeeringTokenAnswer, PeeringTokenReq
 const NO_NAME: &str = "Must specify a name to fetch.";
 
 /// Generates a token, and creates its peering if that does not exist. An unused token of the peering becomes invalid.
-pub(crate) async fn token(call: Call) -> Outcome {
+pub(crate) async fn token(call: Call) -> ApiResult {
     let PeeringTokenRequest { peer_name: name, partition, meta, server_external_addresses: addresses } = decode(&call)?;
     if name.is_empty() {
         return Err(ApiError::bad_request("PeerName is required in the payload when generating a new peering token."));
@@ -39,7 +39,7 @@ pub(crate) async fn token(call: Call) -> Outcome {
 }
 
 /// Presents a token to the cluster that has generated it. The peering is stored only if that cluster accepts.
-pub(crate) async fn establish(call: Call) -> Outcome {
+pub(crate) async fn establish(call: Call) -> ApiResult {
     let EstablishRequest { peer_name: name, partition, meta, peering_token: token } = decode(&call)?;
     for (field, is_missing) in [("PeerName", name.is_empty()), ("PeeringToken", token.is_empty())] {
         if is_missing {
@@ -59,7 +59,7 @@ pub(crate) async fn establish(call: Call) -> Outcome {
 }
 
 /// Returns a peering. A blocking query waits for a change of the stored peering, not for one of its stream.
-pub(crate) fn read(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn read(call: &Call, view: &StateView<'_>) -> ApiResult {
     require_enabled(call)?;
     let name = call.path_name(NO_NAME)?;
     let Some(peering) = view.peering(&name.to_ascii_lowercase()) else {
@@ -73,7 +73,7 @@ pub(crate) fn read(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Lists all peerings.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     require_enabled(call)?;
     let stored: Vec<_> = view.peerings().into_iter().map(|peering| StoredPeering::new(view, peering)).collect();
     if stored.is_empty() {
@@ -88,7 +88,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Deletes a peering. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> ApiResult {
     require_enabled(&call)?;
     let name = call.path_name(NO_NAME)?.to_ascii_lowercase();
     call.propose(PeeringOp::Delete(name).into()).await?;

@@ -16,7 +16,7 @@ use weft_state::history::{Difference, Setting, Subject};
 use weft_state::{State, StateView};
 
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
@@ -29,7 +29,7 @@ use crate::wire::revision::{ChangeRow, RevisionRow, SubjectRow};
 const ACCESS_MAX: usize = 200;
 
 /// Answers with the plan for the change from a state to its candidate. The token has the permissions for the write.
-pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Outcome {
+pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> ApiResult {
     let index = before.index();
     let differences = after.differences(&before);
     let candidate = Arc::new(after.clone());

@@ -12,7 +12,7 @@ use weft_policy::invariants::may_prove;
 use weft_policy::prove::{Proof, prove_with_gaps, statement};
 use weft_state::{State, StateView};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::candidate;
 use crate::consistency::Freshness;
@@ -35,14 +35,14 @@ struct Question {
 }
 
 /// Proves the assertion in the query, or without one those of all invariants.
-pub(crate) async fn run(call: Call) -> Outcome {
+pub(crate) async fn run(call: Call) -> ApiResult {
     Freshness::reach(&*call.host.cluster, &call.options).await?;
     let state = call.host.store.current();
     answer(call, state, None).await
 }
 
 /// Like [`run`], in the state after the config entries of the body.
-pub(crate) async fn with_entries(call: Call) -> Outcome {
+pub(crate) async fn with_entries(call: Call) -> ApiResult {
     call.require_primary()?;
     call.require_now(&super::lint::ANY_SERVICE)?;
     let before = call.caught_up().await?;
@@ -74,7 +74,7 @@ pub(crate) fn offline(state: &State, default: DefaultPolicy, query: &Query) -> R
 }
 
 /// `base` is the index of the stored state, if `state` is a candidate.
-async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
+async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> ApiResult {
     let default = call.host.mesh.scope().default_policy;
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
     let (questions, hidden) = if is_asked { asked(&call, &state)? } else { stored(&call, &state)? };

@@ -22,7 +22,7 @@ use weft_state::{State, StateView};
 
 use super::health::worst;
 use super::stream;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::agent::ReportInterval;
@@ -31,7 +31,7 @@ use crate::{access, options};
 const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, AccessLevel::Read);
 
 /// Lists the xDS streams of this server, or with `all` the registered proxies with their state on any server.
-pub(crate) async fn proxies(call: Call) -> Outcome {
+pub(crate) async fn proxies(call: Call) -> ApiResult {
     if !call.query.has("all") {
         call.require_now(&OPERATOR)?;
         return Ok(Answer::json(call.host.server()?.proxies.proxies()));
@@ -72,7 +72,7 @@ pub(super) async fn all(call: &Call, state: Arc<State>, query: StreamsQuery) -> 
 }
 
 /// The interval of reports for an Envoy that starts now without one of its own.
-pub(crate) fn report_interval(_: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn report_interval(_: &Call, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(ReportInterval { interval_ms: weft_mesh::report_interval::chosen(view) }))
 }
 
@@ -127,7 +127,7 @@ const RESOURCES_WAIT: Duration = Duration::from_secs(3);
 
 /// Lists the xDS resources of a proxy. They name other services, so the token needs `operator:read`, or the permission
 /// with which it could open the proxy's stream. The bodies need the latter.
-pub(crate) async fn resources(call: Call) -> Outcome {
+pub(crate) async fn resources(call: Call) -> ApiResult {
     let (node, id) = call.path_pair();
     let proxy = ProxyId { node: node.into(), id: id.into() };
     let full = call.query.has("full");

@@ -7,7 +7,7 @@ use weft_state::history::{Difference, Revision, Subject};
 use weft_state::{State, StateView};
 
 use crate::access::AclFilter;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::as_of;
 use crate::call::Call;
 use crate::error::ApiError;
@@ -20,7 +20,7 @@ const LIMIT_USUAL: usize = 50;
 const LIMIT_MAX: usize = 1000;
 
 /// Lists revisions, newest first.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     let state = view.state();
     let reader = Reader::of(call, view)?;
     let floor = as_of::floor(call, state)?;
@@ -58,14 +58,14 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Returns one revision, with the values before and after it.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
     let reader = Reader::of(call, view)?;
     let (revision, changes) = find(call, view.state(), &reader)?;
     Ok(Answer::json(RevisionAnswer { revision: row(&reader.0, revision), changes: reader.changes(&changes) }))
 }
 
 /// Returns the differences between the policy at two revisions or times.
-pub(crate) fn diff(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn diff(call: &Call, view: &StateView<'_>) -> ApiResult {
     let state = view.state();
     let reader = Reader::of(call, view)?;
     let (from, older) = as_of::state(call, state, "from")?;

@@ -9,7 +9,7 @@ use weft_model::{Command, Reply, TxnError, rfc3339};
 use weft_state::history::{Difference, LaterChanges, Revision, RollbackError, Setting, Subject};
 
 use super::revisions::{Reader, find, permission};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::side_effects;
@@ -20,7 +20,7 @@ use crate::wire::revision::RollbackAnswer;
 const NAMED_MAX: usize = 16;
 
 /// Puts back the values that a revision has replaced, or with `dry-run` returns the plan for that.
-pub(crate) async fn rollback(mut call: Call) -> Outcome {
+pub(crate) async fn rollback(mut call: Call) -> ApiResult {
     let later = if call.flag("force")? { LaterChanges::Overwrite } else { LaterChanges::Refuse };
     let state = call.caught_up().await?;
     // The request is not forwarded, because the same index is another revision in the primary datacenter.

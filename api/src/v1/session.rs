@@ -10,7 +10,7 @@ use weft_model::{Command, GoDuration, NodeName, Session, SessionId};
 use weft_state::StateView;
 
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
@@ -22,7 +22,7 @@ const DECODE_FAILED: &str = "Request decode failed";
 const KNOWN: [&str; 8] = ["Name", "Node", "LockDelay", "Behavior", "TTL", "Checks", "NodeChecks", "ServiceChecks"];
 
 /// Creates a session. Without a request body all fields have their defaults.
-pub(crate) async fn create(call: Call) -> Outcome {
+pub(crate) async fn create(call: Call) -> ApiResult {
     let session = request(&call)?.into_session(&call)?;
     call.require_now(&access::session(session.node.as_str(), AccessLevel::Write))?;
     let id = session.id;
@@ -78,7 +78,7 @@ fn lock_delay(value: &Value) -> Result<GoDuration, ApiError> {
 }
 
 /// Destroys a session. Succeeds if it does not exist.
-pub(crate) async fn destroy(call: Call) -> Outcome {
+pub(crate) async fn destroy(call: Call) -> ApiResult {
     let id = id(&call)?;
     authorize_write(&call, id)?;
     call.propose(Command::SessionDestroy(id)).await?;
@@ -86,7 +86,7 @@ pub(crate) async fn destroy(call: Call) -> Outcome {
 }
 
 /// Restarts a session's TTL. The leader keeps the timer, and responds only while its leadership is confirmed.
-pub(crate) async fn renew(call: Call) -> Outcome {
+pub(crate) async fn renew(call: Call) -> ApiResult {
     let id = id(&call)?;
     authorize_write(&call, id)?;
     let missing = || ApiError::not_found(format!("Session id '{id}' not found"));
@@ -102,22 +102,22 @@ pub(crate) async fn renew(call: Call) -> Outcome {
 }
 
 /// Returns a session, as a list that is empty if it does not exist.
-pub(crate) fn info(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn info(call: &Call, view: &StateView<'_>) -> ApiResult {
     shown(call, view, view.session(id(call)?).into_iter().collect())
 }
 
 /// Lists the sessions of a node.
-pub(crate) fn of_node(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn of_node(call: &Call, view: &StateView<'_>) -> ApiResult {
     let node = NodeName::from(call.path_name("Missing node name")?);
     shown(call, view, view.node_sessions(&node))
 }
 
 /// Lists all sessions.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     shown(call, view, view.sessions())
 }
 
-fn shown(call: &Call, view: &StateView<'_>, mut sessions: Vec<Indexed<Session>>) -> Outcome {
+fn shown(call: &Call, view: &StateView<'_>, mut sessions: Vec<Indexed<Session>>) -> ApiResult {
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut sessions, |session| access::session(session.value.node.as_str(), AccessLevel::Read));
     Ok(Answer::json(SessionRows(sessions)))

@@ -35,7 +35,7 @@ use weft_snapshot::consul::{self, Target};
 use weft_state::history::REVISIONS_MAX;
 use weft_state::{DecodeError, State, StateView};
 
-use crate::answer::{Answer, INDEX, Outcome};
+use crate::answer::{Answer, ApiResult, INDEX};
 use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
@@ -52,7 +52,7 @@ const QUEUE: usize = 8;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Streams a snapshot archive. With `stale`, it contains the state of this server, which works without a leader.
-pub(crate) async fn save(call: Call) -> Outcome {
+pub(crate) async fn save(call: Call) -> ApiResult {
     let options = options::without_blocking(&call.query)?;
     let fresh = Freshness::reach(&*call.host.cluster, &options).await?;
     let contact = fresh.contact(&*call.host.cluster, false);
@@ -121,7 +121,7 @@ impl io::Write for Pieces {
 }
 
 /// Replaces the cluster's state with that of a snapshot archive.
-pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
+pub(crate) async fn restore(call: Call, upload: Body) -> ApiResult {
     if call.flag("dry-run")? {
         return Err(ApiError::bad_request("nothing was restored: a dry run is PUT /v1/weft/snapshot/dry-run"));
     }
@@ -161,7 +161,7 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
 }
 
 /// Restores a snapshot archive into a copy of the state, and returns the report.
-pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
+pub(crate) async fn dry_run(call: Call, upload: Body) -> ApiResult {
     let Prepared { mut state, report, .. } = prepare(&call, upload).await?;
     let known = KnownCalls::in_all_datacenters(&call).await?;
     let before = call.host.store.current();

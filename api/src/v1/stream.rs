@@ -19,7 +19,7 @@ use weft_model::acl::{AclTable, GlobalResource, NamedResource, Permission};
 use weft_model::config_entry::KINDS;
 use weft_state::Subscription;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::options;
@@ -72,7 +72,7 @@ pub(super) fn configuration() -> impl Iterator<Item = Topic> {
 /// Streams events until the client disconnects, its token may read none of the topics any more, or the agent stops.
 /// The stream begins with an event for each topic that has changed after the parameter `index`.
 #[allow(clippy::unused_async)] // only async handlers own their request
-pub(crate) async fn stream(call: Call) -> Outcome {
+pub(crate) async fn stream(call: Call) -> ApiResult {
     let topics = wanted(&call)?;
     let since = options::index(&call.query)?;
     let store = Arc::clone(&call.host.store);

@@ -18,7 +18,7 @@ use weft_state::StateView;
 
 use super::stream;
 use crate::access::{self, AclFilter};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::wire::topology::{CallRow, ServiceRow, Topology};
 
@@ -26,7 +26,7 @@ use crate::wire::topology::{CallRow, ServiceRow, Topology};
 const GROUP: &str = "group";
 
 /// Returns the services, without sidecars, and the calls of which the token may read one end.
-pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> ApiResult {
     let mesh = &call.host.mesh;
     let acl_filter = call.acl_filter(view.state())?;
 

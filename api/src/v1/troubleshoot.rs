@@ -29,7 +29,7 @@ use weft_state::{State, StateView};
 use super::bypasses::Coverage;
 use super::explain::{self, Asked};
 use super::{proxies, question};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::Query;
@@ -74,7 +74,7 @@ enum Pending {
 }
 
 /// Diagnoses a call, and repeats that while more evidence is due and the `wait` has not passed.
-pub(crate) async fn troubleshoot(call: Call) -> Outcome {
+pub(crate) async fn troubleshoot(call: Call) -> ApiResult {
     let wait = wait(&call)?;
     let index = call.host.store.current().index();
     let (inquiry, detour) = Inquiry::read(call)?;

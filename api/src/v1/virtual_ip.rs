@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_model::{Command, Reply, ServiceName};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 
@@ -22,7 +22,7 @@ struct Assignment {
 }
 
 /// Replaces the manual virtual IPs of a service. An IP that another service has is taken from it.
-pub(crate) async fn assign(call: Call) -> Outcome {
+pub(crate) async fn assign(call: Call) -> ApiResult {
     let wanted: Assignment = call.decode()?;
     if wanted.manual_vips.len() > MOST {
         let text = format!("cannot associate more than {MOST} manual virtual IPs with the same service");

@@ -6,7 +6,7 @@ use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use weft_model::decode::DefaultPartition;
 use weft_model::names::namespace;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
@@ -25,7 +25,7 @@ struct Question {
 }
 
 /// Returns whether the token has each of the requested permissions, in the order of the request.
-pub(crate) async fn authorize(call: Call) -> Outcome {
+pub(crate) async fn authorize(call: Call) -> ApiResult {
     const DECODE_FAILED: &str = "Failed to decode request body";
     let Value::Array(questions) = call.json(DECODE_FAILED)? else {
         return Err(ApiError::bad_request(format!("{DECODE_FAILED}: expected a list")));

@@ -10,7 +10,7 @@ use weft_model::decode::DefaultPartition;
 use weft_state::StateView;
 
 use super::{check_same, id, propose, written_id};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::RuleRow;
@@ -35,7 +35,7 @@ struct RuleBody {
 }
 
 /// Creates a binding rule, or replaces the one whose ID is in the path.
-pub(crate) async fn put(call: Call) -> Outcome {
+pub(crate) async fn put(call: Call) -> ApiResult {
     let body: RuleBody = call.decode_as(DECODE_FAILED)?;
     check_same(&call, "BindingRule ID", &body.id)?;
     let id = written_id(&call, "Binding Rule")?;
@@ -75,12 +75,12 @@ fn shown(rule: Option<Indexed<BindingRule>>) -> Answer {
 }
 
 /// Returns a binding rule.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
     Ok(shown(view.binding_rule(id(call, "binding rule", "binding rule ID")?)))
 }
 
 /// Lists the binding rules, optionally of one auth method.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     let method = call.query.text("authmethod");
     let mut rules = view.binding_rules();
     rules.retain(|rule| method.is_empty() || rule.value.auth_method == method);
@@ -88,7 +88,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Deletes a binding rule. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> ApiResult {
     let id = id(&call, "binding rule", "binding rule ID")?;
     propose(&call, AclOp::RuleDelete(id)).await?;
     Ok(Answer::json(true))

@@ -11,7 +11,7 @@ use weft_model::acl::{AclOp, Token, TokenForm, TokenLocality};
 use weft_state::{StateView, secret_hash};
 
 use super::{propose, secret, token};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 
@@ -19,7 +19,7 @@ const DECODE_FAILED: &str = "Bad request: Failed to decode request body";
 const META_MAX: usize = 64;
 
 /// Creates a token for an identity that the auth method verifies and that at least one binding rule matches.
-pub(crate) async fn login(call: Call) -> Outcome {
+pub(crate) async fn login(call: Call) -> ApiResult {
     let request: LoginRequest = call.decode_as(DECODE_FAILED)?;
     if request.meta.len() > META_MAX {
         return Err(ApiError::failed(format!(
@@ -84,7 +84,7 @@ fn description(meta: &BTreeMap<String, String>) -> String {
 }
 
 /// Deletes the request's token, if a login created it.
-pub(crate) async fn logout(call: Call) -> Outcome {
+pub(crate) async fn logout(call: Call) -> ApiResult {
     let state = call.host.store.current();
     let token = StateView::new(&state).token_by_secret(&secret_hash(&call.token));
     let token = token.filter(|token| token.value.accessor != Token::ANONYMOUS && !call.token.is_empty());

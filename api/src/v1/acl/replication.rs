@@ -5,7 +5,7 @@ use std::time::Duration;
 use weft_model::replication::Feed;
 use weft_state::StateView;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::wire::acl::Replication;
 
@@ -13,7 +13,7 @@ use crate::wire::acl::Replication;
 const LAG_MAX: Duration = Duration::from_secs(10);
 
 /// Returns the status of ACL replication, which is enabled in secondary datacenters.
-pub(crate) fn replication(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn replication(call: &Call, view: &StateView<'_>) -> ApiResult {
     let Some(place) = view.federation().filter(|place| place.is_secondary()) else {
         return Ok(Answer::json(Replication::default()));
     };

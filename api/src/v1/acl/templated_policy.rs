@@ -8,7 +8,7 @@ use weft_model::acl::{Identities, Policy, Template, TemplatedPolicy};
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::{PolicyRow, TemplateRow};
@@ -16,13 +16,13 @@ use crate::wire::acl::{PolicyRow, TemplateRow};
 const NAME_SCHEMA: &str = r#"{"type":"object","properties":{"name":{"type":"string"}},"required":["name"]}"#;
 
 /// Lists the templated ACL policies by name.
-pub(crate) fn list(_: &Call, _: &StateView<'_>) -> Outcome {
+pub(crate) fn list(_: &Call, _: &StateView<'_>) -> ApiResult {
     let rows: BTreeMap<_, _> = Template::ALL.into_iter().map(|template| (template.as_str(), row(template))).collect();
     Ok(Answer::json(rows))
 }
 
 /// Returns a templated ACL policy.
-pub(crate) fn get(call: &Call, _: &StateView<'_>) -> Outcome {
+pub(crate) fn get(call: &Call, _: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(row(find(call)?)))
 }
 
@@ -42,7 +42,7 @@ fn row(template: Template) -> TemplateRow {
 }
 
 /// Previews the ACL policy that a templated policy generates for a name.
-pub(crate) async fn preview(call: Call) -> Outcome {
+pub(crate) async fn preview(call: Call) -> ApiResult {
     let template = find(&call)?;
     let variables = if call.body.is_empty() {
         VariablesBody::default()

@@ -8,7 +8,7 @@ use weft_state::StateView;
 use weft_state::wire::service::MachineAddresses;
 
 use super::member::own_member;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::agent::{AgentNode, Config, SelfRow, XdsAnswer, XdsPorts, XdsRow};
@@ -17,7 +17,7 @@ use crate::wire::coordinate::CoordinateRow;
 const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
 
 /// Returns the agent's configuration, cluster member and statistics.
-pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> ApiResult {
     let agent = &call.host.agent;
     let node = &agent.node;
     let primary = view.federation().map_or_else(|| agent.primary_datacenter.clone(), |place| place.primary);
@@ -45,7 +45,7 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Returns the part of `/v1/agent/self` that a sidecar needs to start. Allowed with write access to any service.
-pub(crate) fn xds(call: &Call, _: &StateView<'_>) -> Outcome {
+pub(crate) fn xds(call: &Call, _: &StateView<'_>) -> ApiResult {
     let agent = &call.host.agent;
     let config = AgentNode { datacenter: agent.node.datacenter.to_string(), node_name: agent.node.name.to_string() };
     let machine = MachineAddresses {
@@ -125,7 +125,7 @@ fn port(port: u16) -> i32 {
 }
 
 /// Returns the agent's version.
-pub(crate) fn version(call: &Call, _: &StateView<'_>) -> Outcome {
+pub(crate) fn version(call: &Call, _: &StateView<'_>) -> ApiResult {
     let agent = &call.host.agent;
     Ok(Answer::json(json!({
         "SHA": agent.revision,

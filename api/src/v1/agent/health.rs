@@ -14,7 +14,7 @@ use weft_state::StateView;
 
 use super::local;
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::agent::ServiceHealth;
@@ -22,7 +22,7 @@ use crate::wire::agent::ServiceHealth;
 const REASON: HeaderName = HeaderName::from_static("x-consul-reason");
 
 /// Returns the aggregated health of one service instance.
-pub(crate) fn health_by_id(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn health_by_id(call: &Call, view: &StateView<'_>) -> ApiResult {
     let id = ServiceId::from(name(call, "Bad request: Missing serviceID")?);
     call.mark_authorized();
     let Some(service) = local::service(call, view, &id) else {
@@ -37,7 +37,7 @@ pub(crate) fn health_by_id(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Returns the health of all instances with a service name. The HTTP status is that of the worst instance.
-pub(crate) fn health_by_name(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn health_by_name(call: &Call, view: &StateView<'_>) -> ApiResult {
     let name = name(call, "Bad request: Missing service Name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let checks = local::checks(call, view);

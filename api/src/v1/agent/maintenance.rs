@@ -8,12 +8,12 @@ use weft_model::{CheckId, Command, ServiceId, ServiceName, go_text};
 use weft_state::StateView;
 
 use super::local;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 
 /// Starts or ends maintenance mode of one service instance.
-pub(crate) async fn service_maintenance(call: Call) -> Outcome {
+pub(crate) async fn service_maintenance(call: Call) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let enable = enable(&call)?;
     let service = local::existing_service(&call, &id).await?;
@@ -23,7 +23,7 @@ pub(crate) async fn service_maintenance(call: Call) -> Outcome {
 }
 
 /// Starts or ends maintenance mode of this node.
-pub(crate) async fn node_maintenance(call: Call) -> Outcome {
+pub(crate) async fn node_maintenance(call: Call) -> ApiResult {
     let enable = enable(&call)?;
     let check = NODE_MAINTENANCE.into();
     let service = ServiceId::default();
@@ -47,7 +47,7 @@ fn enable(call: &Call) -> Result<bool, ApiError> {
     }
 }
 
-async fn switch(call: &Call, enable: bool, subject: Subject) -> Outcome {
+async fn switch(call: &Call, enable: bool, subject: Subject) -> ApiResult {
     let state = call.caught_up().await?;
     let is_on = StateView::new(&state).check(call.own_node(), &subject.check).is_some();
     // Enabling maintenance mode again keeps the first reason, as in Consul.

@@ -11,14 +11,14 @@ use weft_state::StateView;
 
 use super::local::SERVERS;
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{MEMBER, retain};
 use crate::wire::agent::Member;
 
 /// Lists all members of the cluster. `wan` lists the servers of all datacenters, as `node.datacenter`.
-pub(crate) fn members(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn members(call: &Call, view: &StateView<'_>) -> ApiResult {
     if !matches!(call.query.text("segment"), "" | "_all") {
         return Err(ApiError::failed("Network segments are not supported in this version of Consul"));
     }
@@ -119,7 +119,7 @@ fn describe(call: &Call) -> Member {
 }
 
 /// Joins the cluster of the agent at an address. With `wan`, meets its datacenter.
-pub(crate) async fn join(call: Call) -> Outcome {
+pub(crate) async fn join(call: Call) -> ApiResult {
     let address = call.path_name("Missing address")?.to_owned();
     if call.flag("wan")? {
         let failed = |why| ApiError::failed(format!("1 error occurred:\n\t* Failed to join {address}: {why}\n\n"));
@@ -132,13 +132,13 @@ pub(crate) async fn join(call: Call) -> Outcome {
 }
 
 /// Leaves the cluster and stops the agent.
-pub(crate) async fn leave(call: Call) -> Outcome {
+pub(crate) async fn leave(call: Call) -> ApiResult {
     call.host.cluster.leave().await?;
     Ok(Answer::empty())
 }
 
 /// Marks a failed cluster member as left.
-pub(crate) async fn force_leave(call: Call) -> Outcome {
+pub(crate) async fn force_leave(call: Call) -> ApiResult {
     if call.flag("wan")? {
         return force_leave_wan(&call).await;
     }
@@ -152,7 +152,7 @@ pub(crate) async fn force_leave(call: Call) -> Outcome {
 }
 
 /// Removes a server of a datacenter that does not answer, and with its last server the datacenter.
-async fn force_leave_wan(call: &Call) -> Outcome {
+async fn force_leave_wan(call: &Call) -> ApiResult {
     let unknown = || ApiError::failed(format!("agent: No node found with name '{}'", call.rest));
     let (node, datacenter) = call.rest.rsplit_once('.').ok_or_else(unknown)?;
     let mut other =

@@ -10,7 +10,7 @@ use http::StatusCode;
 use weft_host::Host;
 use weft_metrics::{CONTENT_TYPE, Metrics};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::gauges::gauges;
@@ -18,7 +18,7 @@ use crate::gauges::gauges;
 const DISABLED: &str = "Prometheus is not enabled since its retention time is not positive";
 
 /// Returns the metrics of the last complete interval, or for Prometheus the totals since the start.
-pub(crate) async fn metrics(call: Call) -> Outcome {
+pub(crate) async fn metrics(call: Call) -> ApiResult {
     let host = &call.host;
     let telemetry = &call.host.agent.telemetry;
     let is_text = matches!(call.query.text("format"), "prometheus" | "openmetrics") || call.accept.takes_metrics();
@@ -33,7 +33,7 @@ pub(crate) async fn metrics(call: Call) -> Outcome {
 }
 
 /// Streams the metrics of each interval when it ends, until the client disconnects or the agent stops.
-pub(crate) async fn stream(call: Call) -> Outcome {
+pub(crate) async fn stream(call: Call) -> ApiResult {
     let store = Arc::clone(&call.host.store);
     let lines = stream::unfold(Arc::clone(&call.host), |host| async {
         tokio::time::sleep(Metrics::until_next_interval()).await;

@@ -7,12 +7,12 @@ use futures::StreamExt as _;
 use http::StatusCode;
 use tracing::Level;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 
 /// Streams log lines until the client disconnects or the agent stops.
-pub(crate) async fn monitor(call: Call) -> Outcome {
+pub(crate) async fn monitor(call: Call) -> ApiResult {
     let json = call.flag("logjson")?;
     let wanted = call.query.text("loglevel");
     let level =

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 
 /// Reloads the configuration files. Responds when the changes are in effect, or with all faults of the files.
-pub(crate) async fn reload(call: Call) -> Outcome {
+pub(crate) async fn reload(call: Call) -> ApiResult {
     let files = Arc::clone(&call.host.reload);
     files.reload().await.map_err(ApiError::failed)?;
     Ok(Answer::empty())

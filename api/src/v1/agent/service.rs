@@ -12,7 +12,7 @@ use weft_policy::patch::Patch;
 use weft_state::StateView;
 
 use super::local;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{SERVICE, retain};
@@ -23,7 +23,7 @@ use crate::{access, blocking, options};
 const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 
 /// Lists all service instances of this agent by ID.
-pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&SERVICE)?;
     let mut services = local::services(call, view);
     services.retain(|service| call.scope.lists(view.state(), service.value.name.as_str()));
@@ -51,7 +51,7 @@ fn as_nomad_wrote(row: &mut Value) {
 }
 
 /// Returns one service instance. With the `hash` of a previous response, waits until the content differs.
-pub(crate) async fn service(call: Call) -> Outcome {
+pub(crate) async fn service(call: Call) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let known_hash = call.query.text("hash");
     let find = |view: &StateView<'_>| {
@@ -82,14 +82,14 @@ fn unknown(id: &ServiceId) -> ApiError {
 }
 
 /// Registers or replaces a service instance with its checks and, if requested, its sidecar.
-pub(crate) async fn register_service(call: Call) -> Outcome {
+pub(crate) async fn register_service(call: Call) -> ApiResult {
     let mut definition: ServiceDefinition = call.decode()?;
     definition.namespace = call.scope.or_field(&definition.namespace)?;
     register(&call, definition, call.flag("replace-existing-checks")?, None).await
 }
 
 /// Changes single fields of a service instance. Its checks stay, and a sidecar still belongs to its service.
-pub(crate) async fn patch_service(call: Call) -> Outcome {
+pub(crate) async fn patch_service(call: Call) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let service = local::existing_service(&call, &id).await?.value;
     call.require_now(&service.permission(AccessLevel::Write))?;
@@ -119,7 +119,7 @@ async fn register(
     definition: ServiceDefinition,
     replace_checks: bool,
     patched: Option<&Service>,
-) -> Outcome {
+) -> ApiResult {
     refuse_scripts(call, &definition)?;
     if definition.name == local::SERVERS || definition.id == local::SERVERS {
         return Err(ApiError::bad_request(format!(
@@ -177,7 +177,7 @@ pub(super) fn refuse_script(call: &Call, check: &CheckBody) -> Result<(), ApiErr
 }
 
 /// Deregisters a service instance, its checks, and the sidecar registered with it.
-pub(crate) async fn deregister_service(call: Call) -> Outcome {
+pub(crate) async fn deregister_service(call: Call) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let service = local::existing_service(&call, &id).await?;
     call.require_now(&service.value.permission(AccessLevel::Write))?;

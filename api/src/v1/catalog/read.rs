@@ -8,7 +8,7 @@ use weft_state::{Instance, StateView};
 
 use super::imported::Catalog;
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::filter::{CATALOG_ROW, NODE, SERVICE, retain};
 use crate::v1::select::{node_fits, sort_near, tags_fit};
@@ -17,7 +17,7 @@ use crate::wire::node::{NodeRows, node_value};
 use crate::wire::service::service_value;
 
 /// Lists all nodes.
-pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&NODE)?;
     let catalog = Catalog::of(call, view);
     let mut nodes = catalog.nodes();
@@ -30,7 +30,7 @@ pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Lists all service names with their tags.
-pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&CATALOG_ROW)?;
     let catalog = Catalog::of(call, view);
     let mut services = catalog.services(|node| node_fits(call, node));
@@ -50,18 +50,18 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Lists the instances of a service.
-pub(crate) fn service(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn service(call: &Call, view: &StateView<'_>) -> ApiResult {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     instances(call, view, Catalog::of(call, view).instances(&name))
 }
 
 /// Lists the mesh endpoints of a service.
-pub(crate) fn connect(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn connect(call: &Call, view: &StateView<'_>) -> ApiResult {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     instances(call, view, Catalog::of(call, view).connect_instances(&name))
 }
 
-fn instances(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) -> Outcome {
+fn instances(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) -> ApiResult {
     let filter = call.filter(&CATALOG_ROW)?;
     let catalog = Catalog::of(call, view);
     catalog.acl_filter()?.instances(&mut instances);
@@ -73,7 +73,7 @@ fn instances(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) ->
 }
 
 /// Returns a node with its instances by ID; `null` if the node does not exist.
-pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn node(call: &Call, view: &StateView<'_>) -> ApiResult {
     match on_node(call, view, Form::ById)? {
         Some(found) => Ok(Catalog::of(call, view).answer(found)),
         None => Ok(Answer::json(())),
@@ -81,7 +81,7 @@ pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Returns a node with the list of its instances.
-pub(crate) fn node_services(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn node_services(call: &Call, view: &StateView<'_>) -> ApiResult {
     match on_node(call, view, Form::List)? {
         Some(found) => Ok(Catalog::of(call, view).answer(found)),
         None => Ok(Answer::json(json!({ "Node": null, "Services": null }))),

@@ -11,7 +11,7 @@ use weft_model::{Command, ErrorCode, NodeName};
 use weft_state::StateView;
 
 use super::{authorize, node_name};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 
@@ -32,7 +32,7 @@ struct DeregisterRequest {
 }
 
 /// Registers or replaces a node, an instance on it, and checks. Either all of them are written or none.
-pub(crate) async fn register(call: Call) -> Outcome {
+pub(crate) async fn register(call: Call) -> ApiResult {
     let mut request: RegisterRequest = call.decode()?;
     request.namespace = call.scope.or_field(&request.namespace)?;
     call.check_datacenter(&request.datacenter)?;
@@ -69,7 +69,7 @@ fn refuse_reserved(call: &Call, registration: &Registration) -> Result<(), ApiEr
 }
 
 /// Deregisters a node, an instance or a check. Succeeds if it does not exist.
-pub(crate) async fn deregister(call: Call) -> Outcome {
+pub(crate) async fn deregister(call: Call) -> ApiResult {
     let request: DeregisterRequest = call.decode()?;
     call.check_datacenter(&request.datacenter)?;
     if request.node.is_empty() {

@@ -12,7 +12,7 @@ use weft_state::StateView;
 
 use super::authorize;
 use super::intention_exact::{check_audit, check_size};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
@@ -48,7 +48,7 @@ struct IntentionRequest {
 }
 
 /// Creates an intention. Refused if one exists for the same source and destination.
-pub(crate) async fn create(call: Call) -> Outcome {
+pub(crate) async fn create(call: Call) -> ApiResult {
     // Consul responds with 500, not 400, if it cannot decode this request body.
     let request = body::decode::<IntentionRequest>(&call.body, "Failed to decode request body")
         .map_err(|refusal| ApiError::failed(refusal.text))?;
@@ -67,7 +67,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
 }
 
 /// Returns an intention.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
     let id = id(call).map_err(|text| ApiError::bad_request(format!("Bad request: {text}")))?;
     let intention = find(view, id).ok_or_else(|| ApiError::not_found("Intention not found"))?;
     authorize::read(call, view, [intention.source.as_str(), intention.destination.as_str()])?;
@@ -81,7 +81,7 @@ fn find(view: &StateView<'_>, id: &str) -> Option<Intention> {
 }
 
 /// Replaces an intention. Its source and destination may change.
-pub(crate) async fn update(call: Call) -> Outcome {
+pub(crate) async fn update(call: Call) -> ApiResult {
     let request: IntentionRequest = call.decode_as("Bad request: Request decode failed")?;
     let id = id(&call).map_err(lookup_failed)?.to_owned();
     let audit = request.audit;
@@ -95,7 +95,7 @@ pub(crate) async fn update(call: Call) -> Outcome {
 }
 
 /// Deletes an intention.
-pub(crate) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> ApiResult {
     let id = id(&call).map_err(lookup_failed)?.to_owned();
     authorize_stored(&call, &id)?;
     call.propose(Command::IntentionDelete(IntentionKey::Legacy(id))).await?;

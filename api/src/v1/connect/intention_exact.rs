@@ -12,7 +12,7 @@ use weft_state::StateView;
 
 use super::authorize;
 use super::names::{required, service};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::intention::One;
@@ -56,7 +56,7 @@ fn pair(call: &Call) -> Result<(ServiceName, ServiceName), ApiError> {
 }
 
 /// Returns an intention.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
     let source = required(call, "source")?;
     let destination = required(call, "destination")?;
     let (peer, source) = source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')).unwrap_or(("", source));
@@ -72,7 +72,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Creates or replaces an intention.
-pub(crate) async fn put(call: Call) -> Outcome {
+pub(crate) async fn put(call: Call) -> ApiResult {
     let (source, destination) = pair(&call)?;
     authorize::write(&call, destination.as_str())?;
     let request: ExactRequest = call.decode_as("Bad request: Request decode failed")?;
@@ -135,7 +135,7 @@ pub(super) fn check_audit(call: &Call, write: &IntentionWrite, audit: bool) -> R
 }
 
 /// Deletes an intention. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> ApiResult {
     let (source, destination) = pair(&call)?;
     authorize::write(&call, destination.as_str())?;
     call.propose(Command::IntentionDelete(IntentionKey::Exact { source, destination })).await?;

@@ -19,7 +19,7 @@ use weft_policy::observed::proxies::SyncState;
 use weft_state::holders::{Holding, holder_text, revocations_id};
 use weft_state::{State, StateView};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::members;
@@ -151,7 +151,7 @@ fn held(state: &State, accessor: Uuid) -> LocalCertificates {
 }
 
 /// Revokes the certificates of the tokens in the body.
-pub(crate) async fn put(call: Call) -> Outcome {
+pub(crate) async fn put(call: Call) -> ApiResult {
     let mut requests: Vec<RevocationRequest> = call.decode()?;
     if requests.len() > TOKENS_MAX
         || requests.iter().any(|request| {
@@ -209,7 +209,7 @@ async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiE
 }
 
 /// Lists the revocations, and who is not known to enforce them. With `wait`, waits until all do.
-pub(crate) async fn list(call: Call) -> Outcome {
+pub(crate) async fn list(call: Call) -> ApiResult {
     call.require_primary()?;
     let state = call.caught_up().await?;
     let wait = Wait::of(&call, "wait")?;
@@ -301,7 +301,7 @@ pub(super) async fn in_all_datacenters(
     Ok(lines)
 }
 
-pub(crate) async fn local(call: Call) -> Outcome {
+pub(crate) async fn local(call: Call) -> ApiResult {
     let Some(text) = call.query.get("accessor") else { return here(&call).await.map(Answer::json) };
     let accessor =
         text.parse().map_err(|_| ApiError::bad_request(format!("accessor {text:?} is invalid: expected a UUID")))?;

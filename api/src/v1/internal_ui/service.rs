@@ -7,7 +7,7 @@ use weft_state::{Instance, StateView};
 
 use super::summary::summary;
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{HEALTH_ROW, retain};
@@ -17,7 +17,7 @@ use crate::wire::health::health_value;
 use crate::wire::ui::Summary;
 
 /// Summarizes all services. The filter applies to their instances.
-pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
     let catalog = Catalog::of(call, view);
     let names = catalog.services(|_| true).into_keys().filter(|name| call.scope.lists(view.state(), name.as_str()));
     if !catalog.is_imported() {
@@ -35,7 +35,7 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Summarizes the services exported to a peer.
-pub(crate) fn exported(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn exported(call: &Call, view: &StateView<'_>) -> ApiResult {
     let names = view.exported_to(call.query.text("peer")).into_iter().collect();
     Ok(Answer::json(summaries(call, view, names)?))
 }

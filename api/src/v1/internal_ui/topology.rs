@@ -18,7 +18,7 @@ use weft_state::{Instance, StateView};
 
 use super::summary::{EXTERNAL_SOURCE, summary_with};
 use crate::access::{self, AclFilter};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::v1::catalog::gateway;
@@ -28,7 +28,7 @@ use crate::wire::ui::{Decision, Neighbour, Source, Summary, Topology};
 pub(crate) const KINDS: &[&str] = &["", "ingress-gateway"];
 
 /// Returns the upstreams and downstreams of a service or an ingress gateway.
-pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Missing service name")?;
     let kind = call.query.get("kind").ok_or_else(|| ApiError::bad_request("Missing service kind"))?;
     if !KINDS.contains(&kind) {

@@ -4,14 +4,14 @@ use bytes::Bytes;
 use weft_model::{Command, KvOp, KvVerb, SessionId};
 
 use super::refuse_conflicts;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::go_uint;
 use crate::write_notices::took_effect;
 
 /// Writes a key; optionally only if its index is unchanged, or while acquiring or releasing its lock.
-pub(crate) async fn put(call: Call) -> Outcome {
+pub(crate) async fn put(call: Call) -> ApiResult {
     refuse_conflicts(&call, &["acquire", "cas", "release"])?;
     let key = call.path_name("Missing key name")?.to_owned();
     let flags = number(&call, "flags")?.unwrap_or(0);
@@ -34,7 +34,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
 }
 
 /// Deletes a key, or with `recurse` all keys with this prefix. Succeeds if there are none.
-pub(crate) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> ApiResult {
     refuse_conflicts(&call, &["recurse", "cas"])?;
     if call.query.has("recurse") {
         return write(&call, KvOp::new(KvVerb::DeleteTree, call.rest.as_str())).await;
@@ -44,7 +44,7 @@ pub(crate) async fn delete(call: Call) -> Outcome {
     write(&call, KvOp::new(verb, key)).await
 }
 
-async fn write(call: &Call, op: KvOp) -> Outcome {
+async fn write(call: &Call, op: KvOp) -> ApiResult {
     let reply = call.propose_once(Command::Kv(op)).await?;
     Ok(Answer::json(took_effect(&reply)))
 }

@@ -5,7 +5,7 @@ use weft_model::Command;
 use weft_model::autopilot::AutopilotConfig;
 use weft_state::StateView;
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
@@ -16,12 +16,12 @@ use crate::write_notices::took_effect;
 const PARSE_FAILED: &str = "Bad request: Error parsing autopilot config";
 
 /// Returns the autopilot configuration.
-pub(crate) fn configuration(_: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn configuration(_: &Call, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(AutopilotRow::from(view.autopilot())))
 }
 
 /// Replaces the autopilot configuration. Omitted fields get their defaults.
-pub(crate) async fn configure(call: Call) -> Outcome {
+pub(crate) async fn configure(call: Call) -> ApiResult {
     let invalid = |why: String| ApiError::bad_request(format!("Bad request: Error parsing cas value: {why}"));
     let cas = call.query.get("cas").map(go_uint).transpose().map_err(invalid)?;
     let mut document = call.json(PARSE_FAILED)?;
@@ -36,13 +36,13 @@ pub(crate) async fn configure(call: Call) -> Outcome {
 
 /// Returns the health of each server. The status is 429 if one is unhealthy, for load balancers; the body has the same
 /// format.
-pub(crate) async fn health(call: Call) -> Outcome {
+pub(crate) async fn health(call: Call) -> ApiResult {
     let health = call.host.server()?.cluster.autopilot_health().await?;
     let status = if health.healthy { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
     Ok(Answer::json(HealthAnswer::from(health)).status(status))
 }
 
 /// Returns the health of each server by node ID.
-pub(crate) async fn state(call: Call) -> Outcome {
+pub(crate) async fn state(call: Call) -> ApiResult {
     Ok(Answer::json(StateAnswer::from(call.host.server()?.cluster.autopilot_health().await?)))
 }

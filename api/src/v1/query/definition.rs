@@ -9,7 +9,7 @@ use weft_model::{Command, SessionId};
 use weft_state::StateView;
 
 use super::authorize;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
@@ -19,14 +19,14 @@ use crate::wire::prepared_query::QueryRows;
 const DECODE_FAILED: &str = "Request decode failed";
 
 /// Lists all queries.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     let mut queries = view.queries();
     authorize::filter(call, view, &mut queries)?;
     Ok(Answer::json(QueryRows(queries)))
 }
 
 /// Returns a prepared query, as a list.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
     call.bearer(view.state())?;
     call.mark_authorized();
     match view.query(id(call, "")?) {
@@ -38,7 +38,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// Creates a prepared query with a new ID.
-pub(crate) async fn create(call: Call) -> Outcome {
+pub(crate) async fn create(call: Call) -> ApiResult {
     let (named, mut query) = request(&call)?;
     if !named.is_empty() {
         return Err(ApiError::failed("ID must be empty when creating a new prepared query"));
@@ -52,7 +52,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
 }
 
 /// Replaces the prepared query whose ID is in the path. An ID in the body is ignored.
-pub(crate) async fn update(call: Call) -> Outcome {
+pub(crate) async fn update(call: Call) -> ApiResult {
     let (_, mut query) = request(&call)?;
     query.id = id(&call, "Prepared Query lookup failed: ")?;
     query.validate().map_err(ApiError::failed)?;
@@ -63,7 +63,7 @@ pub(crate) async fn update(call: Call) -> Outcome {
 }
 
 /// Deletes a query.
-pub(crate) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> ApiResult {
     let id = id(&call, "Prepared Query lookup failed: ")?;
     authorize::write_former(&call, id)?;
     call.propose(Command::QueryDelete(id)).await?;

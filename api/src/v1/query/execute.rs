@@ -9,7 +9,7 @@ use weft_model::prepared_query::{PreparedQuery, ServiceQuery};
 use weft_state::{FailoverResult, StateView};
 
 use super::authorize;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::go_int;
@@ -22,7 +22,7 @@ use crate::wire::prepared_query::{Execution, Explanation};
 const SEGMENT: &str = "";
 
 /// Executes a prepared query, given by ID or name.
-pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> ApiResult {
     let limit = limit(call)?;
     let connect = connect(call)?;
     let acl_filter = call.acl_filter(view.state())?;
@@ -61,7 +61,7 @@ fn answer(execution: Execution) -> Answer {
 }
 
 /// The result of a prepared query in the first of its failover datacenters that has instances.
-fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: Option<usize>) -> Outcome {
+fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: Option<usize>) -> ApiResult {
     let server = Arc::clone(call.host.server()?);
     let host = Arc::clone(&call.host);
     let token = call.token.clone();
@@ -78,7 +78,7 @@ fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: O
 }
 
 /// Returns a prepared query as it would be executed, with its template rendered.
-pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
+pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> ApiResult {
     call.bearer(view.state())?;
     call.mark_authorized();
     match resolve(call, view)? {

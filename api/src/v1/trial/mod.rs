@@ -16,7 +16,7 @@ use weft_model::trial::Trial;
 use weft_model::{Command, GoDuration, ServiceName};
 use weft_state::{State, StateView};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
@@ -34,7 +34,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// Starts a trial of the candidate `after`, and answers with its first report, or with `null` if no service would
 /// enforce other intentions. No trial starts if calls can fail in a way that it would not see. The caller has checked
 /// the permissions for the write.
-pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outcome {
+pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> ApiResult {
     let duration = duration(call.query.text("trial"))?;
     let budget = report::budget(call)?;
     let based_on = before.index();
@@ -84,7 +84,7 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
 }
 
 /// Starts a trial of another default intention policy.
-pub(crate) async fn of_default_policy(call: Call) -> Outcome {
+pub(crate) async fn of_default_policy(call: Call) -> ApiResult {
     let DefaultPolicyDocument { default_policy: policy }: DefaultPolicyDocument = call.decode()?;
     call.require_primary()?;
     let before = call.caught_up().await?;
@@ -93,14 +93,14 @@ pub(crate) async fn of_default_policy(call: Call) -> Outcome {
 }
 
 /// Returns the counts of the running trial, and whether they keep the budget in the query.
-pub(crate) async fn get(call: Call) -> Outcome {
+pub(crate) async fn get(call: Call) -> ApiResult {
     let budget = report::budget(&call)?;
     let (state, id, trial) = running(&call, AccessLevel::Read).await?;
     Ok(Answer::json(report::report(&call, &state, id, &trial, &budget).await?))
 }
 
 /// Ends the running trial.
-pub(crate) async fn end(call: Call) -> Outcome {
+pub(crate) async fn end(call: Call) -> ApiResult {
     let (_, id, _) = running(&call, AccessLevel::Write).await?;
     call.propose(Command::TrialEnd(id)).await?;
     Ok(Answer::json(true))

@@ -15,7 +15,7 @@ use weft_model::{Command, KvOp, KvVerb, Reply, TxnError, TxnOp};
 use weft_state::{Rows, StateView};
 
 use super::conditions;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, ApiResult};
 use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
@@ -26,7 +26,7 @@ use crate::{candidate, options, side_effects};
 
 /// Runs a transaction. A read-only one is evaluated on this server with the requested consistency; others go through
 /// the Raft log.
-pub(crate) async fn run(call: Call) -> Outcome {
+pub(crate) async fn run(call: Call) -> ApiResult {
     let options = options::without_blocking(&call.query)?;
     let ops = request::ops(&call)?;
     if is_dry_run(&call)? || ops.iter().any(|op| op.op.is_write() || op.writes) {
@@ -60,7 +60,7 @@ pub(crate) async fn run(call: Call) -> Outcome {
 }
 
 /// Checks a transaction with writes, and proposes it or makes its dry run. Failed operations give 409 with their errors.
-async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
+async fn write(call: &Call, ops: Vec<request::Op>) -> ApiResult {
     // As in Consul, errors that make the transaction fail before it runs are returned first, without any other errors.
     let unfit = ops.iter().enumerate().filter_map(|(op, parsed)| Some(TxnError { op, what: parsed.unfit.clone()? }));
     let unfit: Vec<_> = unfit.collect();
@@ -118,7 +118,7 @@ fn is_dry_run(call: &Call) -> Result<bool, ApiError> {
 }
 
 /// Answers with the plan of a transaction or starts its trial, or answers with the errors that it would have.
-async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
+async fn dry_run(call: &Call, ops: &[TxnOp]) -> ApiResult {
     if !ops.iter().all(TxnOp::is_config) {
         return Err(ApiError::bad_request("dry-run is invalid: expected a transaction of Config operations only"));
     }
