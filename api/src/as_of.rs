@@ -11,7 +11,7 @@ use weft_state::history::Floor;
 use weft_state::{State, StateView};
 
 use crate::answer::ApiResult;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::Query;
 use crate::route::{Form, Param, Route};
@@ -44,7 +44,7 @@ pub(crate) fn host(host: Arc<Host>, route: &Route, query: &Query) -> Arc<Host> {
 /// Evaluates a read in the state that the request asks for.
 pub(crate) fn evaluate(
     route: &Route,
-    call: &Call,
+    call: &ApiCall,
     view: &StateView<'_>,
     read: impl FnOnce(&StateView<'_>) -> ApiResult,
 ) -> ApiResult {
@@ -59,7 +59,7 @@ pub(crate) fn evaluate(
 }
 
 /// The log index that a query parameter names, by itself or by a time, and the state as of this index.
-pub(crate) fn state(call: &Call, current: &State, parameter: &str) -> Result<(u64, State), ApiError> {
+pub(crate) fn state(call: &ApiCall, current: &State, parameter: &str) -> Result<(u64, State), ApiError> {
     let text = call.query.text(parameter);
     let floor = floor(call, current)?;
     let invalid = |expected: &str| ApiError::bad_request(format!("{parameter} {text:?} is invalid: {expected}"));
@@ -76,7 +76,7 @@ pub(crate) fn state(call: &Call, current: &State, parameter: &str) -> Result<(u6
 }
 
 /// The oldest state in the history, or the error of a cluster without a history.
-pub(crate) fn floor(call: &Call, state: &State) -> Result<Floor, ApiError> {
+pub(crate) fn floor(call: &ApiCall, state: &State) -> Result<Floor, ApiError> {
     state.history_floor().ok_or_else(|| call.too_early("revisions of policy", REVISIONS))
 }
 

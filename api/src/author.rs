@@ -6,13 +6,13 @@ use weft_host::cut;
 use weft_model::Author;
 use weft_state::StateView;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::query::Query;
 use crate::route::Route;
 
 const NOTE: HeaderName = HeaderName::from_static("x-weft-note");
 
-impl Call {
+impl ApiCall {
     /// The author of the request's writes: the owner of its token, or the client's address if ACLs are disabled or the
     /// token is unknown.
     pub(crate) fn author(&self) -> Author {

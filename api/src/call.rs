@@ -33,7 +33,7 @@ const DECODE_FAILED: &str = "Request decode failed";
 
 /// An API request as its handler receives it.
 #[derive(Clone)]
-pub(crate) struct Call {
+pub(crate) struct ApiCall {
     pub(crate) host: Arc<Host>,
     /// The path parameters: the request's path without the route's fixed beginning and suffix.
     pub(crate) rest: String,
@@ -73,7 +73,7 @@ pub(crate) struct Call {
     pub(crate) span: Option<TraceParent>,
 }
 
-impl Call {
+impl ApiCall {
     /// The time by which grants end; `None` for a question about a former state.
     pub(crate) fn grant_time(&self) -> Option<Timestamp> {
         self.query.text("as-of").is_empty().then(weft_host::now)

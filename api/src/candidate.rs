@@ -12,7 +12,7 @@ use weft_state::State;
 use weft_state::history::Subject;
 
 use crate::body;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::revisions;
 use crate::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
@@ -28,7 +28,7 @@ pub(crate) struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    pub(crate) fn of(call: &'a Call) -> Self {
+    pub(crate) fn of(call: &'a ApiCall) -> Self {
         Self { state: call.host.store.current(), mesh: &call.host.mesh, namespace: call.scope.name() }
     }
 }
@@ -94,7 +94,7 @@ pub(crate) fn parse_all(
 
 /// The operations in the body of a read: a list of config entries, or of the `Config` operations of a transaction. The token
 /// must be allowed to read their objects. The inner error is that of a transaction with invalid operations.
-pub(crate) fn of_body(call: &Call) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, ApiError> {
+pub(crate) fn of_body(call: &ApiCall) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, ApiError> {
     let Value::Array(items) = call.json(DECODE_FAILED)? else {
         return Err(ApiError::bad_request(format!("{DECODE_FAILED}: expected a list of config entries")));
     };

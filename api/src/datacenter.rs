@@ -15,7 +15,7 @@ use weft_model::{Command, Datacenter};
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult, Layout};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::Query;
 use crate::route::{Options, Route};
@@ -50,7 +50,7 @@ pub(crate) fn elsewhere(host: &Host, route: &Route, query: &Query, extensions: &
 }
 
 /// The known other datacenter that the body of a request names.
-pub(crate) fn in_body(route: &Route, call: &Call, extensions: &Extensions) -> Option<Datacenter> {
+pub(crate) fn in_body(route: &Route, call: &ApiCall, extensions: &Extensions) -> Option<Datacenter> {
     if !BY_BODY.contains(&route.path) || extensions.get::<FromDatacenter>().is_some() {
         return None;
     }

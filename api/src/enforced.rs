@@ -24,7 +24,7 @@ use weft_model::names::ALL;
 use weft_model::{Command, ServiceName};
 
 use crate::answer::{Answer, ApiResult, Layout};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::datacenter;
 use crate::error::ApiError;
 use crate::v1::changes::{ENFORCED, Wait};
@@ -47,7 +47,7 @@ pub(crate) struct PolicyWrite {
     host: Arc<Host>,
     written: Arc<WrittenPolicy>,
     /// With `enforced` or `cut`: the wait, and the request, whose token decides which proxies the report names.
-    wait: Option<(Wait, Box<Call>)>,
+    wait: Option<(Wait, Box<ApiCall>)>,
     /// Whether the request has `enforced`, and so expects a report.
     reports: bool,
 }
@@ -55,7 +55,7 @@ pub(crate) struct PolicyWrite {
 impl PolicyWrite {
     /// Prepares the wait, so that a wrong parameter and too many waits are refused before the write. `None` if the route
     /// writes no policy.
-    pub(crate) fn of(call: &Call) -> Result<Option<Self>, ApiError> {
+    pub(crate) fn of(call: &ApiCall) -> Result<Option<Self>, ApiError> {
         let Some(written) = call.policy.clone() else { return Ok(None) };
         let cuts = call.flag(CUT)?;
         if cuts && (call.query.has("dry-run") || call.query.has("trial")) {
@@ -136,14 +136,14 @@ impl PolicyWrite {
         self.written.cuts()
     }
 
-    fn services_to_cut(&self, call: &Call) -> Vec<ServiceName> {
+    fn services_to_cut(&self, call: &ApiCall) -> Vec<ServiceName> {
         let state = self.host.store.current();
         let write_all = Permission::Intention(ALL.into(), AccessLevel::Write);
         self.written.cut_services(&state, || call.acl_filter(&state).is_ok_and(|filter| filter.allows(&write_all)))
     }
 
     /// Commits the cut in this datacenter, and returns its index.
-    async fn cut(&self, call: &Call, services: Vec<ServiceName>) -> Option<u64> {
+    async fn cut(&self, call: &ApiCall, services: Vec<ServiceName>) -> Option<u64> {
         if services.is_empty() {
             return None;
         }

@@ -16,14 +16,14 @@ use weft_policy::prove;
 use weft_state::{State, StateView};
 
 use crate::access;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// The name of the user event for a new or changed grant. Its payload is the name of the grant.
 const EVENT: &str = "weft:grant";
 
 /// Gives the document of a grant the end that the parameter `for` asks for, rounded up to a whole second.
-pub(crate) fn with_end(call: &Call, mut document: Value) -> Result<Value, ApiError> {
+pub(crate) fn with_end(call: &ApiCall, mut document: Value) -> Result<Value, ApiError> {
     let Some(text) = call.query.get("for") else { return Ok(document) };
     let Some(fields) = document.as_object_mut() else { return Ok(document) };
 
@@ -40,7 +40,7 @@ pub(crate) fn with_end(call: &Call, mut document: Value) -> Result<Value, ApiErr
 }
 
 /// Checks the `max` of the ACL rule for a grant.
-pub(crate) fn check_duration(call: &Call, grant: &Grant) -> Result<(), ApiError> {
+pub(crate) fn check_duration(call: &ApiCall, grant: &Grant) -> Result<(), ApiError> {
     call.require_now(&Permission::Grant(grant.to.to_string(), AccessLevel::Write, grant.remaining(weft_host::now())))
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn reason(command: &Command) -> Option<&str> {
 
 /// Follows up a write of policy to `topics`. Each new or changed grant is logged and announced by a user event, and the
 /// response gets notices about the grants that override the written intentions or an invariant.
-pub(crate) async fn review(call: &Call, before: &State, topics: &[Topic]) {
+pub(crate) async fn review(call: &ApiCall, before: &State, topics: &[Topic]) {
     let after = call.host.store.current();
     let written = note(call, before, &after, topics);
     if written.is_empty() {
@@ -106,7 +106,7 @@ fn announcement(name: &str) -> Command {
 }
 
 /// Adds the notices about grants, and returns those that the write has created or changed.
-fn note<'a>(call: &Call, before: &State, after: &'a State, topics: &[Topic]) -> Vec<&'a Grant> {
+fn note<'a>(call: &ApiCall, before: &State, after: &'a State, topics: &[Topic]) -> Vec<&'a Grant> {
     let before = StateView::untracked(before);
     let view = StateView::untracked(after);
     let mut written = Vec::new();

@@ -15,7 +15,7 @@ use weft_policy::prove;
 use weft_state::history::Subject;
 use weft_state::{ProposeError, State};
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// How long a read waits for the proofs of other reads.
@@ -48,7 +48,7 @@ pub(crate) fn check_overrides(state: &State, names: &[&str]) -> Result<(), ApiEr
     Ok(())
 }
 
-impl Call {
+impl ApiCall {
     /// The invariants that the request may break, by its parameter `override`. It needs `operator:write`.
     pub(crate) fn overrides(&self) -> Result<Vec<&str>, ApiError> {
         let names: Vec<_> = self.query.all("override").collect();
@@ -59,7 +59,7 @@ impl Call {
         Ok(names)
     }
 
-    /// Refuses a candidate state as [`Call::propose_proven`] would refuse the write that leads to it.
+    /// Refuses a candidate state as [`ApiCall::propose_proven`] would refuse the write that leads to it.
     pub(crate) async fn check_invariants(&self, before: &Arc<State>, after: &Arc<State>) -> Result<(), ApiError> {
         let overrides = self.overrides()?;
         let default = self.host.mesh.scope().default_policy;

@@ -1,8 +1,8 @@
 //! The Consul-compatible REST API.
 //!
 //! ```text
-//! request -> routes -> Call -> handler ─┬─ reads a StateView ──────────> Answer -> response
-//!                                       └─ proposes a Command, or asks the Host ─┘
+//! request -> routes -> ApiCall -> handler ─┬─ reads a StateView ──────────> Answer -> response
+//!                                          └─ proposes a Command, or asks the Host ─┘
 //! ```
 //!
 //! Read handlers are pure functions of a state; the module `blocking` decides when to call them again. Handlers reach

@@ -11,7 +11,7 @@ use weft_host::access::BearerName;
 use weft_model::Datacenter;
 use weft_state::StateView;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 
 /// The limits for the answer of a datacenter: its time, its size, and the characters of its error.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -19,21 +19,24 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 const ERROR_MAX: usize = 300;
 
 /// Reads a path with its query in all other datacenters at once.
-pub(crate) async fn ask_all<T: DeserializeOwned>(call: &Call, path: &str) -> BTreeMap<Datacenter, Result<T, String>> {
+pub(crate) async fn ask_all<T: DeserializeOwned>(
+    call: &ApiCall,
+    path: &str,
+) -> BTreeMap<Datacenter, Result<T, String>> {
     let members = call.host.store.current().other_members();
     let answers = join_all(members.iter().map(|name| ask(call, name, path))).await;
     members.into_iter().zip(answers).collect()
 }
 
 /// Reads a path with its query in one datacenter. The error is a text for users.
-pub(crate) async fn ask<T: DeserializeOwned>(call: &Call, datacenter: &Datacenter, path: &str) -> Result<T, String> {
+pub(crate) async fn ask<T: DeserializeOwned>(call: &ApiCall, datacenter: &Datacenter, path: &str) -> Result<T, String> {
     check_token(call, datacenter)?;
     ask_chosen(call, datacenter, path).await
 }
 
 /// Like [`ask`], in a datacenter that the client has chosen. It gets the token also if it is outside the federation.
 pub(crate) async fn ask_chosen<T: DeserializeOwned>(
-    call: &Call,
+    call: &ApiCall,
     datacenter: &Datacenter,
     path: &str,
 ) -> Result<T, String> {
@@ -42,7 +45,7 @@ pub(crate) async fn ask_chosen<T: DeserializeOwned>(
 
 /// Writes a document to a path in another datacenter.
 pub(crate) async fn put(
-    call: &Call,
+    call: &ApiCall,
     datacenter: &Datacenter,
     path: &str,
     document: &serde_json::Value,
@@ -53,7 +56,7 @@ pub(crate) async fn put(
 
 /// Sends a request with the client's token to another datacenter, and decodes its JSON response within [`ANSWER_MAX`].
 async fn send<T: DeserializeOwned>(
-    call: &Call,
+    call: &ApiCall,
     datacenter: &Datacenter,
     head: http::request::Builder,
     body: Body,
@@ -82,7 +85,7 @@ async fn send<T: DeserializeOwned>(
 }
 
 /// The client has not named the datacenter, so that must not learn a token that it cannot check.
-fn check_token(call: &Call, datacenter: &Datacenter) -> Result<(), String> {
+fn check_token(call: &ApiCall, datacenter: &Datacenter) -> Result<(), String> {
     let state = call.host.store.current();
     if !state.other_members().contains(datacenter) {
         return Err("it is not in the federation of this datacenter".to_owned());

@@ -9,12 +9,12 @@ use weft_model::{Command, Reply, Topic, TxnError};
 use weft_policy::defaults::lost_protections;
 use weft_state::ProposeError;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::{datacenter, side_effects, write_notices, written_policy};
 
-impl Call {
-    /// Proposes a command as [`Call::propose`] does, but at most once per `request_id`. Only for handlers that build
+impl ApiCall {
+    /// Proposes a command as [`ApiCall::propose`] does, but at most once per `request_id`. Only for handlers that build
     /// their response from the reply alone.
     pub(crate) async fn propose_once(&self, command: Command) -> Result<Reply, ApiError> {
         match self.request_id {

@@ -9,7 +9,7 @@ use weft_model::acl::Authorizer;
 use weft_state::StateView;
 
 use crate::answer::{ApiResult, EncodedAnswer, Layout};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::namespace::Scope;
 use crate::query::Query;
 use crate::route::{Route, View};
@@ -54,7 +54,7 @@ impl Default for ResponseCache {
 
 impl ResponseCache {
     /// Returns the response that `view` computes from `state`, from the cache if possible.
-    pub(crate) fn answer(&self, route: &Route, call: &Call, state: &StateView<'_>, view: View) -> ApiResult {
+    pub(crate) fn answer(&self, route: &Route, call: &ApiCall, state: &StateView<'_>, view: View) -> ApiResult {
         // `near=_agent` depends on the client agent, which is not part of the cache key.
         if !route.shared || (call.node.is_some() && call.query.has("near")) {
             return view(call, state);

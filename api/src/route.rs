@@ -6,7 +6,7 @@ use weft_host::pool::Queue;
 use weft_state::{Rows, StateView};
 
 use crate::answer::ApiResult;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::limits::BodyLimit;
 use crate::namespace::{Named, Namespaces};
 
@@ -37,9 +37,9 @@ impl Verb {
 }
 
 /// A handler that is a pure function of the state.
-pub(crate) type View = fn(&Call, &StateView<'_>) -> ApiResult;
-type Task = fn(Call) -> BoxFuture<'static, ApiResult>;
-type UploadTask = fn(Call, Body) -> BoxFuture<'static, ApiResult>;
+pub(crate) type View = fn(&ApiCall, &StateView<'_>) -> ApiResult;
+type Task = fn(ApiCall) -> BoxFuture<'static, ApiResult>;
+type UploadTask = fn(ApiCall, Body) -> BoxFuture<'static, ApiResult>;
 
 /// The handler function of an endpoint. Its type decides how the router calls it.
 #[derive(Clone, Copy)]
@@ -397,7 +397,7 @@ impl Route {
     }
 
     /// The queue in which the handler runs for a request; `None` if its work is short.
-    pub(crate) fn queue(&self, call: &Call) -> Option<Queue> {
+    pub(crate) fn queue(&self, call: &ApiCall) -> Option<Queue> {
         let query = &call.query;
         let filter = call.query.text("filter");
         let rows = self.scans.and_then(|scans| match scans {

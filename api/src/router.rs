@@ -32,7 +32,7 @@ use weft_state::{Reads, StateView};
 
 use crate::accept::Accept;
 use crate::answer::{Answer, ApiResult, INDEX, Layout};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::clean_path::{clean, escape, has_dots, normalized};
 use crate::consistency::Freshness;
 use crate::enforced::PolicyWrite;
@@ -360,7 +360,7 @@ fn parse_head(
     mut query: Query,
     layout: Layout,
     head: &Parts,
-) -> Result<Call, ApiError> {
+) -> Result<ApiCall, ApiError> {
     let scope = Scope::of(route.namespaces, route.verb == Verb::Get, &query, &head.headers)?;
     datacenter::check_caller(route, &head.extensions)?;
     let rest = head.uri.path().strip_prefix(pattern.fixed).unwrap_or_default();
@@ -378,7 +378,7 @@ fn parse_head(
         }
     }
 
-    Ok(Call {
+    Ok(ApiCall {
         host: as_of::host(host, route, &query),
         rest,
         query,
@@ -405,7 +405,7 @@ fn parse_head(
 
 /// Checks the route's permission and runs its handler: a read that can block, a read that cannot, or an async task.
 /// Costly handlers run in the worker pool, where their JSON is encoded too.
-async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> ApiResult {
+async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) -> ApiResult {
     match route.run {
         Run::Read(view) => read(route, shared, &call, view).await,
         Run::Look(view) => {
@@ -461,7 +461,7 @@ fn declared_length(headers: &HeaderMap) -> Option<u64> {
 }
 
 /// Runs a read with its consistency mode and blocking options, and adds the index and consistency headers.
-async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) -> ApiResult {
+async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View) -> ApiResult {
     let cluster = &*call.host.cluster;
     let fresh = Freshness::reach(cluster, &call.options).await?;
 

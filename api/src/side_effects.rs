@@ -7,10 +7,10 @@ use weft_policy::conflicts;
 use weft_policy::lint::side_effects;
 use weft_state::State;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 
 /// Adds the side effects of the write of policy at the log index `index`. `before` is a state from before its proposal.
-pub(crate) async fn note_of_entries(call: &Call, before: &State, index: u64) {
+pub(crate) async fn note_of_entries(call: &ApiCall, before: &State, index: u64) {
     let current = call.host.store.current();
     let find = || {
         let Ok(filter) = call.acl_filter(&current) else { return };
@@ -26,7 +26,7 @@ pub(crate) async fn note_of_entries(call: &Call, before: &State, index: u64) {
 }
 
 /// Adds the side effects of a write of a prepared query.
-pub(crate) async fn note_of_queries(call: &Call, before: &State) {
+pub(crate) async fn note_of_queries(call: &ApiCall, before: &State) {
     let current = call.host.store.current();
     let find = || {
         let Ok(filter) = call.acl_filter(&current) else { return };
@@ -61,7 +61,7 @@ pub(crate) fn config_operations(command: &Command) -> Vec<TxnOp> {
 }
 
 /// Names the entries to change after these operations were refused. The error itself keeps Consul's text.
-pub(crate) async fn note_conflicts(call: &Call, ops: &[TxnOp], errors: &[TxnError]) {
+pub(crate) async fn note_conflicts(call: &ApiCall, ops: &[TxnOp], errors: &[TxnError]) {
     if ops.is_empty() {
         return;
     }

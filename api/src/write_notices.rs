@@ -15,7 +15,7 @@ use weft_policy::prove::unknown_names;
 use weft_state::{State, StateView};
 
 use crate::access;
-use crate::call::Call;
+use crate::call::ApiCall;
 
 /// The notices of a sidecar with more upstreams are found in the pool.
 const FEW_UPSTREAMS: usize = 16;
@@ -97,7 +97,7 @@ fn operation(op: &TxnOp) -> Option<Written> {
 }
 
 /// The queue for the notices about written objects; `None` for one ordinary sidecar.
-pub(crate) fn queue(call: &Call, written: &[Written]) -> Option<Queue> {
+pub(crate) fn queue(call: &ApiCall, written: &[Written]) -> Option<Queue> {
     let [Written::Instance { node, id }] = written else { return Some(Queue::Notices) };
     let state = call.host.store.current();
     let view = StateView::untracked(&state);
@@ -121,7 +121,7 @@ pub(crate) fn took_effect(reply: &Reply) -> bool {
 }
 
 /// Adds the notices about the written objects, without those about services that the caller may not read.
-pub(crate) fn add(call: &Call, written: &[Written]) {
+pub(crate) fn add(call: &ApiCall, written: &[Written]) {
     let state = call.host.store.current();
     let Some(may_see) = readable(call, &state) else { return };
     let view = StateView::untracked(&state);
@@ -140,7 +140,7 @@ pub(crate) fn add(call: &Call, written: &[Written]) {
 }
 
 /// Adds a notice for each service whose Envoys close connections because of a write of policy.
-pub(crate) async fn add_closed_connections(call: &Call, before: Arc<State>) {
+pub(crate) async fn add_closed_connections(call: &ApiCall, before: Arc<State>) {
     let Some(server) = &call.host.server else { return };
     let state = call.host.store.current();
     let (mut services, mut has_more) = server.proxies.closing(before, Arc::clone(&state)).await;
@@ -161,7 +161,7 @@ pub(crate) async fn add_closed_connections(call: &Call, before: Arc<State>) {
 }
 
 /// Tells the services that the request's token may read; `None` if the token no longer exists.
-fn readable(call: &Call, state: &State) -> Option<impl Fn(&ServiceName) -> bool + use<>> {
+fn readable(call: &ApiCall, state: &State) -> Option<impl Fn(&ServiceName) -> bool + use<>> {
     let bearer = call.host.access.enabled().then(|| call.bearer(state)).transpose().ok()?;
     Some(move |service: &ServiceName| {
         bearer.as_ref().is_none_or(|bearer| bearer.authorizer.allows(&access::service(service, AccessLevel::Read)))

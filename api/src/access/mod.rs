@@ -1,9 +1,9 @@
 //! ACL enforcement: resolves the tokens of requests, checks the permissions that endpoints require, and filters lists.
 //!
 //! ```text
-//! request ─token─> Call ─AccessControl─> Bearer ─┐
-//! row of the route table ─rule─> Permission ─────┼─> the handler runs, or `Permission denied` and a log line
-//! permission of each list element ───────────────┘─> the elements that the token may read
+//! request ─token─> ApiCall ─AccessControl─> Bearer ─┐
+//! row of the route table ─rule─> Permission ────────┼─> the handler runs, or `Permission denied` and a log line
+//! permission of each list element ──────────────────┘─> the elements that the token may read
 //! ```
 //!
 //! If the permission depends on the request body or the state, the handler checks it. The router refuses the response
@@ -26,7 +26,7 @@ use weft_state::State;
 
 use crate::answer::ApiResult;
 use crate::authorization_state::AuthorizationState;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::route::{Access, Options, Route, Run, Verb};
 
@@ -34,7 +34,7 @@ const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-
 
 /// Waits until the local state is recent enough for ACL decisions: a token deleted before the request must not be
 /// accepted. Reads that accept a consistency mode wait later, as that mode requires.
-pub(crate) async fn await_current_state(route: &Route, call: &Call) -> Result<(), ApiError> {
+pub(crate) async fn await_current_state(route: &Route, call: &ApiCall) -> Result<(), ApiError> {
     if !call.host.access.enabled() || route.access == Access::Open {
         return Ok(());
     }
@@ -65,7 +65,7 @@ pub(crate) async fn await_current_state(route: &Route, call: &Call) -> Result<()
 }
 
 /// Checks the permission that the route table defines for a request.
-pub(crate) fn authorize(route: &Route, call: &Call, state: &State) -> Result<(), ApiError> {
+pub(crate) fn authorize(route: &Route, call: &ApiCall, state: &State) -> Result<(), ApiError> {
     call.authorization.reset();
     if !call.host.access.enabled() {
         return if route.needs_acls() { Err(ApiError::acl_disabled()) } else { Ok(()) };
@@ -92,7 +92,7 @@ pub(crate) fn authorize(route: &Route, call: &Call, state: &State) -> Result<(),
 }
 
 /// Whether a proxy needs an endpoint to find its registration and its bootstrap configuration.
-fn is_for_proxies(route: &Route, call: &Call) -> bool {
+fn is_for_proxies(route: &Route, call: &ApiCall) -> bool {
     route.verb == Verb::Get
         && match route.path {
             "/v1/acl/token/self"
@@ -117,7 +117,7 @@ pub(crate) fn verify_authorized(enabled: bool, authorization: &AuthorizationStat
     Ok(if authorization.is_filtered() { answer.constant(FILTERED, "true") } else { answer })
 }
 
-impl Call {
+impl ApiCall {
     /// Resolves the request's token.
     ///
     /// # Errors

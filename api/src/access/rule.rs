@@ -3,7 +3,7 @@
 use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 
 use super::{key, node, of, service};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::route::{Access, Route, Verb};
 
 /// How the permission of a request is checked.
@@ -17,7 +17,7 @@ pub(crate) enum Rule {
 }
 
 /// The permission rule for a request to this route.
-pub(crate) fn rule(route: &Route, call: &Call) -> Rule {
+pub(crate) fn rule(route: &Route, call: &ApiCall) -> Rule {
     use AccessLevel::{Read, Write};
     let agent_node = call.own_node().as_str();
 
@@ -70,7 +70,7 @@ pub(crate) fn rule(route: &Route, call: &Call) -> Rule {
 
 /// Reading a single key needs `key:read`. Listing keys needs `key:list` with `enable_key_list_policy`; otherwise the
 /// handler removes the keys that the token may not read.
-fn key_read(call: &Call) -> Rule {
+fn key_read(call: &ApiCall) -> Rule {
     let lists = call.query.has("recurse") || call.query.has("keys");
     match (lists, call.host.access.guards_key_lists()) {
         (false, _) => Rule::Permission(key(&call.rest, AccessLevel::Read)),

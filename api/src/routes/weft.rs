@@ -4,7 +4,7 @@ use weft_state::StateView;
 
 use super::{AS_OF, param, task};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::namespace::Named;
 use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{AclRead, AclWrite, IntentionRead, Open, OperatorRead, OperatorWrite};
@@ -138,6 +138,6 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Show this OpenAPI document"),
 ];
 
-fn describe(call: &Call, _: &StateView<'_>) -> ApiResult {
+fn describe(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(super::openapi_document(&call.host.agent.weft_version)))
 }

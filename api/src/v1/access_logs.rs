@@ -23,7 +23,7 @@ use weft_state::StateView;
 use super::edges;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::members;
 use crate::wire::access_logs::{
@@ -39,7 +39,7 @@ const RATE_USUAL: u16 = 100;
 const RATE_MAX: u16 = 1000;
 
 /// Returns who was refused by which rule.
-pub(crate) async fn refusals(call: Call) -> ApiResult {
+pub(crate) async fn refusals(call: ApiCall) -> ApiResult {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (refusals, servers) = call.host.server()?.all.ask(REFUSALS, &query, ANSWER_MAX).await.split();
     let refusals = Refusals::merge(refusals);
@@ -55,7 +55,7 @@ pub(crate) async fn refusals(call: Call) -> ApiResult {
 }
 
 /// Returns who has reached a permissive service without TLS.
-pub(crate) async fn plain_callers(call: Call) -> ApiResult {
+pub(crate) async fn plain_callers(call: ApiCall) -> ApiResult {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (answers, servers) = call.host.server()?.all.ask(PLAIN_CALLERS, &query, ANSWER_MAX).await.split();
     let state = call.host.store.current();
@@ -93,7 +93,7 @@ pub(crate) async fn plain_callers(call: Call) -> ApiResult {
 }
 
 /// The refusals that other datacenters have for the edges from this one.
-async fn elsewhere(call: &Call, query: &RefusalQuery) -> Result<RefusalsAnswer, ApiError> {
+async fn elsewhere(call: &ApiCall, query: &RefusalQuery) -> Result<RefusalsAnswer, ApiError> {
     let mut merged = RefusalsAnswer::default();
     let mut called = call.host.store.current().other_members();
     if called.is_empty() || call.query.has("local") {
@@ -147,7 +147,7 @@ fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refus
 
 /// Streams the requests of a service's proxies. It needs the permission with which a proxy of the service runs, because
 /// paths can contain personal data. The stream ends when the token loses the permission.
-pub(crate) async fn tap(call: Call) -> ApiResult {
+pub(crate) async fn tap(call: ApiCall) -> ApiResult {
     let query = tap_query(&call)?;
     let reader = call.clone();
     let service = query.service.clone();
@@ -192,11 +192,11 @@ fn request_row(row: TappedRequest) -> TappedRow {
     }
 }
 
-fn name(call: &Call, parameter: &str) -> Option<ServiceName> {
+fn name(call: &ApiCall, parameter: &str) -> Option<ServiceName> {
     Some(call.query.text(parameter)).filter(|name| !name.is_empty()).map(ServiceName::from)
 }
 
-fn tap_query(call: &Call) -> Result<TapQuery, ApiError> {
+fn tap_query(call: &ApiCall) -> Result<TapQuery, ApiError> {
     let missing = || ApiError::bad_request("service is missing: expected the service whose proxies are tapped");
     let method = |text: &str| Method::from_bytes(text.as_bytes()).is_ok().then(|| text.to_ascii_uppercase());
     let path = |text: &str| (text.starts_with('/') && !text.contains('?')).then(|| text.to_owned());
@@ -214,7 +214,7 @@ fn tap_query(call: &Call) -> Result<TapQuery, ApiError> {
 
 /// The value of an optional query parameter.
 fn parsed<T>(
-    call: &Call,
+    call: &ApiCall,
     name: &str,
     expected: &str,
     parse: impl Fn(&str) -> Option<T>,

@@ -10,7 +10,7 @@ use weft_state::{Instance, StateView};
 use super::question::{intentions, named, request};
 use super::{provenance, proxies};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::Query;
 use crate::wire::arrival::ArrivalRow;
@@ -20,7 +20,7 @@ use crate::{access, members};
 const GATEWAYS_MAX: usize = 8;
 
 /// Explains a call that has passed the routes of its caller.
-pub(crate) async fn arrival(call: Call) -> ApiResult {
+pub(crate) async fn arrival(call: ApiCall) -> ApiResult {
     let from = named(&call, "from")?;
     let service = named(&call, "to")?;
     call.require_now(&intentions(&service))?;
@@ -32,7 +32,7 @@ pub(crate) async fn arrival(call: Call) -> ApiResult {
 }
 
 /// Asks the datacenter of a call's target, which may be this one.
-pub(super) async fn ask(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<ArrivalRow, String> {
+pub(super) async fn ask(call: &ApiCall, from: &ServiceName, routed: &RoutedCall) -> Result<ArrivalRow, String> {
     let Target { service, subset, port, datacenter, .. } = &routed.target;
     if *datacenter == call.host.mesh.scope().datacenter {
         return here(call, from, routed).await.map_err(|error| error.text);
@@ -50,7 +50,7 @@ pub(super) async fn ask(call: &Call, from: &ServiceName, routed: &RoutedCall) ->
 }
 
 /// Explains a call at its target in this datacenter, and counts the proxies that enforce the target's rules.
-async fn here(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<ArrivalRow, ApiError> {
+async fn here(call: &ApiCall, from: &ServiceName, routed: &RoutedCall) -> Result<ArrivalRow, ApiError> {
     let mesh = &call.host.mesh;
     let target = &routed.target;
 
@@ -79,7 +79,7 @@ async fn here(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<Ar
 }
 
 /// Whether gateways are connected, and none of them has a cluster. The state does not tell, because it depends on their tokens.
-async fn all_lack(call: &Call, gateways: &[Instance], cluster: &str) -> bool {
+async fn all_lack(call: &ApiCall, gateways: &[Instance], cluster: &str) -> bool {
     let Ok(server) = call.host.server() else { return false };
     if gateways.len() > GATEWAYS_MAX {
         return false;

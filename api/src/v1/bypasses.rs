@@ -13,7 +13,7 @@ use weft_state::StateView;
 use super::question::intentions;
 use crate::access::{self, AclFilter};
 use crate::answer::Answer;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::explain::ExplanationRow;
 
 /// The name under which the built-in proxy connects, and its first version that resolves the hosts behind gateways.
@@ -37,7 +37,7 @@ pub(super) struct Coverage {
 
 impl Coverage {
     pub(super) fn of(
-        call: &Call,
+        call: &ApiCall,
         view: &StateView<'_>,
         filter: &AclFilter<'_>,
         question: Question<'_>,
@@ -59,7 +59,7 @@ impl Coverage {
     }
 
     /// Narrows the bypasses that the running proxies of the caller close for its usual calls.
-    async fn ask_proxies(&mut self, call: &Call) {
+    async fn ask_proxies(&mut self, call: &ApiCall) {
         let depends_on_proxy = |bypass: &Bypass| bypass.extent == Extent::WithoutResolvingProxy;
         if self.bypasses.iter().any(depends_on_proxy) && resolves_hosts(call, &self.from).await {
             self.bypasses.retain(|bypass| !depends_on_proxy(bypass));
@@ -72,14 +72,14 @@ impl Coverage {
     }
 
     /// Adds a notice for each bypass that the caller's usual connections may take.
-    pub(super) async fn note(mut self, call: &Call) {
+    pub(super) async fn note(mut self, call: &ApiCall) {
         self.ask_proxies(call).await;
         let usual = self.bypasses.into_iter().filter(|bypass| bypass.extent != Extent::OtherCalls);
         call.notices.extend(usual.take(NAMED_MAX).map(|bypass| Notice::new(BYPASSED, bypass.text)));
     }
 
     /// Answers with the row. A refusal becomes an unknown result if the caller's usual connections may pass.
-    pub(super) async fn answer(mut self, call: &Call, mut row: ExplanationRow) -> Answer {
+    pub(super) async fn answer(mut self, call: &ApiCall, mut row: ExplanationRow) -> Answer {
         self.ask_proxies(call).await;
 
         if let Some(position) = self.bypasses.iter().position(|bypass| bypass.extent != Extent::OtherCalls) {
@@ -102,7 +102,7 @@ impl Coverage {
 }
 
 /// Whether every sidecar of a service is connected, and is a built-in proxy that matches hosts by their resolved addresses.
-async fn resolves_hosts(call: &Call, service: &ServiceName) -> bool {
+async fn resolves_hosts(call: &ApiCall, service: &ServiceName) -> bool {
     let Some(server) = &call.host.server else { return false };
     let query = StreamsQuery { services: Some(BTreeSet::from([service.clone()])), ..StreamsQuery::default() };
     let (_, streams) = server.proxies.streams(query).await;

@@ -17,7 +17,7 @@ use weft_state::{State, StateView};
 
 use super::changes::Wait;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
 use crate::wire::canary::{CanaryRow, EventRow};
@@ -30,7 +30,7 @@ const ATTEMPTS_MAX: usize = 5;
 const SETTLING: Duration = Duration::from_secs(60);
 
 /// Lists the canaries of the services that the token may read.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filter = call.acl_filter(view.state())?;
     let scope = call.scope.with_full_names();
     let listed = view.documents::<Canary>().filter(|canary| scope.lists(view.state(), &canary.name));
@@ -39,7 +39,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns one canary with the figures of its step.
-pub(crate) async fn get(call: Call) -> ApiResult {
+pub(crate) async fn get(call: ApiCall) -> ApiResult {
     authorize(&call, AccessLevel::Read)?;
     let state = call.caught_up().await?;
     let canary = find(&call, &state)?;
@@ -69,7 +69,7 @@ pub(crate) async fn get(call: Call) -> ApiResult {
 }
 
 /// Checks a canary and begins its first step, also if an equal one has ended. A failed check writes nothing.
-pub(crate) async fn start(call: Call) -> ApiResult {
+pub(crate) async fn start(call: ApiCall) -> ApiResult {
     authorize(&call, AccessLevel::Write)?;
 
     // The body is a config entry whose kind and name come from the path.
@@ -110,7 +110,7 @@ pub(crate) async fn start(call: Call) -> ApiResult {
 }
 
 /// Pauses, resumes, promotes or aborts a canary.
-pub(crate) async fn act(call: Call) -> ApiResult {
+pub(crate) async fn act(call: ApiCall) -> ApiResult {
     authorize(&call, AccessLevel::Write)?;
     let action = match call.query.text("action") {
         "pause" => Action::Pause,
@@ -127,7 +127,7 @@ pub(crate) async fn act(call: Call) -> ApiResult {
 }
 
 /// Refuses a write that moves the calls of a service with a canary, if the version that would get the calls cannot serve them.
-pub(crate) async fn check_returns(call: &Call, command: &Command, topics: &[Topic]) -> Result<(), ApiError> {
+pub(crate) async fn check_returns(call: &ApiCall, command: &Command, topics: &[Topic]) -> Result<(), ApiError> {
     let before = call.host.store.current();
     let stored = |state: &'_ State, name: &str| {
         StateView::untracked(state).config_entry(Kind::Canary, name).map(|entry| entry.value)
@@ -154,7 +154,7 @@ pub(crate) async fn check_returns(call: &Call, command: &Command, topics: &[Topi
 /// Makes the change that `decide` wants for the canary that `choose` returns, and answers with the result.
 /// If another write comes first, it decides again on the new state.
 async fn write(
-    call: &Call,
+    call: &ApiCall,
     choose: impl Fn(&State) -> Result<Canary, ApiError>,
     decide: impl Fn(&Situation<'_>) -> Result<Option<Transition>, CanaryError>,
 ) -> ApiResult {
@@ -172,7 +172,7 @@ async fn write(
         let planned = assess(call, &state, &canary, plan).await?.map_err(|error| conflict(error.to_string()))?;
 
         if let Some((ops, note)) = planned
-            && let Reply::Txn(Err(errors)) = (Call { note, ..call.clone() }).propose(Command::Txn(ops)).await?
+            && let Reply::Txn(Err(errors)) = (ApiCall { note, ..call.clone() }).propose(Command::Txn(ops)).await?
         {
             refusal = errors.into_iter().next().map(|error| error.what).unwrap_or_default();
             continue;
@@ -185,7 +185,7 @@ async fn write(
 }
 
 async fn assess<T>(
-    call: &Call,
+    call: &ApiCall,
     state: &State,
     canary: &Canary,
     read: impl FnOnce(&Situation<'_>) -> T,
@@ -196,12 +196,12 @@ async fn assess<T>(
     if canary.phase().is_active() { Ok(read()) } else { prove_for_read(read).await }
 }
 
-fn authorize(call: &Call, wanted: AccessLevel) -> Result<(), ApiError> {
+fn authorize(call: &ApiCall, wanted: AccessLevel) -> Result<(), ApiError> {
     call.require_now(&access::service(call.path_name("Missing service name")?, wanted))?;
     call.require_primary()
 }
 
-fn find<'a>(call: &Call, state: &'a State) -> Result<&'a Canary, ApiError> {
+fn find<'a>(call: &ApiCall, state: &'a State) -> Result<&'a Canary, ApiError> {
     let canary = StateView::untracked(state).document(&call.rest);
     canary.ok_or_else(|| ApiError::not_found(format!("The service {:?} has no canary", call.rest)))
 }

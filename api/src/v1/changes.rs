@@ -12,7 +12,7 @@ use weft_model::acl::{GlobalResource, NamedResource, Permission};
 use weft_model::{Datacenter, GoDuration};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::changes::{ChangeReport, DatacenterReport, OpenRow};
 
@@ -33,7 +33,7 @@ pub(crate) struct Wait {
 
 impl Wait {
     /// The wait that a query parameter asks for; the default one without a value.
-    pub(crate) fn of(call: &Call, parameter: &str) -> Result<Self, ApiError> {
+    pub(crate) fn of(call: &ApiCall, parameter: &str) -> Result<Self, ApiError> {
         let invalid = |text: &str| {
             ApiError::bad_request(format!("Invalid ?{parameter}: expected a duration such as 10s, found {text:?}"))
         };
@@ -51,7 +51,7 @@ impl Wait {
 
 impl ChangeReport {
     /// Waits for the proxies that a change concerns, in all datacenters of the federation.
-    pub(crate) async fn of(call: &Call, change: Change, max_wait: Duration) -> Self {
+    pub(crate) async fn of(call: &ApiCall, change: Change, max_wait: Duration) -> Self {
         let Some(server) = &call.host.server else { return Self::default() };
         let elsewhere =
             server.datacenters.enforcement(change, weft_host::RolloutReader::Token(call.token.clone()), max_wait);
@@ -67,7 +67,7 @@ impl ChangeReport {
     }
 
     /// The report about the proxies of this datacenter.
-    pub(crate) fn new(call: &Call, change: u64, enforcement: Enforcement) -> Self {
+    pub(crate) fn new(call: &ApiCall, change: u64, enforcement: Enforcement) -> Self {
         // The token may have been deleted during the wait.
         let acl_filter = call.acl_filter(&call.host.store.current()).ok();
         let is_operator = acl_filter.as_ref().is_some_and(|acl| acl.allows(&OPERATOR));
@@ -105,7 +105,7 @@ impl ChangeReport {
 }
 
 /// Reports how far a change is enforced. Every token that can write policy may ask.
-pub(crate) async fn get(call: Call) -> ApiResult {
+pub(crate) async fn get(call: ApiCall) -> ApiResult {
     let index = call.rest.parse::<u64>().ok().filter(|index| *index > 0).ok_or_else(|| {
         ApiError::bad_request(format!("Invalid change {:?}: expected the index in X-Weft-Change", call.rest))
     })?;

@@ -2,17 +2,17 @@
 
 use weft_model::{ConfigOp, TxnOp};
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::go_uint;
 
 /// The mark of the entries that the client prunes.
-pub(crate) fn mark(call: &Call) -> Option<&str> {
+pub(crate) fn mark(call: &ApiCall) -> Option<&str> {
     call.query.get("mark").filter(|mark| !mark.is_empty())
 }
 
 /// The operations for `mark-index` and `policy-index`. They follow the operations of the request.
-pub(super) fn of(call: &Call, ops: &[TxnOp]) -> Result<Vec<TxnOp>, ApiError> {
+pub(super) fn of(call: &ApiCall, ops: &[TxnOp]) -> Result<Vec<TxnOp>, ApiError> {
     let mut conditions = Vec::new();
     for (name, is_about_mark) in [("mark-index", true), ("policy-index", false)] {
         let Some(text) = call.query.get(name) else { continue };

@@ -22,7 +22,7 @@ use weft_state::StateView;
 
 use super::api_gateway;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::candidate::Target;
 use crate::error::ApiError;
 use crate::filter::{self, retain};
@@ -38,7 +38,7 @@ pub(crate) const NO_STORED_KEY: &str =
     "failed to parse private key PEM: \"hidden\" stands for the stored key, and this certificate has none";
 
 /// Creates or replaces a config entry. The error lists all faults of the document.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let cas = cas(&call)?;
     let mut document = crate::grants::with_end(&call, call.json(DECODE_FAILED)?)?;
 
@@ -66,7 +66,7 @@ pub(crate) async fn put(call: Call) -> ApiResult {
 
 /// Decodes and validates the document of a config entry. `place` describes where an error is in the request's body.
 pub(super) fn decode(
-    call: &Call,
+    call: &ApiCall,
     document: Value,
     place: impl Fn(&DecodeError) -> String,
 ) -> Result<ConfigEntry, ApiError> {
@@ -121,7 +121,7 @@ pub(super) fn is_stored(state: &weft_state::State, entry: &ConfigEntry) -> bool 
 /// A new `Destination` takes over the calls of all transparent proxies to its addresses, so it needs the permission for
 /// settings of the whole mesh. So do the backends of a resolver, which can lead callers to any address. A grant needs
 /// the permission for its duration.
-pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), ApiError> {
+pub(super) fn check_destination(call: &ApiCall, entry: &ConfigEntry) -> Result<(), ApiError> {
     if let Some(canary) = entry.document() {
         check_versions(call, canary)?;
     }
@@ -143,7 +143,7 @@ pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), 
     Ok(())
 }
 
-fn require_mesh_write(call: &Call) -> Result<(), ApiError> {
+fn require_mesh_write(call: &ApiCall) -> Result<(), ApiError> {
     match Kind::Mesh.permission(MESH_NAME, AccessLevel::Write) {
         Some(need) => call.require_now(&need),
         None => Ok(()),
@@ -230,7 +230,7 @@ fn refuse_legacy(entry: &ConfigEntry) -> Result<(), String> {
 }
 
 /// Lists the config entries of a kind.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.rest.as_str();
     if name.is_empty() || is_enterprise(name) {
         call.bearer(view.state())?;
@@ -262,7 +262,7 @@ fn read_kind(name: &str) -> Result<Kind, ApiError> {
 }
 
 /// An entry as reads return it: with its computed status, and with its private key if the token may see that.
-fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry>) -> Entry {
+fn with_status(call: &ApiCall, view: &StateView<'_>, mut entry: Indexed<ConfigEntry>) -> Entry {
     let status = api_gateway::status(&call.host.mesh, view, &entry.value);
     let kind = entry.value.kind();
     let name = entry.value.name();
@@ -281,7 +281,7 @@ fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry
 }
 
 /// Returns one entry.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let (kind_name, name) = call.path_pair();
     if is_enterprise(kind_name) {
         call.bearer(view.state())?;
@@ -300,7 +300,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Deletes a config entry. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let (kind_name, name) = call.path_pair();
     if !call.rest.contains('/') {
         return Err(ApiError::not_found("Must provide both a kind and name to delete"));
@@ -319,7 +319,7 @@ pub(crate) async fn delete(call: Call) -> ApiResult {
 }
 
 /// Checks the permission to read or write a config entry.
-fn ask(call: &Call, view: &StateView<'_>, kind: Kind, name: &str, wanted: AccessLevel) -> Result<(), ApiError> {
+fn ask(call: &ApiCall, view: &StateView<'_>, kind: Kind, name: &str, wanted: AccessLevel) -> Result<(), ApiError> {
     call.bearer(view.state())?;
     call.mark_authorized();
     kind.permission(name, wanted).map_or(Ok(()), |need| call.require(view.state(), &need))
@@ -329,7 +329,7 @@ pub(super) fn kind(name: &str) -> Result<Kind, String> {
     Kind::parse(name).ok_or_else(|| format!("{}: {name}", weft_model::ErrorCode::UnknownKind))
 }
 
-fn cas(call: &Call) -> Result<Option<u64>, ApiError> {
+fn cas(call: &ApiCall) -> Result<Option<u64>, ApiError> {
     match call.query.text("cas") {
         "" => Ok(None),
         text => go_uint(text).map(Some).map_err(ApiError::failed),
@@ -337,7 +337,7 @@ fn cas(call: &Call) -> Result<Option<u64>, ApiError> {
 }
 
 /// The status of a canary has figures and callers of its versions, so its author must be able to read them.
-fn check_versions(call: &Call, canary: &Canary) -> Result<(), ApiError> {
+fn check_versions(call: &ApiCall, canary: &Canary) -> Result<(), ApiError> {
     let state = call.host.store.current();
     let view = StateView::untracked(&state);
     for service in canary.possible_services() {

@@ -9,13 +9,13 @@ use weft_state::StateView;
 
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::coordinate::{DatacenterRow, NodeCoordinateRows};
 
 /// Lists the coordinates of the servers by datacenter. Those of other datacenters lie at the measured round-trip time
 /// from this server.
-pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn datacenters(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let row = |datacenter: &Datacenter, places| DatacenterRow {
         datacenter: datacenter.clone(),
         area_id: "wan".into(),
@@ -48,7 +48,7 @@ pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the coordinates of all nodes.
-pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn nodes(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let mut places = view.coordinates();
     places.retain(|place| in_segment(call, place));
     let acl_filter = call.acl_filter(view.state())?;
@@ -57,18 +57,18 @@ pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns the coordinate of a node, as a list.
-pub(crate) fn node(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn node(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     call.require(view.state(), &access::node(&call.rest, AccessLevel::Read))?;
     let place = view.coordinate(&call.rest.as_str().into()).filter(|place| in_segment(call, place));
     Ok(place.map_or_else(Answer::missing, |place| Answer::json(NodeCoordinateRows(vec![place]))))
 }
 
-fn in_segment(call: &Call, place: &NodeCoordinate) -> bool {
+fn in_segment(call: &ApiCall, place: &NodeCoordinate) -> bool {
     call.query.get("segment").is_none_or(|segment| segment == place.segment)
 }
 
 /// Updates the coordinate of a node.
-pub(crate) async fn update(call: Call) -> ApiResult {
+pub(crate) async fn update(call: ApiCall) -> ApiResult {
     let place: NodeCoordinate = call.decode()?;
     if !place.coord.is_valid() {
         return Err(ApiError::failed("incompatible coordinate"));

@@ -10,7 +10,7 @@ use weft_model::{Datacenter, GoDuration};
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::datacenters::{JoinTokenAnswer, JoinTokenRequest, Overview, SetAsideRows};
 
@@ -18,18 +18,18 @@ use crate::wire::datacenters::{JoinTokenAnswer, JoinTokenRequest, Overview, SetA
 const TOKEN_TTL: GoDuration = GoDuration(Duration::from_secs(24 * 3600));
 
 /// Describes this datacenter and all others that it knows.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(Overview::new(&call.host, &*call.host.server()?.datacenters, view)))
 }
 
 /// Removes another datacenter from the registry.
-pub(crate) async fn forget(call: Call) -> ApiResult {
+pub(crate) async fn forget(call: ApiCall) -> ApiResult {
     call.propose(FederationOp::Forget(known_name(&call).await?).into()).await?;
     Ok(Answer::json(true))
 }
 
 /// The other datacenter that the path names.
-pub(super) async fn known_name(call: &Call) -> Result<Datacenter, ApiError> {
+pub(super) async fn known_name(call: &ApiCall) -> Result<Datacenter, ApiError> {
     let name = Datacenter::from(call.path_name("Missing datacenter name")?);
     if !StateView::new(&*call.caught_up().await?).datacenters().contains_key(&name) {
         return Err(ApiError::not_found(format!(
@@ -44,7 +44,7 @@ pub(super) fn refused(error: ClusterError) -> ApiError {
 }
 
 /// Creates a join token. Its owner can copy all ACLs and sign certificates, so this needs `acl:write` too.
-pub(crate) async fn token(call: Call) -> ApiResult {
+pub(crate) async fn token(call: ApiCall) -> ApiResult {
     require_acl_write(&call)?;
     call.require_primary()?;
     let JoinTokenRequest { datacenter, ttl } = call.decode()?;
@@ -56,7 +56,7 @@ pub(crate) async fn token(call: Call) -> ApiResult {
 }
 
 /// Makes this datacenter a secondary. The primary's ACLs replace its own, so this needs `acl:write` too.
-pub(crate) async fn join(call: Call) -> ApiResult {
+pub(crate) async fn join(call: ApiCall) -> ApiResult {
     require_acl_write(&call)?;
     let before = call.host.store.current();
     call.host.server()?.datacenters.become_secondary().await.map_err(refused)?;
@@ -70,26 +70,26 @@ pub(crate) async fn join(call: Call) -> ApiResult {
 }
 
 /// Answers as [`join`] would, and changes nothing.
-pub(crate) async fn check_join(call: Call) -> ApiResult {
+pub(crate) async fn check_join(call: ApiCall) -> ApiResult {
     require_acl_write(&call)?;
     call.host.server()?.datacenters.check_join().await.map_err(refused)?;
     Ok(Answer::json(true))
 }
 
 /// Makes this datacenter the primary. It then owns the ACLs of all datacenters, so this needs `acl:write` too.
-pub(crate) async fn promote(call: Call) -> ApiResult {
+pub(crate) async fn promote(call: ApiCall) -> ApiResult {
     require_acl_write(&call)?;
     call.host.server()?.datacenters.promote(call.flag("force")?).await.map_err(refused)?;
     Ok(Answer::json(true))
 }
 
 /// Lists the rows of this datacenter that the first copy from a primary has replaced or removed.
-pub(crate) fn set_aside(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn set_aside(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(SetAsideRows::new(view.set_aside(), super::revived::rows(view.state()))))
 }
 
 /// Removes the rows that were set aside.
-pub(crate) async fn drop_set_aside(call: Call) -> ApiResult {
+pub(crate) async fn drop_set_aside(call: ApiCall) -> ApiResult {
     call.propose(FederationOp::DropSetAside.into()).await?;
     Ok(Answer::json(true))
 }
@@ -101,6 +101,6 @@ pub(super) fn token_ttl(ttl: &str, default: GoDuration) -> Result<Duration, ApiE
     valid.ok_or_else(|| ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")))
 }
 
-fn require_acl_write(call: &Call) -> Result<(), ApiError> {
+fn require_acl_write(call: &ApiCall) -> Result<(), ApiError> {
     call.require_now(&Permission::Global(GlobalResource::Acl, AccessLevel::Write))
 }

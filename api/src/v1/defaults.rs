@@ -6,12 +6,12 @@ use weft_policy::defaults;
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::defaults::{Defaults, SettingRow};
 
 /// Lists every row of the table of settings.
 #[expect(clippy::disallowed_methods, reason = "shows the release")]
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let state = view.state();
     let own = &call.host.mesh.scope().datacenter;
 
@@ -31,7 +31,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// What the state and the configuration of this server have for a setting.
-pub(super) fn inputs(call: &Call, view: &StateView<'_>, row: &dyn Row) -> Inputs {
+pub(super) fn inputs(call: &ApiCall, view: &StateView<'_>, row: &dyn Row) -> Inputs {
     let mut inputs = view.inputs(row);
     if row.about().scope == Scope::Field(Field::EnterpriseCompatibility) && call.host.agent.is_enterprise {
         inputs.add(Source::Field, true.into());

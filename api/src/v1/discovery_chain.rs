@@ -11,7 +11,7 @@ use weft_state::StateView;
 
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::go_types;
 
@@ -29,17 +29,17 @@ struct Customization {
 const KNOWN: [&str; 3] = ["OverrideConnectTimeout", "OverrideProtocol", "OverrideMeshGateway"];
 
 /// Returns the discovery chain of a service. A service without config entries has a default chain.
-pub(crate) fn chain(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn chain(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     compiled(call, view, Overrides::default())
 }
 
 /// Returns the discovery chain with an upstream's overrides applied.
-pub(crate) fn customized(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn customized(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let overrides = overrides(call)?;
     compiled(call, view, overrides)
 }
 
-fn compiled(call: &Call, view: &StateView<'_>, overrides: Overrides) -> ApiResult {
+fn compiled(call: &ApiCall, view: &StateView<'_>, overrides: Overrides) -> ApiResult {
     let name = call.path_name("Bad request: Missing chain name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let datacenter = match call.query.text("compile-dc") {
@@ -63,7 +63,7 @@ fn compiled(call: &Call, view: &StateView<'_>, overrides: Overrides) -> ApiResul
     Ok(Answer::json(shown))
 }
 
-fn overrides(call: &Call) -> Result<Overrides, ApiError> {
+fn overrides(call: &ApiCall) -> Result<Overrides, ApiError> {
     let mut document = call.json(DECODE_FAILED)?;
     if let Some(fields) = document.as_object_mut() {
         fields.retain(|name, _| KNOWN.iter().any(|known| known.eq_ignore_ascii_case(name)));

@@ -22,7 +22,7 @@ use weft_state::StateView;
 
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::members;
 use crate::query::Query;
@@ -44,7 +44,7 @@ struct PointRow {
 }
 
 /// Returns the sums of each edge and of each service in a window.
-pub(crate) async fn summary(call: Call) -> ApiResult {
+pub(crate) async fn summary(call: ApiCall) -> ApiResult {
     let query = with_incoming(&call, query(&call, WINDOW_USUAL)?).await;
     let summary = call.host.server()?.edges.summary(query.clone()).await;
 
@@ -90,7 +90,7 @@ fn remote(RemoteService { name, datacenter, peer, figures }: RemoteService) -> R
 }
 
 /// Returns the sum of the selected edges for each step of a window.
-pub(crate) async fn history(call: Call) -> ApiResult {
+pub(crate) async fn history(call: ApiCall) -> ApiResult {
     let query = with_incoming(&call, of_subset(&call, query(&call, WINDOW_MAX)?)?).await;
     let history = call.host.server()?.edges.history(query).await;
     let row = |EdgePoint { time, figures }| PointRow { time: rfc3339(time), gap: figures.is_none(), figures };
@@ -103,7 +103,7 @@ pub(crate) async fn history(call: Call) -> ApiResult {
 }
 
 /// Returns the counts of the edges to another datacenter.
-pub(crate) async fn outgoing(call: Call) -> ApiResult {
+pub(crate) async fn outgoing(call: ApiCall) -> ApiResult {
     let query = of_subset(&call, query(&call, WINDOW_USUAL)?)?;
     let to = Datacenter::parse(call.query.text("to-dc"));
     let to = to.map_err(|fault| ApiError::bad_request(format!("to-dc is invalid: {fault}")))?;
@@ -111,7 +111,7 @@ pub(crate) async fn outgoing(call: Call) -> ApiResult {
 }
 
 /// Adds the parameter `subset`, which older servers would ignore.
-fn of_subset(call: &Call, query: EdgeQuery) -> Result<EdgeQuery, ApiError> {
+fn of_subset(call: &ApiCall, query: EdgeQuery) -> Result<EdgeQuery, ApiError> {
     let subset = Some(call.query.text("subset")).filter(|name| !name.is_empty()).map(str::to_owned);
     if subset.is_some() && call.host.store.current().level() < CANARIES {
         return Err(call.too_early("figures by subset", CANARIES));
@@ -120,7 +120,7 @@ fn of_subset(call: &Call, query: EdgeQuery) -> Result<EdgeQuery, ApiError> {
 }
 
 /// Adds the calls that the other datacenters have made to this one.
-async fn with_incoming(call: &Call, mut query: EdgeQuery) -> EdgeQuery {
+async fn with_incoming(call: &ApiCall, mut query: EdgeQuery) -> EdgeQuery {
     let gateways = StateView::new(&call.host.store.current()).instances_of(ServiceKind::MeshGateway);
     query.incoming.mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect();
     if !call.query.has("local") {
@@ -143,7 +143,7 @@ pub(super) fn parameters(query: &EdgeQuery) -> Query {
 }
 
 /// Parses the parameters that select edges. `usual` is the default window.
-pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
+pub(super) fn query(call: &ApiCall, usual: Duration) -> Result<EdgeQuery, ApiError> {
     let name = |parameter| Some(call.query.text(parameter)).filter(|name| !name.is_empty()).map(ServiceName::from);
     let service = name("service");
     let from = name("from");

@@ -12,12 +12,12 @@ use weft_state::StateView;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult, INDEX};
 use crate::blocking;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::event::{EventRow, EventRows};
 
 /// Fires a user event.
-pub(crate) async fn fire(call: Call) -> ApiResult {
+pub(crate) async fn fire(call: ApiCall) -> ApiResult {
     let event = UserEvent {
         id: Uuid::new_v4(),
         name: call.path_name("Missing name")?.to_owned(),
@@ -53,7 +53,7 @@ fn validate(event: &UserEvent) -> Result<(), String> {
 
 /// Lists the events for this agent, oldest first. The index is derived from the newest event's ID, so it is not
 /// ordered: a blocking query waits for a different index, not for a greater one.
-pub(crate) async fn list(call: Call) -> ApiResult {
+pub(crate) async fn list(call: ApiCall) -> ApiResult {
     let asked = call.options.index;
     let evaluate = |view: &StateView<'_>| Ok(concerning(&call, view, &call.acl_filter(view.state())?));
     let events = if asked == 0 {
@@ -70,7 +70,7 @@ fn index(events: &[UserEvent]) -> u64 {
     events.last().map_or(1, |newest| newest.index().max(1))
 }
 
-fn concerning(call: &Call, view: &StateView<'_>, acl_filter: &AclFilter<'_>) -> Vec<UserEvent> {
+fn concerning(call: &ApiCall, view: &StateView<'_>, acl_filter: &AclFilter<'_>) -> Vec<UserEvent> {
     let mut events = view.events();
     acl_filter.retain(&mut events, |event| access::of(NamedResource::Event, &event.name, AccessLevel::Read));
     let name = call.query.text("name");
@@ -78,7 +78,7 @@ fn concerning(call: &Call, view: &StateView<'_>, acl_filter: &AclFilter<'_>) -> 
     events
 }
 
-fn concerns(call: &Call, view: &StateView<'_>, event: &UserEvent) -> bool {
+fn concerns(call: &ApiCall, view: &StateView<'_>, event: &UserEvent) -> bool {
     // The event's regular expressions were validated before the event was stored.
     let fits = |filter: &str, text: &str| regexp::compile(filter).is_ok_and(|filter| filter.is_match(text));
     let node = event.node_filter.is_empty() || fits(&event.node_filter, call.own_node().as_str());

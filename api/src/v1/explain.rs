@@ -20,7 +20,7 @@ use super::bypasses::Coverage;
 use super::question::{intentions, invalid, named, request};
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::{arrival, provenance, revisions};
 use crate::wire::arrival::ArrivalRow;
@@ -42,7 +42,7 @@ pub(super) struct Asked {
 }
 
 /// Explains one HTTP request, or without one all calls from one service to another.
-pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn explain(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let asked = Asked::read(call, view)?;
     call.require(view.state(), &intentions(&asked.to))?;
     let explanation = answer(&call.host.mesh, view, asked.question(call));
@@ -105,7 +105,7 @@ fn enforcing_service(explanation: &Explanation) -> Option<&ServiceName> {
 }
 
 /// Adds a notice for each local target whose instances all lack the called port.
-fn note_unknown_ports(call: &Call, view: &StateView<'_>, reader: &Reader<'_>, explanation: &Explanation) {
+fn note_unknown_ports(call: &ApiCall, view: &StateView<'_>, reader: &Reader<'_>, explanation: &Explanation) {
     for target in explanation.legs().map(|leg| &leg.call.target) {
         let Target { service, port, .. } = target;
         if !reader.acl.allows(&access::service(service, AccessLevel::Read)) {
@@ -125,7 +125,7 @@ fn note_unknown_ports(call: &Call, view: &StateView<'_>, reader: &Reader<'_>, ex
 
 /// The explanation with what other datacenters have told, and whether the token may not read its routes.
 pub(super) async fn followed(
-    call: &Call,
+    call: &ApiCall,
     mesh: &Mesh,
     state: &State,
     asked: &Asked,
@@ -162,7 +162,7 @@ fn open_calls(explanation: &Explanation) -> Vec<RoutedCall> {
     open
 }
 
-async fn ask_targets(call: &Call, from: &ServiceName, open: Vec<RoutedCall>) -> Box<Reported> {
+async fn ask_targets(call: &ApiCall, from: &ServiceName, open: Vec<RoutedCall>) -> Box<Reported> {
     let answers = join_all(open.iter().take(ARRIVALS_MAX).map(|routed| arrival::ask(call, from, routed))).await;
     let too_many = Err(format!("the routes have more than {ARRIVALS_MAX} targets: explain one request"));
     open.into_iter().zip(answers.into_iter().chain(std::iter::repeat(too_many))).collect()
@@ -170,7 +170,7 @@ async fn ask_targets(call: &Call, from: &ServiceName, open: Vec<RoutedCall>) -> 
 
 /// The JSON of an explanation, with the revisions behind its decision.
 fn described(
-    call: &Call,
+    call: &ApiCall,
     view: &StateView<'_>,
     reader: &Reader<'_>,
     question: Question<'_>,
@@ -220,7 +220,7 @@ fn mark_rules_of_peer(row: &mut ExplanationRow, view: &StateView<'_>, peer: &str
 /// Adds the revisions that wrote the deciding rule and routed the call to it, and the decision before the later of them.
 fn add_history(
     row: &mut ExplanationRow,
-    call: &Call,
+    call: &ApiCall,
     state: &State,
     reader: &Reader<'_>,
     question: Question<'_>,
@@ -261,7 +261,7 @@ fn hides_routes(reader: &Reader<'_>, view: &StateView<'_>, from: &ServiceName) -
 }
 
 impl Asked {
-    pub(super) fn read(call: &Call, view: &StateView<'_>) -> Result<Self, ApiError> {
+    pub(super) fn read(call: &ApiCall, view: &StateView<'_>) -> Result<Self, ApiError> {
         let (peer, from) = with_peer(call, view, "from")?;
         let (to_peer, to) = with_peer(call, view, "to")?;
         let place = match (to_peer, call.query.text("to-dc")) {
@@ -280,7 +280,7 @@ impl Asked {
         Ok(Self { from, peer: peer.to_owned(), to, place, request: request(call)? })
     }
 
-    pub(super) fn question<'a>(&'a self, call: &'a Call) -> Question<'a> {
+    pub(super) fn question<'a>(&'a self, call: &'a ApiCall) -> Question<'a> {
         let port = call.query.get("port");
         let request = self.request.as_ref();
         let place = self.place.as_ref();
@@ -296,7 +296,7 @@ impl Asked {
 }
 
 /// The peer and the name of a service. That of a peer is `PEER/SERVICE`, as in the header `x-weft-rule`.
-fn with_peer<'a>(call: &'a Call, view: &StateView<'_>, parameter: &str) -> Result<(&'a str, ServiceName), ApiError> {
+fn with_peer<'a>(call: &'a ApiCall, view: &StateView<'_>, parameter: &str) -> Result<(&'a str, ServiceName), ApiError> {
     let text = call.query.text(parameter);
     match text.split_once('/').filter(|(_, name)| !name.is_empty() && !name.contains('*')) {
         Some((peer, name)) if view.peering(peer).is_some() => Ok((peer, namespace::qualify("", name).into())),
@@ -316,7 +316,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(call: &'a Call, state: &State) -> Result<Self, ApiError> {
+    fn new(call: &'a ApiCall, state: &State) -> Result<Self, ApiError> {
         Ok(Self {
             acl: call.acl_filter(state)?,
             imported_acl: call.acl_filter(state)?.for_imported(true),

@@ -8,10 +8,10 @@ use weft_model::names::namespace;
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 
 /// Lists the services that peers export to this cluster, sorted by service and peer.
-pub(crate) fn imported(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn imported(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let peers = view.peers();
     let all = peers.iter().flat_map(|(name, peer)| peer.services.keys().map(move |service| (service, name)));
     let rows = all.collect::<BTreeSet<_>>().into_iter();
@@ -19,7 +19,7 @@ pub(crate) fn imported(_: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the exported services with their consumers. `*` expands to all services.
-pub(crate) fn list(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let mut peers = BTreeMap::<String, BTreeSet<String>>::new();
     for entry in view.config_entries(Kind::ExportedServices) {
         let Some(entry) = entry.value.document::<ExportedServices>() else { continue };

@@ -8,13 +8,13 @@ use weft_model::replication::{Listing, Origin};
 use weft_state::{Instance, StateView};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::consistency::CONFIRMED;
 use crate::wire::QueryMeta;
 use crate::wire::federation::{FederationState, Gateways, WholeState};
 
 /// Lists all datacenters.
-pub(crate) fn states(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn states(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let all = all_gateways(call, view);
     let index = view.reads().index;
     let state = |(datacenter, gateways)| FederationState::new(datacenter, Gateways(gateways), index);
@@ -22,7 +22,7 @@ pub(crate) fn states(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns one datacenter.
-pub(crate) fn state(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn state(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Bad request: Missing datacenter name")?;
     let Some((datacenter, gateways)) = all_gateways(call, view).remove_entry(name) else {
         return Ok(Answer::missing());
@@ -33,7 +33,7 @@ pub(crate) fn state(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the mesh gateways that the token may read, by datacenter. A datacenter without any is omitted.
-pub(crate) fn gateways(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn gateways(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let acl_filter = call.acl_filter(view.state())?;
     let readable = all_gateways(call, view).into_iter().filter_map(|(datacenter, mut gateways)| {
         acl_filter.instances(&mut gateways);
@@ -43,7 +43,7 @@ pub(crate) fn gateways(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// The mesh gateways of this datacenter and of the others in its federation.
-fn all_gateways(call: &Call, view: &StateView<'_>) -> BTreeMap<Datacenter, Vec<Instance>> {
+fn all_gateways(call: &ApiCall, view: &StateView<'_>) -> BTreeMap<Datacenter, Vec<Instance>> {
     let own = (call.host.agent.node.datacenter.clone(), view.instances_of(ServiceKind::MeshGateway));
     let others = view.datacenters();
     let members = others.values().filter(|other| other.is_member()).map(|other| {

@@ -11,7 +11,7 @@ use weft_state::{Instance, StateView};
 use super::catalog::imported::Catalog;
 use super::select::{node_fits, sort_near, tags_fit};
 use crate::answer::ApiResult;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::filter::{CHECK, HEALTH_ROW, retain};
 use crate::wire::check::{CheckRows, check_value};
 use crate::wire::health::{HealthRows, health_value};
@@ -22,7 +22,7 @@ pub(super) fn worst(checks: &[Indexed<Check>]) -> CheckStatus {
 }
 
 /// Lists all checks of a node.
-pub(crate) fn node(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn node(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Missing node name")?;
     let mut checks = Catalog::of(call, view).node_checks(&name.into());
     checks.retain(|check| call.scope.lists_check(view.state(), &check.value));
@@ -30,7 +30,7 @@ pub(crate) fn node(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the checks of a service's instances, without the checks of their nodes.
-pub(crate) fn checks(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn checks(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     let mut checks = Vec::new();
     for instance in Catalog::of(call, view).instances(&name) {
@@ -42,7 +42,7 @@ pub(crate) fn checks(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists all checks with a given status.
-pub(crate) fn state(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn state(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let wanted = call.path_name("Missing check state")?;
     let any = wanted == "any";
     let status = CheckStatus::parse(wanted);
@@ -59,19 +59,19 @@ pub(crate) fn state(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the instances of a service.
-pub(crate) fn service(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn service(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     instances_answer(call, view, Catalog::of(call, view).instances(&name))
 }
 
 /// Lists the mesh endpoints of a service.
-pub(crate) fn connect(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn connect(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     instances_answer(call, view, Catalog::of(call, view).connect_instances(&name))
 }
 
 /// Lists the ingress gateways that expose a service.
-pub(crate) fn ingress(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn ingress(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     let mut instances = Vec::new();
     for gateway in view.ingress_gateways_to(&name) {
@@ -88,7 +88,7 @@ pub(crate) fn ingress(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Answers with the instances that the token may read and that the query selects, sorted by `near`.
-fn instances_answer(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) -> ApiResult {
+fn instances_answer(call: &ApiCall, view: &StateView<'_>, mut instances: Vec<Instance>) -> ApiResult {
     let passing_only = call.flag("passing")?;
     let filter = call.filter(&HEALTH_ROW)?;
     let catalog = Catalog::of(call, view);
@@ -110,7 +110,7 @@ fn all_passing(instance: &Instance) -> bool {
     instance.checks.iter().all(|check| check.value.status == CheckStatus::Passing)
 }
 
-fn checks_answer(call: &Call, view: &StateView<'_>, mut checks: Vec<Indexed<Check>>) -> ApiResult {
+fn checks_answer(call: &ApiCall, view: &StateView<'_>, mut checks: Vec<Indexed<Check>>) -> ApiResult {
     let catalog = Catalog::of(call, view);
     catalog.acl_filter()?.checks(&mut checks);
     retain(call.filter(&CHECK)?.as_ref(), &mut checks, check_value);

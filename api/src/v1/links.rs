@@ -17,7 +17,7 @@ use weft_state::{Instance, StateView};
 
 use super::health::worst;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::members::ask_all;
 use crate::wire::datacenters::Overview;
 use crate::wire::links::{DatacenterRow, GatewayRow, Links, PeerRow, TrustRow};
@@ -41,7 +41,7 @@ struct Root {
 }
 
 /// Describes this datacenter, the others and its peers.
-pub(crate) async fn links(call: Call) -> ApiResult {
+pub(crate) async fn links(call: ApiCall) -> ApiResult {
     let server = call.host.server()?;
     let (mut overviews, mut roots, streams) = futures::join!(
         ask_all::<Overview>(&call, "/v1/weft/datacenters?stale"),

@@ -15,7 +15,7 @@ use weft_state::wire::service::ServiceTokensAnswer;
 use weft_state::{StateView, secret_hash};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::connect::revocation;
 use crate::wire::datacenters::JoinTokenAnswer;
@@ -32,7 +32,7 @@ const NAME_MAX: usize = 200;
 const GATEWAYS: [ServiceKind; 4] =
     [ServiceKind::MeshGateway, ServiceKind::ApiGateway, ServiceKind::IngressGateway, ServiceKind::TerminatingGateway];
 
-pub(crate) fn list(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let row = |node: &NodeName, services: &MachineServices| MachineRow {
         node: node.to_string(),
         services: services.keys().cloned().collect(),
@@ -51,7 +51,7 @@ pub(crate) fn list(_: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Creates a join token.
-pub(crate) async fn token(call: Call) -> ApiResult {
+pub(crate) async fn token(call: ApiCall) -> ApiResult {
     let request: MachineTokenRequest = call.decode()?;
     check_name("Node", &request.node)?;
     let node = NodeName::from(request.node.as_str());
@@ -81,7 +81,7 @@ pub(crate) async fn token(call: Call) -> ApiResult {
 }
 
 /// Revokes a machine's credentials and its unused join token.
-pub(crate) async fn remove(call: Call) -> ApiResult {
+pub(crate) async fn remove(call: ApiCall) -> ApiResult {
     let node = NodeName::from(call.path_name("Missing node name")?);
     let state = call.caught_up().await?;
     let has_joined = StateView::new(&state).machines().contains_key(&node);
@@ -114,7 +114,7 @@ pub(crate) fn tokens(state: &weft_state::State, node: &NodeName) -> std::collect
     BTreeSet::from_iter(present.chain(former).copied())
 }
 
-pub(crate) fn token_directory(call: &Call, _: &StateView<'_>) -> ApiResult {
+pub(crate) fn token_directory(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
     let directory = call.host.agent.service_token_dir.as_ref().map(|dir| dir.display().to_string());
     Ok(Answer::json(ServiceTokensAnswer { directory }))
 }

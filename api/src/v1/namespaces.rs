@@ -11,12 +11,12 @@ use weft_state::StateView;
 
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::defaults;
 
 /// Lists `default`, and the namespaces in which the token may read something.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let state = view.state();
     let acl_filter = call.acl_filter(view.state())?;
     // Clients tell Consul's editions apart by this status, so an upgrade must not change it.

@@ -9,7 +9,7 @@ use weft_state::StateView;
 
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -31,7 +31,7 @@ struct NodeRow {
 }
 
 /// Lists the nodes. The numbers count only what the token may read.
-pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn nodes(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let acl_filter = call.acl_filter(view.state())?;
     let mut nodes = view.nodes();
     acl_filter.retain(&mut nodes, |node| access::node(&node.value.name, Read));

@@ -13,7 +13,7 @@ use weft_state::StateView;
 use super::edges;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::access_logs::{OutsideAnswer, OutsideRow};
 
@@ -21,7 +21,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 const WINDOW_USUAL: Duration = Duration::from_secs(3600);
 
 /// Returns the hosts that services have called, or with `host` the row that a connection to it would get.
-pub(crate) async fn list(call: Call) -> ApiResult {
+pub(crate) async fn list(call: ApiCall) -> ApiResult {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (answers, servers) = call.host.server()?.all.ask(OUTSIDE_CALLS, &query, ANSWER_MAX).await.split();
     if let Some(host) = call.query.get("host") {
@@ -53,7 +53,7 @@ pub(crate) async fn list(call: Call) -> ApiResult {
 }
 
 /// Answers what would happen to a connection from a service to `host`, which is `NAME:PORT` or `ADDRESS:PORT`.
-fn about_host(call: &Call, from: ServiceName, host: &str, answers: &[OutsideCalls]) -> ApiResult {
+fn about_host(call: &ApiCall, from: ServiceName, host: &str, answers: &[OutsideCalls]) -> ApiResult {
     let asked = asked(from, host).ok_or_else(|| {
         ApiError::bad_request(format!("host {host:?} is invalid: expected a name or an IP address, and a port"))
     })?;
@@ -86,7 +86,7 @@ fn asked(from: ServiceName, text: &str) -> Option<OutsideCall> {
 
 /// The row of each called host: whether the current rules allow the connection, and which rule decides.
 fn rows(
-    call: &Call,
+    call: &ApiCall,
     view: &StateView<'_>,
     filter: &AclFilter<'_>,
     answers: &[OutsideCalls],

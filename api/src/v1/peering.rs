@@ -12,14 +12,14 @@ use weft_model::{Faults, config_entry};
 use weft_state::{StateView, secret_hash};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::peering::{EstablishRequest, PeeringTokenAnswer, PeeringTokenRequest, StoredPeering};
 
 const NO_NAME: &str = "Must specify a name to fetch.";
 
 /// Generates a token, and creates its peering if that does not exist. An unused token of the peering becomes invalid.
-pub(crate) async fn token(call: Call) -> ApiResult {
+pub(crate) async fn token(call: ApiCall) -> ApiResult {
     let PeeringTokenRequest { peer_name: name, partition, meta, server_external_addresses: addresses } = decode(&call)?;
     if name.is_empty() {
         return Err(ApiError::bad_request("PeerName is required in the payload when generating a new peering token."));
@@ -39,7 +39,7 @@ pub(crate) async fn token(call: Call) -> ApiResult {
 }
 
 /// Presents a token to the cluster that has generated it. The peering is stored only if that cluster accepts.
-pub(crate) async fn establish(call: Call) -> ApiResult {
+pub(crate) async fn establish(call: ApiCall) -> ApiResult {
     let EstablishRequest { peer_name: name, partition, meta, peering_token: token } = decode(&call)?;
     for (field, is_missing) in [("PeerName", name.is_empty()), ("PeeringToken", token.is_empty())] {
         if is_missing {
@@ -59,7 +59,7 @@ pub(crate) async fn establish(call: Call) -> ApiResult {
 }
 
 /// Returns a peering. A blocking query waits for a change of the stored peering, not for one of its stream.
-pub(crate) fn read(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn read(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     require_enabled(call)?;
     let name = call.path_name(NO_NAME)?;
     let Some(peering) = view.peering(&name.to_ascii_lowercase()) else {
@@ -73,7 +73,7 @@ pub(crate) fn read(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists all peerings.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     require_enabled(call)?;
     let stored: Vec<_> = view.peerings().into_iter().map(|peering| StoredPeering::new(view, peering)).collect();
     if stored.is_empty() {
@@ -88,14 +88,14 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Deletes a peering. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     require_enabled(&call)?;
     let name = call.path_name(NO_NAME)?.to_ascii_lowercase();
     call.propose(PeeringOp::Delete(name).into()).await?;
     Ok(Answer::empty())
 }
 
-fn require_enabled(call: &Call) -> Result<(), ApiError> {
+fn require_enabled(call: &ApiCall) -> Result<(), ApiError> {
     if call.host.server()?.peerings.is_enabled() {
         Ok(())
     } else {
@@ -103,7 +103,7 @@ fn require_enabled(call: &Call) -> Result<(), ApiError> {
     }
 }
 
-fn decode<T: DeserializeOwned>(call: &Call) -> Result<T, ApiError> {
+fn decode<T: DeserializeOwned>(call: &ApiCall) -> Result<T, ApiError> {
     require_enabled(call)?;
     if call.body.is_empty() {
         return Err(ApiError::bad_request("The peering arguments must be provided in the body"));

@@ -17,7 +17,7 @@ use weft_state::{State, StateView};
 
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
 use crate::v1::{conditions, overwritten, revisions};
@@ -29,7 +29,7 @@ use crate::wire::revision::{ChangeRow, RevisionRow, SubjectRow};
 const ACCESS_MAX: usize = 200;
 
 /// Answers with the plan for the change from a state to its candidate. The token has the permissions for the write.
-pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> ApiResult {
+pub(super) async fn answer(call: &ApiCall, before: Arc<State>, after: State) -> ApiResult {
     let index = before.index();
     let differences = after.differences(&before);
     let candidate = Arc::new(after.clone());
@@ -75,7 +75,7 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Api
 }
 
 /// Adds the notices that the write would get about its own entries.
-fn note_written(call: &Call, after: &State, differences: &[Difference], allows: &dyn Fn(&Permission) -> bool) {
+fn note_written(call: &ApiCall, after: &State, differences: &[Difference], allows: &dyn Fn(&Permission) -> bool) {
     // The shared cache must not get values of a candidate state.
     let mesh = Mesh::new(call.host.mesh.scope().clone());
     let view = StateView::untracked(after);
@@ -154,7 +154,7 @@ fn without_hidden_gateway(row: AccessRow, states: [&State; 2], allows: &dyn Fn(&
 
 /// Adds a notice for each service of these assertions that is not registered.
 pub(super) fn note_unknown_names<'a>(
-    call: &Call,
+    call: &ApiCall,
     state: &State,
     assertions: impl Iterator<Item = &'a Calls>,
 ) -> Result<(), ApiError> {

@@ -13,7 +13,7 @@ use weft_policy::prove::{Proof, prove_with_gaps, statement};
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::candidate;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
@@ -35,14 +35,14 @@ struct Question {
 }
 
 /// Proves the assertion in the query, or without one those of all invariants.
-pub(crate) async fn run(call: Call) -> ApiResult {
+pub(crate) async fn run(call: ApiCall) -> ApiResult {
     Freshness::reach(&*call.host.cluster, &call.options).await?;
     let state = call.host.store.current();
     answer(call, state, None).await
 }
 
 /// Like [`run`], in the state after the config entries of the body.
-pub(crate) async fn with_entries(call: Call) -> ApiResult {
+pub(crate) async fn with_entries(call: ApiCall) -> ApiResult {
     call.require_primary()?;
     call.require_now(&super::lint::ANY_SERVICE)?;
     let before = call.caught_up().await?;
@@ -74,7 +74,7 @@ pub(crate) fn offline(state: &State, default: DefaultPolicy, query: &Query) -> R
 }
 
 /// `base` is the index of the stored state, if `state` is a candidate.
-async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> ApiResult {
+async fn answer(call: ApiCall, state: Arc<State>, base: Option<u64>) -> ApiResult {
     let default = call.host.mesh.scope().default_policy;
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
     let (questions, hidden) = if is_asked { asked(&call, &state)? } else { stored(&call, &state)? };
@@ -97,7 +97,7 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> ApiResult {
 }
 
 /// The assertions of the invariants, and rows that stand for those about intentions that the token may not read.
-fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
+fn stored(call: &ApiCall, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
     let view = StateView::new(state);
     let acl_filter = call.acl_filter(state)?;
 
@@ -135,7 +135,7 @@ fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), 
     Ok((questions, hidden))
 }
 
-fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
+fn asked(call: &ApiCall, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
     let (mode, calls) = assertion(&call.query)?;
     let assertion = Assertion { mode, calls: &calls, except_grants: false };
     call.require(state, &Permission::Intention(calls.to.to_string(), AccessLevel::Read))?;

@@ -23,7 +23,7 @@ use weft_state::{State, StateView};
 use super::health::worst;
 use super::stream;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::agent::ReportInterval;
 use crate::{access, options};
@@ -31,7 +31,7 @@ use crate::{access, options};
 const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, AccessLevel::Read);
 
 /// Lists the xDS streams of this server, or with `all` the registered proxies with their state on any server.
-pub(crate) async fn proxies(call: Call) -> ApiResult {
+pub(crate) async fn proxies(call: ApiCall) -> ApiResult {
     if !call.query.has("all") {
         call.require_now(&OPERATOR)?;
         return Ok(Answer::json(call.host.server()?.proxies.proxies()));
@@ -49,7 +49,7 @@ pub(crate) async fn proxies(call: Call) -> ApiResult {
 }
 
 /// The registered proxies, and whether they enforce the change with the index of the query; 0 is the newest one.
-pub(super) async fn all(call: &Call, state: Arc<State>, query: StreamsQuery) -> Result<AllProxies, ApiError> {
+pub(super) async fn all(call: &ApiCall, state: Arc<State>, query: StreamsQuery) -> Result<AllProxies, ApiError> {
     let revision = match query.index {
         0 => stream::configuration().map(|topic| state.touched_at(&topic)).max().unwrap_or_default(),
         index => index,
@@ -72,13 +72,13 @@ pub(super) async fn all(call: &Call, state: Arc<State>, query: StreamsQuery) -> 
 }
 
 /// The interval of reports for an Envoy that starts now without one of its own.
-pub(crate) fn report_interval(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn report_interval(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(ReportInterval { interval_ms: weft_mesh::report_interval::chosen(view) }))
 }
 
 /// The sidecars and gateways in the catalog, as if none had a stream.
 fn registered(
-    call: &Call,
+    call: &ApiCall,
     view: &StateView<'_>,
     services: Option<&BTreeSet<ServiceName>>,
 ) -> Result<Vec<ProxyRow>, ApiError> {
@@ -127,14 +127,18 @@ const RESOURCES_WAIT: Duration = Duration::from_secs(3);
 
 /// Lists the xDS resources of a proxy. They name other services, so the token needs `operator:read`, or the permission
 /// with which it could open the proxy's stream. The bodies need the latter.
-pub(crate) async fn resources(call: Call) -> ApiResult {
+pub(crate) async fn resources(call: ApiCall) -> ApiResult {
     let (node, id) = call.path_pair();
     let proxy = ProxyId { node: node.into(), id: id.into() };
     let full = call.query.has("full");
     resources_of(&call, &proxy, full).await.map(Answer::json)
 }
 
-pub(super) async fn resources_of(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<Value>, ApiError> {
+pub(super) async fn resources_of(
+    call: &ApiCall,
+    proxy: &ProxyId,
+    full: bool,
+) -> Result<ProxyResources<Value>, ApiError> {
     let mut upstreams = upstreams(call, proxy, full)?;
     let query = ResourcesQuery { node: proxy.node.to_string(), id: proxy.id.to_string(), bodies: full };
     let (resources, servers) = sent(&call.host.server()?.all, query).await;
@@ -157,7 +161,7 @@ fn name_grpc_listeners(upstreams: &mut [UpstreamRow], resources: &[Value]) {
 }
 
 /// Corrects the upstreams whose resources are not among those of a proxy that asks for its destinations.
-fn mark_requested(call: &Call, proxy: &ProxyId, upstreams: &mut [UpstreamRow], resources: &[Value]) {
+fn mark_requested(call: &ApiCall, proxy: &ProxyId, upstreams: &mut [UpstreamRow], resources: &[Value]) {
     let offered = resources.iter().filter(|row| !row["Sent"].is_null());
     let names: BTreeSet<&str> = offered.filter_map(|row| row["Name"].as_str()).collect();
     let asked = names.iter().copied().filter_map(weft_names::on_demand::address).collect();
@@ -188,7 +192,7 @@ pub(super) async fn sent(all: &AllServers, query: ResourcesQuery) -> (Option<Vec
 }
 
 /// Checks the token's permissions for the resources of a proxy, and returns the proxy's upstreams.
-fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<Value>, ApiError> {
+fn upstreams(call: &ApiCall, proxy: &ProxyId, full: bool) -> Result<ProxyResources<Value>, ApiError> {
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let acl_filter = call.acl_filter(&state)?;

@@ -9,7 +9,7 @@ use weft_mesh::request::Request;
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, Permission};
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::connect::{required, service};
 
@@ -25,7 +25,7 @@ pub(super) fn invalid(parameter: &str, text: &str, reason: &str) -> ApiError {
 }
 
 /// The service in a required query parameter.
-pub(super) fn named(call: &Call, parameter: &str) -> Result<ServiceName, ApiError> {
+pub(super) fn named(call: &ApiCall, parameter: &str) -> Result<ServiceName, ApiError> {
     let name = required(call, parameter).and_then(|text| service(call, parameter, text));
     let name = name.map_err(|error| ApiError::bad_request(error.text))?;
     if name.is_wildcard() {
@@ -35,7 +35,7 @@ pub(super) fn named(call: &Call, parameter: &str) -> Result<ServiceName, ApiErro
 }
 
 /// The request that `method`, `path`, `header` and `claim` describe; `None` without these parameters.
-pub(super) fn request(call: &Call) -> Result<Option<Request>, ApiError> {
+pub(super) fn request(call: &ApiCall) -> Result<Option<Request>, ApiError> {
     let method = call.query.text("method");
     let path = call.query.text("path");
     let headers = call.query.all("header").map(header).collect::<Result<Vec<_>, _>>()?;
@@ -60,7 +60,7 @@ pub(super) fn request(call: &Call) -> Result<Option<Request>, ApiError> {
 
 /// The claims of the request's valid JWTs, from `claim=PROVIDER` or `claim=PROVIDER:CLAIM=VALUE`. A dot separates the
 /// names of nested claims.
-fn tokens(call: &Call) -> Result<BTreeMap<String, Value>, ApiError> {
+fn tokens(call: &ApiCall) -> Result<BTreeMap<String, Value>, ApiError> {
     let mut tokens = BTreeMap::new();
     for text in call.query.all("claim") {
         let (provider, claim) = text.split_once(':').unwrap_or((text, ""));

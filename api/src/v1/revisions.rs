@@ -9,7 +9,7 @@ use weft_state::{State, StateView};
 use crate::access::AclFilter;
 use crate::answer::{Answer, ApiResult};
 use crate::as_of;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::revision::{
     ChangeRow, DiffAnswer, FloorRow, HistoryAnswer, ListedRevision, RevisionAnswer, RevisionRow, SubjectRow,
@@ -20,7 +20,7 @@ const LIMIT_USUAL: usize = 50;
 const LIMIT_MAX: usize = 1000;
 
 /// Lists revisions, newest first.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let state = view.state();
     let reader = Reader::of(call, view)?;
     let floor = as_of::floor(call, state)?;
@@ -58,14 +58,14 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns one revision, with the values before and after it.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let reader = Reader::of(call, view)?;
     let (revision, changes) = find(call, view.state(), &reader)?;
     Ok(Answer::json(RevisionAnswer { revision: row(&reader.0, revision), changes: reader.changes(&changes) }))
 }
 
 /// Returns the differences between the policy at two revisions or times.
-pub(crate) fn diff(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn diff(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let state = view.state();
     let reader = Reader::of(call, view)?;
     let (from, older) = as_of::state(call, state, "from")?;
@@ -78,7 +78,7 @@ pub(crate) fn diff(call: &Call, view: &StateView<'_>) -> ApiResult {
 
 /// The revision in the path, and all its changes. A revision of which the token may read nothing is not found.
 pub(super) fn find<'a>(
-    call: &Call,
+    call: &ApiCall,
     state: &'a State,
     reader: &Reader<'_>,
 ) -> Result<(&'a Revision, Vec<Difference>), ApiError> {
@@ -122,7 +122,7 @@ pub(super) struct Reader<'a>(pub(super) AclFilter<'a>);
 
 impl<'a> Reader<'a> {
     /// Also notes the topics whose changes make revisions.
-    fn of(call: &'a Call, view: &StateView<'_>) -> Result<Self, ApiError> {
+    fn of(call: &'a ApiCall, view: &StateView<'_>) -> Result<Self, ApiError> {
         let topics = KINDS.iter().map(|row| Topic::ConfigKind(row.kind)).chain([Topic::DefaultPolicy, Topic::Ca]);
         topics.for_each(|topic| view.note(topic));
         call.acl_filter(view.state()).map(Self)

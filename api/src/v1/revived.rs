@@ -5,18 +5,18 @@ use weft_model::datacenter::FederationOp;
 use weft_state::{Object, State, StateView};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::impact::RevivedRow;
 
 /// The number of objects that a sentence names.
 const NAMED_MAX: usize = 10;
 
-pub(crate) fn list(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(rows(view.state())))
 }
 
 /// Empties the list, and keeps the objects.
-pub(crate) async fn keep(call: Call) -> ApiResult {
+pub(crate) async fn keep(call: ApiCall) -> ApiResult {
     call.propose(FederationOp::KeepRevived.into()).await?;
     Ok(Answer::json(true))
 }

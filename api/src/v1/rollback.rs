@@ -10,7 +10,7 @@ use weft_state::history::{Difference, LaterChanges, Revision, RollbackError, Set
 
 use super::revisions::{Reader, find, permission};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::side_effects;
 use crate::v1::plan;
@@ -20,7 +20,7 @@ use crate::wire::revision::RollbackAnswer;
 const NAMED_MAX: usize = 16;
 
 /// Puts back the values that a revision has replaced, or with `dry-run` returns the plan for that.
-pub(crate) async fn rollback(mut call: Call) -> ApiResult {
+pub(crate) async fn rollback(mut call: ApiCall) -> ApiResult {
     let later = if call.flag("force")? { LaterChanges::Overwrite } else { LaterChanges::Refuse };
     let state = call.caught_up().await?;
     // The request is not forwarded, because the same index is another revision in the primary datacenter.
@@ -85,7 +85,7 @@ pub(crate) async fn rollback(mut call: Call) -> ApiResult {
 
 /// Leaves out the grants that have ended since, so that they do not block the rest of the rollback. If the revision has
 /// nothing else, they stay, and the rollback is refused.
-fn skip_ended_grants(call: &Call, changes: &mut [Difference]) {
+fn skip_ended_grants(call: &ApiCall, changes: &mut [Difference]) {
     if changes.iter().all(has_ended) {
         return;
     }

@@ -12,7 +12,7 @@ use weft_state::StateView;
 use crate::access;
 use crate::answer::{Answer, ApiResult};
 use crate::body;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::Identified;
 use crate::wire::session::{CreateRequest, ServiceCheckRequest, SessionRows};
@@ -22,7 +22,7 @@ const DECODE_FAILED: &str = "Request decode failed";
 const KNOWN: [&str; 8] = ["Name", "Node", "LockDelay", "Behavior", "TTL", "Checks", "NodeChecks", "ServiceChecks"];
 
 /// Creates a session. Without a request body all fields have their defaults.
-pub(crate) async fn create(call: Call) -> ApiResult {
+pub(crate) async fn create(call: ApiCall) -> ApiResult {
     let session = request(&call)?.into_session(&call)?;
     call.require_now(&access::session(session.node.as_str(), AccessLevel::Write))?;
     let id = session.id;
@@ -30,7 +30,7 @@ pub(crate) async fn create(call: Call) -> ApiResult {
     Ok(Answer::json(Identified { id: id.to_string() }))
 }
 
-fn request(call: &Call) -> Result<CreateRequest, ApiError> {
+fn request(call: &ApiCall) -> Result<CreateRequest, ApiError> {
     if call.body.is_empty() {
         return Ok(CreateRequest::default());
     }
@@ -42,7 +42,7 @@ fn request(call: &Call) -> Result<CreateRequest, ApiError> {
 }
 
 impl CreateRequest {
-    fn into_session(self, call: &Call) -> Result<Session, ApiError> {
+    fn into_session(self, call: &ApiCall) -> Result<Session, ApiError> {
         let node_checks = self.node_checks.or(self.checks).unwrap_or_else(|| vec![SERF_HEALTH.into()]);
         let service_check = |check: ServiceCheckRequest| ServiceCheck { id: check.id, namespace: check.namespace };
         Ok(Session {
@@ -78,7 +78,7 @@ fn lock_delay(value: &Value) -> Result<GoDuration, ApiError> {
 }
 
 /// Destroys a session. Succeeds if it does not exist.
-pub(crate) async fn destroy(call: Call) -> ApiResult {
+pub(crate) async fn destroy(call: ApiCall) -> ApiResult {
     let id = id(&call)?;
     authorize_write(&call, id)?;
     call.propose(Command::SessionDestroy(id)).await?;
@@ -86,7 +86,7 @@ pub(crate) async fn destroy(call: Call) -> ApiResult {
 }
 
 /// Restarts a session's TTL. The leader keeps the timer, and responds only while its leadership is confirmed.
-pub(crate) async fn renew(call: Call) -> ApiResult {
+pub(crate) async fn renew(call: ApiCall) -> ApiResult {
     let id = id(&call)?;
     authorize_write(&call, id)?;
     let missing = || ApiError::not_found(format!("Session id '{id}' not found"));
@@ -102,29 +102,29 @@ pub(crate) async fn renew(call: Call) -> ApiResult {
 }
 
 /// Returns a session, as a list that is empty if it does not exist.
-pub(crate) fn info(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn info(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     shown(call, view, view.session(id(call)?).into_iter().collect())
 }
 
 /// Lists the sessions of a node.
-pub(crate) fn of_node(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn of_node(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let node = NodeName::from(call.path_name("Missing node name")?);
     shown(call, view, view.node_sessions(&node))
 }
 
 /// Lists all sessions.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     shown(call, view, view.sessions())
 }
 
-fn shown(call: &Call, view: &StateView<'_>, mut sessions: Vec<Indexed<Session>>) -> ApiResult {
+fn shown(call: &ApiCall, view: &StateView<'_>, mut sessions: Vec<Indexed<Session>>) -> ApiResult {
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut sessions, |session| access::session(session.value.node.as_str(), AccessLevel::Read));
     Ok(Answer::json(SessionRows(sessions)))
 }
 
 /// Checks the permission to write a session. Succeeds if it does not exist.
-fn authorize_write(call: &Call, id: SessionId) -> Result<(), ApiError> {
+fn authorize_write(call: &ApiCall, id: SessionId) -> Result<(), ApiError> {
     let state = call.host.store.current();
     call.mark_authorized();
     match StateView::new(&state).session(id) {
@@ -133,6 +133,6 @@ fn authorize_write(call: &Call, id: SessionId) -> Result<(), ApiError> {
     }
 }
 
-fn id(call: &Call) -> Result<SessionId, ApiError> {
+fn id(call: &ApiCall) -> Result<SessionId, ApiError> {
     SessionId::parse(call.path_name("Missing session")?).map_err(ApiError::failed)
 }

@@ -36,7 +36,7 @@ use weft_state::history::REVISIONS_MAX;
 use weft_state::{DecodeError, State, StateView};
 
 use crate::answer::{Answer, ApiResult, INDEX};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::v1::impact;
@@ -52,7 +52,7 @@ const QUEUE: usize = 8;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Streams a snapshot archive. With `stale`, it contains the state of this server, which works without a leader.
-pub(crate) async fn save(call: Call) -> ApiResult {
+pub(crate) async fn save(call: ApiCall) -> ApiResult {
     let options = options::without_blocking(&call.query)?;
     let fresh = Freshness::reach(&*call.host.cluster, &options).await?;
     let contact = fresh.contact(&*call.host.cluster, false);
@@ -76,7 +76,7 @@ pub(crate) async fn save(call: Call) -> ApiResult {
         .contact(contact))
 }
 
-fn meta(call: &Call, state: &State, configuration: RaftConfiguration) -> Meta {
+fn meta(call: &ApiCall, state: &State, configuration: RaftConfiguration) -> Meta {
     let stats = call.host.cluster.stats();
     let term = stats.get("raft").and_then(|raft| raft.get("term")?.parse().ok()).unwrap_or(0);
     let milliseconds = UNIX_EPOCH.elapsed().map_or(0, |age| age.as_millis());
@@ -121,7 +121,7 @@ impl io::Write for Pieces {
 }
 
 /// Replaces the cluster's state with that of a snapshot archive.
-pub(crate) async fn restore(call: Call, upload: Body) -> ApiResult {
+pub(crate) async fn restore(call: ApiCall, upload: Body) -> ApiResult {
     if call.flag("dry-run")? {
         return Err(ApiError::bad_request("nothing was restored: a dry run is PUT /v1/weft/snapshot/dry-run"));
     }
@@ -161,7 +161,7 @@ pub(crate) async fn restore(call: Call, upload: Body) -> ApiResult {
 }
 
 /// Restores a snapshot archive into a copy of the state, and returns the report.
-pub(crate) async fn dry_run(call: Call, upload: Body) -> ApiResult {
+pub(crate) async fn dry_run(call: ApiCall, upload: Body) -> ApiResult {
     let Prepared { mut state, report, .. } = prepare(&call, upload).await?;
     let known = KnownCalls::in_all_datacenters(&call).await?;
     let before = call.host.store.current();
@@ -195,7 +195,7 @@ struct Prepared {
 
 /// Receives and verifies a snapshot, and returns the state to restore. A snapshot of Consul is converted, and one from a
 /// newer feature level is refused.
-async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
+async fn prepare(call: &ApiCall, upload: Body) -> Result<Prepared, ApiError> {
     let spool = spool(upload).await?;
     let keys = call.host.server()?.cluster.seal_keys();
     let status = call.status_of_mistake();
@@ -233,7 +233,7 @@ async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
 }
 
 /// Converts the state of a snapshot of Consul.
-fn convert(call: &Call, present: &State, mut state: File) -> Result<(File, Report), ApiError> {
+fn convert(call: &ApiCall, present: &State, mut state: File) -> Result<(File, Report), ApiError> {
     if present.level() < LEVEL {
         return Err(call.too_early("a snapshot of Consul", LEVEL));
     }
@@ -262,7 +262,7 @@ fn encode(state: &State) -> Result<File, ApiError> {
     Ok(file)
 }
 
-fn stated_policy(call: &Call) -> Result<Option<DefaultPolicy>, ApiError> {
+fn stated_policy(call: &ApiCall) -> Result<Option<DefaultPolicy>, ApiError> {
     match call.query.text("default-intention-policy") {
         "" => Ok(None),
         "allow" => Ok(Some(DefaultPolicy::Allow)),
@@ -346,7 +346,7 @@ fn check(mut spool: File, keys: &[SealKey]) -> Result<(Meta, File), Damage> {
 
 /// Appends entries without effect to the log of a new cluster. Each revision of a snapshot's history needs an index below
 /// that of the restore.
-async fn lengthen_log(call: &Call, entries: u64) -> Result<(), ApiError> {
+async fn lengthen_log(call: &ApiCall, entries: u64) -> Result<(), ApiError> {
     const AT_ONCE: usize = 256;
     let proposals = futures::stream::iter(0..entries).map(|_| call.host.store.propose(Command::Level(RECOVERY)));
     let mut proposals = proposals.buffer_unordered(AT_ONCE);
@@ -355,7 +355,7 @@ async fn lengthen_log(call: &Call, entries: u64) -> Result<(), ApiError> {
 }
 
 /// Proposes the restored state chunk by chunk, then the commit that makes it effective.
-async fn put_in_place(call: &Call, state: File) -> Result<(), ApiError> {
+async fn put_in_place(call: &ApiCall, state: File) -> Result<(), ApiError> {
     let id = Uuid::new_v4();
     let mut reader = BufReader::new(state);
     let mut sum = Sha256::new();

@@ -20,7 +20,7 @@ use weft_model::config_entry::KINDS;
 use weft_state::Subscription;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::options;
 
@@ -72,7 +72,7 @@ pub(super) fn configuration() -> impl Iterator<Item = Topic> {
 /// Streams events until the client disconnects, its token may read none of the topics any more, or the agent stops.
 /// The stream begins with an event for each topic that has changed after the parameter `index`.
 #[allow(clippy::unused_async)] // only async handlers own their request
-pub(crate) async fn stream(call: Call) -> ApiResult {
+pub(crate) async fn stream(call: ApiCall) -> ApiResult {
     let topics = wanted(&call)?;
     let since = options::index(&call.query)?;
     let store = Arc::clone(&call.host.store);
@@ -106,7 +106,7 @@ pub(crate) async fn stream(call: Call) -> ApiResult {
 }
 
 /// The topics that the parameter `topics` names; all if it is empty.
-fn wanted(call: &Call) -> Result<Vec<StreamTopic>, ApiError> {
+fn wanted(call: &ApiCall) -> Result<Vec<StreamTopic>, ApiError> {
     let names: Vec<_> =
         call.query.all("topics").flat_map(|list| list.split(',')).filter(|name| !name.is_empty()).collect();
     let mut topics = topics();
@@ -119,14 +119,14 @@ fn wanted(call: &Call) -> Result<Vec<StreamTopic>, ApiError> {
 }
 
 /// The topics of which the request's token may read something now.
-fn readable<'a>(call: &Call, topics: &'a [StreamTopic]) -> Result<Vec<&'a StreamTopic>, ApiError> {
+fn readable<'a>(call: &ApiCall, topics: &'a [StreamTopic]) -> Result<Vec<&'a StreamTopic>, ApiError> {
     let acl_filter = call.acl_filter(&call.host.store.current())?;
     Ok(topics.iter().filter(|topic| topic.needs.iter().any(|need| acl_filter.allows(need))).collect())
 }
 
 /// An open event stream. It has no queue: the next message is made when the connection can take it.
 struct Events {
-    call: Call,
+    call: ApiCall,
     topics: Vec<StreamTopic>,
     changes: Subscription,
     /// The time between ticks, or between heartbeats if no topic has ticks.

@@ -19,14 +19,14 @@ use weft_state::StateView;
 use super::stream;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::topology::{CallRow, ServiceRow, Topology};
 
 /// The key in the metadata of an instance that names the group of its service.
 const GROUP: &str = "group";
 
 /// Returns the services, without sidecars, and the calls of which the token may read one end.
-pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn topology(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let mesh = &call.host.mesh;
     let acl_filter = call.acl_filter(view.state())?;
 

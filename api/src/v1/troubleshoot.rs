@@ -30,7 +30,7 @@ use super::bypasses::Coverage;
 use super::explain::{self, Asked};
 use super::{proxies, question};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::Query;
 use crate::wire::config_entry::Entry;
@@ -48,7 +48,7 @@ const REFUSALS_WINDOW: Duration = Duration::from_secs(300);
 
 /// The parameters of a request.
 struct Inquiry {
-    call: Call,
+    call: ApiCall,
     asked: Asked,
     proxy: Option<ProxyId>,
     end: Option<Target>,
@@ -74,7 +74,7 @@ enum Pending {
 }
 
 /// Diagnoses a call, and repeats that while more evidence is due and the `wait` has not passed.
-pub(crate) async fn troubleshoot(call: Call) -> ApiResult {
+pub(crate) async fn troubleshoot(call: ApiCall) -> ApiResult {
     let wait = wait(&call)?;
     let index = call.host.store.current().index();
     let (inquiry, detour) = Inquiry::read(call)?;
@@ -136,7 +136,7 @@ fn awaits_acknowledgements(seen: &Observations, query: &OutcomesQuery) -> bool {
     seen.waited <= ACKNOWLEDGE_MAX + POLL && seen.proxies.iter().any(is_lagging)
 }
 
-fn wait(call: &Call) -> Result<Duration, ApiError> {
+fn wait(call: &ApiCall) -> Result<Duration, ApiError> {
     let Some(text) = call.query.get("wait") else {
         let chosen = weft_mesh::report_interval::chosen(&StateView::untracked(&call.host.store.current()));
         return Ok(WAIT_USUAL + Duration::from_millis(chosen.unwrap_or(0)));
@@ -150,7 +150,7 @@ fn is_among(row: &ProxyRow, query: &OutcomesQuery) -> bool {
 }
 
 /// The proxy in the parameter `proxy`, which must belong to the caller.
-fn chosen_proxy(call: &Call, view: &StateView<'_>, asked: &Asked) -> Result<Option<ProxyId>, ApiError> {
+fn chosen_proxy(call: &ApiCall, view: &StateView<'_>, asked: &Asked) -> Result<Option<ProxyId>, ApiError> {
     let Some(text) = call.query.get("proxy") else { return Ok(None) };
     let invalid =
         || ApiError::bad_request(format!("proxy {text:?} is invalid: expected node/id of a proxy of the caller"));
@@ -190,7 +190,7 @@ impl Participants {
 impl Inquiry {
     /// Parses and authorizes the request. If the caller reaches the service only through an upstream with another name,
     /// that upstream is diagnosed instead, and the returned step says so.
-    fn read(call: Call) -> Result<(Self, Option<Step>), ApiError> {
+    fn read(call: ApiCall) -> Result<(Self, Option<Step>), ApiError> {
         let state = call.host.store.current();
         let view = StateView::new(&state);
         let mut asked = Asked::read(&call, &view)?;
@@ -361,7 +361,7 @@ impl Inquiry {
     }
 }
 
-fn authorize(call: &Call, state: &State, asked: &Asked) -> Result<(), ApiError> {
+fn authorize(call: &ApiCall, state: &State, asked: &Asked) -> Result<(), ApiError> {
     let of_called = [question::intentions(&asked.to), access::service(&asked.to, AccessLevel::Read)];
     let called_side = of_called.iter().try_for_each(|need| call.require(state, need));
     if !asked.peer.is_empty() {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use weft_model::{Command, Reply, ServiceName};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// The largest number of manual virtual IPs per service.
@@ -22,7 +22,7 @@ struct Assignment {
 }
 
 /// Replaces the manual virtual IPs of a service. An IP that another service has is taken from it.
-pub(crate) async fn assign(call: Call) -> ApiResult {
+pub(crate) async fn assign(call: ApiCall) -> ApiResult {
     let wanted: Assignment = call.decode()?;
     if wanted.manual_vips.len() > MOST {
         let text = format!("cannot associate more than {MOST} manual virtual IPs with the same service");

@@ -9,7 +9,7 @@ use weft_state::StateView;
 
 use super::{check_same, propose, secret};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::acl::{HIDDEN, MethodRow};
 
@@ -35,7 +35,7 @@ struct MethodBody {
 }
 
 /// Creates or replaces an auth method.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let body: MethodBody = call.decode_as(DECODE_FAILED)?;
     if !call.rest.is_empty() {
         check_same(&call, "AuthMethod Name", &body.name)?;
@@ -90,7 +90,7 @@ fn keep_hidden(config: &mut Map<String, Value>, former: &Map<String, Value>) {
     }
 }
 
-fn shown(call: &Call, view: &StateView<'_>, name: &str) -> Answer {
+fn shown(call: &ApiCall, view: &StateView<'_>, name: &str) -> Answer {
     let Some(method) = view.auth_method(name) else { return Answer::missing() };
     let mut row = MethodRow::whole(&method);
     if let Some(Ok(open)) = secret::keys(call, view).map(|keys| keys.open_method(&method.value)) {
@@ -100,17 +100,17 @@ fn shown(call: &Call, view: &StateView<'_>, name: &str) -> Answer {
 }
 
 /// Returns an auth method.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(shown(call, view, call.path_name("Bad request: Missing auth method name")?))
 }
 
 /// Lists all auth methods.
-pub(crate) fn list(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(view.auth_methods().iter().map(MethodRow::in_list).collect::<Vec<_>>()))
 }
 
 /// Deletes an auth method with its binding rules and tokens. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let name = call.path_name("Bad request: Missing auth method name")?.to_owned();
     propose(&call, AclOp::MethodDelete(name)).await?;
     Ok(Answer::json(true))

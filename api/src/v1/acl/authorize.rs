@@ -8,7 +8,7 @@ use weft_model::names::namespace;
 
 use crate::answer::{Answer, ApiResult};
 use crate::body;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::acl::Allowed;
 
@@ -25,7 +25,7 @@ struct Question {
 }
 
 /// Returns whether the token has each of the requested permissions, in the order of the request.
-pub(crate) async fn authorize(call: Call) -> ApiResult {
+pub(crate) async fn authorize(call: ApiCall) -> ApiResult {
     const DECODE_FAILED: &str = "Failed to decode request body";
     let Value::Array(questions) = call.json(DECODE_FAILED)? else {
         return Err(ApiError::bad_request(format!("{DECODE_FAILED}: expected a list")));

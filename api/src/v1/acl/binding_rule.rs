@@ -11,7 +11,7 @@ use weft_state::StateView;
 
 use super::{check_same, id, propose, written_id};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::acl::RuleRow;
 
@@ -35,7 +35,7 @@ struct RuleBody {
 }
 
 /// Creates a binding rule, or replaces the one whose ID is in the path.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let body: RuleBody = call.decode_as(DECODE_FAILED)?;
     check_same(&call, "BindingRule ID", &body.id)?;
     let id = written_id(&call, "Binding Rule")?;
@@ -57,7 +57,7 @@ pub(crate) async fn put(call: Call) -> ApiResult {
 
 /// Validates a binding rule against its auth method. A rule with an unknown auth method is refused when the command is
 /// applied.
-fn check(call: &Call, rule: &mut BindingRule) -> Result<(), ApiError> {
+fn check(call: &ApiCall, rule: &mut BindingRule) -> Result<(), ApiError> {
     let state = call.host.store.current();
     let view = StateView::new(&state);
     if rule.auth_method.is_empty()
@@ -75,12 +75,12 @@ fn shown(rule: Option<Indexed<BindingRule>>) -> Answer {
 }
 
 /// Returns a binding rule.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(shown(view.binding_rule(id(call, "binding rule", "binding rule ID")?)))
 }
 
 /// Lists the binding rules, optionally of one auth method.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let method = call.query.text("authmethod");
     let mut rules = view.binding_rules();
     rules.retain(|rule| method.is_empty() || rule.value.auth_method == method);
@@ -88,7 +88,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Deletes a binding rule. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let id = id(&call, "binding rule", "binding rule ID")?;
     propose(&call, AclOp::RuleDelete(id)).await?;
     Ok(Answer::json(true))

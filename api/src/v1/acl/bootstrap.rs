@@ -9,13 +9,13 @@ use weft_state::StateView;
 
 use super::{propose, secret};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::acl::TokenRow;
 
 /// Creates the first management token. Needs no token itself, but works only once, unless an administrator allows
 /// another ACL bootstrap.
-pub(crate) async fn bootstrap(call: Call) -> ApiResult {
+pub(crate) async fn bootstrap(call: ApiCall) -> ApiResult {
     let request: BootstrapRequest =
         if call.body.is_empty() { BootstrapRequest::default() } else { call.decode_as("Request decode failed")? };
     let secret = match request.bootstrap_secret.as_str() {

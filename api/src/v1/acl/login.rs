@@ -12,14 +12,14 @@ use weft_state::{StateView, secret_hash};
 
 use super::{propose, secret, token};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 const DECODE_FAILED: &str = "Bad request: Failed to decode request body";
 const META_MAX: usize = 64;
 
 /// Creates a token for an identity that the auth method verifies and that at least one binding rule matches.
-pub(crate) async fn login(call: Call) -> ApiResult {
+pub(crate) async fn login(call: ApiCall) -> ApiResult {
     let request: LoginRequest = call.decode_as(DECODE_FAILED)?;
     if request.meta.len() > META_MAX {
         return Err(ApiError::failed(format!(
@@ -60,7 +60,7 @@ pub(crate) async fn login(call: Call) -> ApiResult {
     token::written(&call, accessor, secret)
 }
 
-fn refused(call: &Call, method: &str, error: LoginError) -> ApiError {
+fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiError {
     let (LoginError::Denied(text) | LoginError::Failed(text)) = &error;
     tracing::info!(
         target: "weft::audit",
@@ -84,7 +84,7 @@ fn description(meta: &BTreeMap<String, String>) -> String {
 }
 
 /// Deletes the request's token, if a login created it.
-pub(crate) async fn logout(call: Call) -> ApiResult {
+pub(crate) async fn logout(call: ApiCall) -> ApiResult {
     let state = call.host.store.current();
     let token = StateView::new(&state).token_by_secret(&secret_hash(&call.token));
     let token = token.filter(|token| token.value.accessor != Token::ANONYMOUS && !call.token.is_empty());

@@ -19,17 +19,17 @@ use weft_model::acl::AclOp;
 use weft_model::names::parse_uuid;
 use weft_model::{Command, ErrorCode};
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// Parses the ID of an ACL object in the path, with the error texts of Consul's lookups.
-fn id(call: &Call, noun: &str, missing: &str) -> Result<Uuid, ApiError> {
+fn id(call: &ApiCall, noun: &str, missing: &str) -> Result<Uuid, ApiError> {
     let text = call.path_name("").map_err(|_| ApiError::bad_request(format!("Bad request: Missing {missing}")))?;
     parse_uuid(text).map_err(|error| ApiError::failed(format!("failed acl {noun} lookup: {error}")))
 }
 
 /// Refuses a request whose body names another object than its path.
-fn check_same(call: &Call, field: &str, in_body: &str) -> Result<(), ApiError> {
+fn check_same(call: &ApiCall, field: &str, in_body: &str) -> Result<(), ApiError> {
     if in_body.is_empty() || in_body == call.rest {
         return Ok(());
     }
@@ -37,14 +37,14 @@ fn check_same(call: &Call, field: &str, in_body: &str) -> Result<(), ApiError> {
 }
 
 /// The ID of the object that a request writes: the one in the path, or else a new one.
-fn written_id(call: &Call, noun: &str) -> Result<Uuid, ApiError> {
+fn written_id(call: &ApiCall, noun: &str) -> Result<Uuid, ApiError> {
     match call.rest.as_str() {
         "" => Ok(Uuid::new_v4()),
         text => parse_uuid(text).map_err(|_| ApiError::failed(format!("{noun} ID invalid UUID"))),
     }
 }
 
-async fn propose(call: &Call, op: AclOp) -> Result<(), ApiError> {
+async fn propose(call: &ApiCall, op: AclOp) -> Result<(), ApiError> {
     let outcome = call.propose(Command::Acl(Box::new(op))).await;
     outcome.map(drop).map_err(|refusal| match refusal.code() {
         Some(ErrorCode::Denied | ErrorCode::AclNotFound | ErrorCode::Bootstrapped) => ApiError::forbidden(refusal.text),

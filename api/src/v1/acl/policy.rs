@@ -8,14 +8,14 @@ use weft_state::StateView;
 
 use super::{check_same, id, propose, written_id};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::acl::PolicyRow;
 
 const DECODE_FAILED: &str = "Bad request: Policy decoding failed";
 
 /// Creates an ACL policy, or replaces the one whose ID is in the path.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let body: PolicyBody = call.decode_as(DECODE_FAILED)?;
     let create = call.rest.is_empty();
     if create && !body.id.is_empty() {
@@ -34,7 +34,7 @@ pub(crate) async fn put(call: Call) -> ApiResult {
     shown(&call, StateView::new(&state).policy(id))
 }
 
-fn shown(call: &Call, policy: Option<Indexed<Policy>>) -> ApiResult {
+fn shown(call: &ApiCall, policy: Option<Indexed<Policy>>) -> ApiResult {
     match policy {
         Some(policy) => Ok(Answer::json(PolicyRow::whole(&policy))),
         None if call.host.agent.is_consul => {
@@ -45,22 +45,22 @@ fn shown(call: &Call, policy: Option<Indexed<Policy>>) -> ApiResult {
 }
 
 /// Returns a policy.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     shown(call, view.policy(id(call, "policy", "policy ID")?))
 }
 
 /// Returns an ACL policy by name.
-pub(crate) fn by_name(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn by_name(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     shown(call, view.policy_by_name(call.path_name("Bad request: Missing policy Name")?))
 }
 
 /// Lists all policies.
-pub(crate) fn list(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(view.policies().iter().map(PolicyRow::in_list).collect::<Vec<_>>()))
 }
 
 /// Deletes an ACL policy. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let id = id(&call, "policy", "policy ID")?;
     propose(&call, AclOp::PolicyDelete(id)).await?;
     Ok(Answer::json(true))

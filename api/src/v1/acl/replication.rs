@@ -6,14 +6,14 @@ use weft_model::replication::Feed;
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::acl::Replication;
 
 /// Replication counts as running if the copy was complete at most this long ago.
 const LAG_MAX: Duration = Duration::from_secs(10);
 
 /// Returns the status of ACL replication, which is enabled in secondary datacenters.
-pub(crate) fn replication(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn replication(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let Some(place) = view.federation().filter(|place| place.is_secondary()) else {
         return Ok(Answer::json(Replication::default()));
     };

@@ -8,13 +8,13 @@ use weft_state::StateView;
 use super::body::links;
 use super::{check_same, id, propose, written_id};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::acl::RoleRow;
 
 const DECODE_FAILED: &str = "Bad request: Role decoding failed";
 
 /// Creates an ACL role, or replaces the one whose ID is in the path.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let body: RoleBody = call.decode_as(DECODE_FAILED)?;
     check_same(&call, "Role ID", &body.id)?;
     let id = written_id(&call, "Role")?;
@@ -37,17 +37,17 @@ fn shown(view: &StateView<'_>, role: Option<Indexed<Role>>) -> Answer {
 }
 
 /// Returns a role.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(shown(view, view.role(id(call, "role", "role ID")?)))
 }
 
 /// Returns an ACL role by name.
-pub(crate) fn by_name(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn by_name(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(shown(view, view.role_by_name(call.path_name("Bad request: Missing role Name")?)))
 }
 
 /// Lists the ACL roles, optionally only those with a given policy.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let mut roles = view.roles();
     let policy = call.query.text("policy");
     roles.retain(|role| policy.is_empty() || role.value.policies.iter().any(|link| link.id.to_string() == policy));
@@ -55,7 +55,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Deletes an ACL role. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let id = id(&call, "role", "role ID")?;
     propose(&call, AclOp::RoleDelete(id)).await?;
     Ok(Answer::json(true))

@@ -6,12 +6,12 @@ use weft_model::acl::{AccessLevel, GlobalResource, Permission, Token};
 use weft_model::secret::Secret;
 use weft_state::{StateView, secret_hash};
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::acl::HIDDEN;
 
 /// Gives a token the stored forms of this secret.
-pub(super) fn set(call: &Call, token: &mut Token, secret: &str) -> Result<(), ApiError> {
+pub(super) fn set(call: &ApiCall, token: &mut Token, secret: &str) -> Result<(), ApiError> {
     let agent = &call.host.agent;
     let secret = Secret::from(secret);
     let sealed = agent.reveals_secrets.then(|| sealing::seal_secret(&agent.sealing_keys, token, &secret)).transpose();
@@ -21,14 +21,14 @@ pub(super) fn set(call: &Call, token: &mut Token, secret: &str) -> Result<(), Ap
 }
 
 /// The keys that open the secrets of tokens and auth methods; `None`: this request may not read them.
-pub(super) fn keys<'a>(call: &'a Call, view: &StateView<'_>) -> Option<&'a Keyring> {
+pub(super) fn keys<'a>(call: &'a ApiCall, view: &StateView<'_>) -> Option<&'a Keyring> {
     let need = Permission::Global(GlobalResource::Acl, AccessLevel::Write);
     call.may_read_secrets(view.state(), &need).then_some(&call.host.agent.sealing_keys)
 }
 
 /// The token's secret if the request itself uses this token or may read it, otherwise [`HIDDEN`]. The anonymous token's
 /// secret is public.
-pub(super) fn shown(call: &Call, view: &StateView<'_>, token: &Token) -> String {
+pub(super) fn shown(call: &ApiCall, view: &StateView<'_>, token: &Token) -> String {
     if token.accessor == Token::ANONYMOUS {
         Token::ANONYMOUS_SECRET.to_owned()
     } else if secret_hash(&call.token) == token.secret {

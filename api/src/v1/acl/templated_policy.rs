@@ -9,24 +9,24 @@ use weft_model::catalog::Indexed;
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::acl::{PolicyRow, TemplateRow};
 
 const NAME_SCHEMA: &str = r#"{"type":"object","properties":{"name":{"type":"string"}},"required":["name"]}"#;
 
 /// Lists the templated ACL policies by name.
-pub(crate) fn list(_: &Call, _: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(_: &ApiCall, _: &StateView<'_>) -> ApiResult {
     let rows: BTreeMap<_, _> = Template::ALL.into_iter().map(|template| (template.as_str(), row(template))).collect();
     Ok(Answer::json(rows))
 }
 
 /// Returns a templated ACL policy.
-pub(crate) fn get(call: &Call, _: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(row(find(call)?)))
 }
 
-fn find(call: &Call) -> Result<Template, ApiError> {
+fn find(call: &ApiCall) -> Result<Template, ApiError> {
     let name = call.path_name("Bad request: Missing templated policy Name")?;
     Template::parse(name)
         .ok_or_else(|| ApiError::bad_request(format!("Bad request: Invalid templated policy Name: {name}")))
@@ -42,7 +42,7 @@ fn row(template: Template) -> TemplateRow {
 }
 
 /// Previews the ACL policy that a templated policy generates for a name.
-pub(crate) async fn preview(call: Call) -> ApiResult {
+pub(crate) async fn preview(call: ApiCall) -> ApiResult {
     let template = find(&call)?;
     let variables = if call.body.is_empty() {
         VariablesBody::default()

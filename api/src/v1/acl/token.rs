@@ -14,7 +14,7 @@ use weft_state::{StateView, secret_hash};
 use super::body::links;
 use super::{check_same, id, propose, secret};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::connect::revocation;
 use crate::wire::acl::{Expanded, HIDDEN, PolicyRow, RoleRow, TokenRow};
@@ -78,11 +78,11 @@ fn expires(body: &TokenBody, created: Timestamp) -> Result<Option<Timestamp>, Ap
 }
 
 /// Creates an ACL token, or replaces the one whose accessor ID is in the path.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     if call.rest.is_empty() { create(&call).await } else { update(&call).await }
 }
 
-async fn create(call: &Call) -> ApiResult {
+async fn create(call: &ApiCall) -> ApiResult {
     let body: TokenBody = call.decode_as(DECODE_FAILED)?;
     let accessor = match body.accessor_id.as_str() {
         "" => Uuid::new_v4(),
@@ -117,7 +117,7 @@ fn checked_secret(text: &str) -> Result<&str, ApiError> {
     }
 }
 
-async fn update(call: &Call) -> ApiResult {
+async fn update(call: &ApiCall) -> ApiResult {
     let body: TokenBody = call.decode_as(DECODE_FAILED)?;
     check_same(call, "Token Accessor ID", &body.accessor_id)?;
     let accessor = accessor(&call.rest)?;
@@ -137,7 +137,7 @@ async fn update(call: &Call) -> ApiResult {
 }
 
 /// The response with a token that this request created, including its secret.
-pub(super) fn written(call: &Call, accessor: Uuid, secret: String) -> ApiResult {
+pub(super) fn written(call: &ApiCall, accessor: Uuid, secret: String) -> ApiResult {
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
@@ -145,7 +145,7 @@ pub(super) fn written(call: &Call, accessor: Uuid, secret: String) -> ApiResult 
 }
 
 /// Clones an ACL token: creates one with the same permissions.
-pub(crate) async fn clone(call: Call) -> ApiResult {
+pub(crate) async fn clone(call: ApiCall) -> ApiResult {
     let body: CloneBody = call.decode_as(DECODE_FAILED)?;
     let accessor = accessor(&call.rest)?;
     let state = call.host.store.current();
@@ -180,7 +180,7 @@ pub(crate) async fn clone(call: Call) -> ApiResult {
 }
 
 /// Returns an ACL token; with `expanded` also its policies and roles in full.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let token = view.token(id(call, "token", "token ID")?).filter(|token| !token.value.is_expired(now()));
     // A missing token is an `Ok` response with status 403, so that the response carries the index.
     let Some(token) = token else { return Ok(ApiError::forbidden(ErrorCode::AclNotFound).into()) };
@@ -191,7 +191,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(row))
 }
 
-fn expanded(call: &Call, view: &StateView<'_>, token: &Token) -> Expanded {
+fn expanded(call: &ApiCall, view: &StateView<'_>, token: &Token) -> Expanded {
     let roles: Vec<_> = token.roles.iter().filter_map(|link| view.role(link.id)).collect();
     let of_roles = roles.iter().flat_map(|role| role.value.policies.clone());
     let mut policies: Vec<_> = token.policies.iter().cloned().chain(of_roles).map(|link| link.id).collect();
@@ -208,7 +208,7 @@ fn expanded(call: &Call, view: &StateView<'_>, token: &Token) -> Expanded {
 }
 
 /// Returns the ACL token that the request itself uses.
-pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn itself(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     call.acl_filter(view.state())?;
     let found = if call.token.is_empty() { None } else { view.token_by_secret(&secret_hash(&call.token)) };
     // The anonymous token may be stored too, but belongs to no client.
@@ -220,7 +220,7 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the ACL tokens, optionally only those with a given policy, role, service identity or auth method.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filters = ["policy", "role", "servicename", "authmethod"].map(|name| call.query.text(name));
     if call.host.agent.is_consul && filters.iter().filter(|value| !value.is_empty()).count() > 1 {
         return Err(ApiError::failed("can only filter by one of policy, role, serviceName, or methodName at a time"));
@@ -234,7 +234,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(rows))
 }
 
-fn is_asked_for(call: &Call, token: &Token) -> bool {
+fn is_asked_for(call: &ApiCall, token: &Token) -> bool {
     let fits = |name: &str, holds: &dyn Fn(&str) -> bool| match call.query.text(name) {
         "" => true,
         wanted => holds(wanted),
@@ -246,7 +246,7 @@ fn is_asked_for(call: &Call, token: &Token) -> bool {
 }
 
 /// Deletes an ACL token. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let text = call.path_name("Bad request: Missing token ID")?;
     let accessor = parse_uuid(text).map_err(|_| ApiError::failed("Accessor ID is missing or an invalid UUID"))?;
     let state = call.host.store.current();

@@ -12,14 +12,14 @@ use weft_state::StateView;
 use super::local;
 use super::service::refuse_script;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::filter::{CHECK, retain};
 use crate::v1::catalog::authorize;
 use crate::wire::check::{AgentChecks, check_value};
 
 /// Lists all health checks of this agent by ID.
-pub(crate) fn checks(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn checks(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&CHECK)?;
     let mut checks = local::checks(call, view);
     checks.retain(|check| call.scope.lists_check(view.state(), &check.value));
@@ -29,7 +29,7 @@ pub(crate) fn checks(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Registers or replaces a check of this node or of one of its service instances.
-pub(crate) async fn register_check(call: Call) -> ApiResult {
+pub(crate) async fn register_check(call: ApiCall) -> ApiResult {
     let body: CheckBody = call.decode()?;
     if body.name.is_empty() {
         return Err(ApiError::bad_request("Missing check name"));
@@ -66,7 +66,7 @@ pub(crate) async fn register_check(call: Call) -> ApiResult {
 }
 
 /// Deregisters a check.
-pub(crate) async fn deregister_check(call: Call) -> ApiResult {
+pub(crate) async fn deregister_check(call: ApiCall) -> ApiResult {
     let id = CheckId::from(call.path_name("Missing check ID")?);
     let state = call.caught_up().await?;
     local::authorize_check(&call, &id)?;
@@ -82,21 +82,21 @@ pub(crate) async fn deregister_check(call: Call) -> ApiResult {
 }
 
 /// Sets a TTL check to passing.
-pub(crate) async fn pass(call: Call) -> ApiResult {
+pub(crate) async fn pass(call: ApiCall) -> ApiResult {
     note(call, CheckStatus::Passing).await
 }
 
 /// Sets a TTL check to warning.
-pub(crate) async fn warn(call: Call) -> ApiResult {
+pub(crate) async fn warn(call: ApiCall) -> ApiResult {
     note(call, CheckStatus::Warning).await
 }
 
 /// Sets a TTL check to critical.
-pub(crate) async fn fail(call: Call) -> ApiResult {
+pub(crate) async fn fail(call: ApiCall) -> ApiResult {
     note(call, CheckStatus::Critical).await
 }
 
-async fn note(call: Call, status: CheckStatus) -> ApiResult {
+async fn note(call: ApiCall, status: CheckStatus) -> ApiResult {
     let output = call.query.text("note").to_owned();
     heartbeat(&call, status, output).await
 }
@@ -109,14 +109,14 @@ struct CheckUpdate {
 }
 
 /// Sets a TTL check to the status in the request body.
-pub(crate) async fn update(call: Call) -> ApiResult {
+pub(crate) async fn update(call: ApiCall) -> ApiResult {
     let update: CheckUpdate = call.decode()?;
     let status = CheckStatus::parse(&update.status)
         .ok_or_else(|| ApiError::bad_request(format!("Invalid check status: '{}'", update.status)))?;
     heartbeat(&call, status, update.output).await
 }
 
-async fn heartbeat(call: &Call, status: CheckStatus, output: String) -> ApiResult {
+async fn heartbeat(call: &ApiCall, status: CheckStatus, output: String) -> ApiResult {
     let check = CheckId::from(call.path_name("Missing check ID")?);
     local::authorize_check(call, &check)?;
     let output = cut(output, call.host.agent.check_output_max);

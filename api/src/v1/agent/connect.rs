@@ -13,19 +13,19 @@ use weft_state::StateView;
 use crate::access;
 use crate::answer::{Answer, ApiResult, INDEX};
 use crate::blocking;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::connect::{ca, guard};
 use crate::wire::ca::LeafRow;
 
 /// Lists the CA root certificates that the agent trusts.
-pub(crate) fn roots(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn roots(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     ca::roots(call, view).map(Answer::cache_hit)
 }
 
 /// Returns the leaf certificate of a service, which need not be registered. With an index, waits for a newer
 /// certificate.
-pub(crate) async fn leaf(call: Call) -> ApiResult {
+pub(crate) async fn leaf(call: ApiCall) -> ApiResult {
     if call.rest.is_empty() {
         return Err(ApiError::failed("URI must be either service or agent"));
     }
@@ -74,7 +74,7 @@ struct Authorization {
 }
 
 /// Checks whether the owner of a client certificate may call a service.
-pub(crate) async fn authorize(call: Call) -> ApiResult {
+pub(crate) async fn authorize(call: ApiCall) -> ApiResult {
     let bad = |text: &str| ApiError::bad_request(format!("Bad request: {text}"));
     let request: AuthorizeRequest = call.decode_as("Bad request: Request decode failed")?;
     if request.target.is_empty() {
@@ -106,7 +106,7 @@ pub(crate) async fn authorize(call: Call) -> ApiResult {
     Ok(Answer::json(verdict).cache_hit())
 }
 
-fn decision(call: &Call, view: &StateView<'_>, source: &ServiceName, target: &ServiceName) -> Authorization {
+fn decision(call: &ApiCall, view: &StateView<'_>, source: &ServiceName, target: &ServiceName) -> Authorization {
     let caller = Caller::own(source);
     let guard = guard(call, view, target);
     let reason = match (guard.deciding(&caller), guard.default) {

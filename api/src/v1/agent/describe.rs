@@ -9,7 +9,7 @@ use weft_state::wire::service::MachineAddresses;
 
 use super::member::own_member;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::agent::{AgentNode, Config, SelfRow, XdsAnswer, XdsPorts, XdsRow};
 use crate::wire::coordinate::CoordinateRow;
@@ -17,7 +17,7 @@ use crate::wire::coordinate::CoordinateRow;
 const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
 
 /// Returns the agent's configuration, cluster member and statistics.
-pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn itself(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let agent = &call.host.agent;
     let node = &agent.node;
     let primary = view.federation().map_or_else(|| agent.primary_datacenter.clone(), |place| place.primary);
@@ -45,7 +45,7 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns the part of `/v1/agent/self` that a sidecar needs to start. Allowed with write access to any service.
-pub(crate) fn xds(call: &Call, _: &StateView<'_>) -> ApiResult {
+pub(crate) fn xds(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
     let agent = &call.host.agent;
     let config = AgentNode { datacenter: agent.node.datacenter.to_string(), node_name: agent.node.name.to_string() };
     let machine = MachineAddresses {
@@ -66,7 +66,7 @@ fn xds_ports(agent: &AgentInfo) -> XdsRow {
 }
 
 /// The cluster's statistics, and whether ACLs are enabled.
-fn stats(call: &Call) -> BTreeMap<String, BTreeMap<String, String>> {
+fn stats(call: &ApiCall) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut stats = call.host.cluster.stats();
     let acl = if call.host.access.enabled() { "enabled" } else { "disabled" };
     stats.entry("consul".to_owned()).or_default().insert("acl".to_owned(), acl.to_owned());
@@ -74,13 +74,13 @@ fn stats(call: &Call) -> BTreeMap<String, BTreeMap<String, String>> {
 }
 
 /// The agent's network coordinate; the origin until one is measured.
-fn coordinate(call: &Call, view: &StateView<'_>) -> Result<Value, ApiError> {
+fn coordinate(call: &ApiCall, view: &StateView<'_>) -> Result<Value, ApiError> {
     let place = view.coordinate(call.own_node()).map(|place| place.coord).unwrap_or_default();
     weft_codec::json::to_value(&CoordinateRow::from(&place)).map_err(|error| ApiError::failed(error.to_string()))
 }
 
 /// The agent's configuration values that API clients read. None is secret.
-fn debug_config(call: &Call) -> Value {
+fn debug_config(call: &ApiCall) -> Value {
     let agent: &AgentInfo = &call.host.agent;
     let node = &agent.node;
     json!({
@@ -125,7 +125,7 @@ fn port(port: u16) -> i32 {
 }
 
 /// Returns the agent's version.
-pub(crate) fn version(call: &Call, _: &StateView<'_>) -> ApiResult {
+pub(crate) fn version(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
     let agent = &call.host.agent;
     Ok(Answer::json(json!({
         "SHA": agent.revision,

@@ -15,14 +15,14 @@ use weft_state::StateView;
 use super::local;
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::agent::ServiceHealth;
 
 const REASON: HeaderName = HeaderName::from_static("x-consul-reason");
 
 /// Returns the aggregated health of one service instance.
-pub(crate) fn health_by_id(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn health_by_id(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let id = ServiceId::from(name(call, "Bad request: Missing serviceID")?);
     call.mark_authorized();
     let Some(service) = local::service(call, view, &id) else {
@@ -37,7 +37,7 @@ pub(crate) fn health_by_id(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns the health of all instances with a service name. The HTTP status is that of the worst instance.
-pub(crate) fn health_by_name(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn health_by_name(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = name(call, "Bad request: Missing service Name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let checks = local::checks(call, view);
@@ -51,7 +51,7 @@ pub(crate) fn health_by_name(call: &Call, view: &StateView<'_>) -> ApiResult {
     Ok(answer(call, worst, Answer::json(healths)))
 }
 
-fn name<'a>(call: &'a Call, missing: &str) -> Result<&'a str, ApiError> {
+fn name<'a>(call: &'a ApiCall, missing: &str) -> Result<&'a str, ApiError> {
     call.path_name("").map_err(|_| ApiError::failed(missing))
 }
 
@@ -81,15 +81,15 @@ fn status(verdict: &str) -> StatusCode {
     }
 }
 
-fn answer(call: &Call, verdict: &'static str, json: Answer) -> Answer {
+fn answer(call: &ApiCall, verdict: &'static str, json: Answer) -> Answer {
     as_text_if_asked(call, verdict, json).status(status(verdict)).header(REASON, verdict)
 }
 
-fn not_found(call: &Call, reason: &str, json: Answer) -> Answer {
+fn not_found(call: &ApiCall, reason: &str, json: Answer) -> Answer {
     as_text_if_asked(call, reason, json).status(StatusCode::NOT_FOUND).header(REASON, reason)
 }
 
-fn as_text_if_asked(call: &Call, text: &str, json: Answer) -> Answer {
+fn as_text_if_asked(call: &ApiCall, text: &str, json: Answer) -> Answer {
     let as_text = call.accept.prefers("text/plain") || call.query.text("format") == "text";
     if as_text { Answer::bytes("text/plain", text.to_owned()) } else { json }
 }

@@ -4,13 +4,13 @@ use serde_json::{Map, Value, json};
 
 use super::processor::processors;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 
 /// The mount point of the file system whose usage is reported, as in Consul.
 const ROOT: &str = "/";
 
 /// Returns memory, CPUs, operating system and disk usage.
-pub(crate) async fn host(_: Call) -> ApiResult {
+pub(crate) async fn host(_: ApiCall) -> ApiResult {
     let now = weft_host::now();
     let uptime = read("/proc/uptime").await;
     Ok(Answer::json(json!({

@@ -9,11 +9,11 @@ use weft_state::StateView;
 
 use super::local;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// Starts or ends maintenance mode of one service instance.
-pub(crate) async fn service_maintenance(call: Call) -> ApiResult {
+pub(crate) async fn service_maintenance(call: ApiCall) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let enable = enable(&call)?;
     let service = local::existing_service(&call, &id).await?;
@@ -23,7 +23,7 @@ pub(crate) async fn service_maintenance(call: Call) -> ApiResult {
 }
 
 /// Starts or ends maintenance mode of this node.
-pub(crate) async fn node_maintenance(call: Call) -> ApiResult {
+pub(crate) async fn node_maintenance(call: ApiCall) -> ApiResult {
     let enable = enable(&call)?;
     let check = NODE_MAINTENANCE.into();
     let service = ServiceId::default();
@@ -38,7 +38,7 @@ struct Subject {
     service: ServiceId,
 }
 
-fn enable(call: &Call) -> Result<bool, ApiError> {
+fn enable(call: &ApiCall) -> Result<bool, ApiError> {
     match call.query.text("enable") {
         "" => Err(ApiError::bad_request("Missing value for enable")),
         text => {
@@ -47,7 +47,7 @@ fn enable(call: &Call) -> Result<bool, ApiError> {
     }
 }
 
-async fn switch(call: &Call, enable: bool, subject: Subject) -> ApiResult {
+async fn switch(call: &ApiCall, enable: bool, subject: Subject) -> ApiResult {
     let state = call.caught_up().await?;
     let is_on = StateView::new(&state).check(call.own_node(), &subject.check).is_some();
     // Enabling maintenance mode again keeps the first reason, as in Consul.
@@ -63,7 +63,7 @@ async fn switch(call: &Call, enable: bool, subject: Subject) -> ApiResult {
 }
 
 /// The command that puts a node or an instance into maintenance, by registering a critical check for it.
-fn enter(call: &Call, subject: Subject) -> Command {
+fn enter(call: &ApiCall, subject: Subject) -> Command {
     let notes = match call.query.text("reason") {
         "" => format!(
             "Maintenance mode is enabled for this {}, but no reason was provided. This is a default message.",

@@ -12,13 +12,13 @@ use weft_state::StateView;
 use super::local::SERVERS;
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::filter::{MEMBER, retain};
 use crate::wire::agent::Member;
 
 /// Lists all members of the cluster. `wan` lists the servers of all datacenters, as `node.datacenter`.
-pub(crate) fn members(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn members(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     if !matches!(call.query.text("segment"), "" | "_all") {
         return Err(ApiError::failed("Network segments are not supported in this version of Consul"));
     }
@@ -44,7 +44,11 @@ pub(crate) fn members(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// The servers of the other datacenters. They count as failed if none of their datacenter answers.
-fn servers_elsewhere(call: &Call, links: &BTreeMap<Datacenter, DatacenterLink>, view: &StateView<'_>) -> Vec<Member> {
+fn servers_elsewhere(
+    call: &ApiCall,
+    links: &BTreeMap<Datacenter, DatacenterLink>,
+    view: &StateView<'_>,
+) -> Vec<Member> {
     let mut members = Vec::new();
     for other in view.datacenters().values() {
         let is_reachable = links.get(&other.name).is_some_and(|link| link.is_reachable);
@@ -75,13 +79,13 @@ fn servers_elsewhere(call: &Call, links: &BTreeMap<Datacenter, DatacenterLink>, 
 }
 
 /// This agent as a member of the cluster.
-pub(super) fn own_member(call: &Call) -> Member {
+pub(super) fn own_member(call: &ApiCall) -> Member {
     let known = call.host.cluster.members().into_iter().find(|member| member.name == *call.own_node());
     known.map_or_else(|| describe(call), Member::from)
 }
 
 /// The cluster member that describes this agent, for when the member list does not contain it yet.
-fn describe(call: &Call) -> Member {
+fn describe(call: &ApiCall) -> Member {
     // A client agent has forwarded the request, and this server knows little more than its name.
     if let Some(name) = &call.node {
         let tags = [("dc", call.host.agent.node.datacenter.as_str()), ("role", "node"), ("segment", "")];
@@ -119,7 +123,7 @@ fn describe(call: &Call) -> Member {
 }
 
 /// Joins the cluster of the agent at an address. With `wan`, meets its datacenter.
-pub(crate) async fn join(call: Call) -> ApiResult {
+pub(crate) async fn join(call: ApiCall) -> ApiResult {
     let address = call.path_name("Missing address")?.to_owned();
     if call.flag("wan")? {
         let failed = |why| ApiError::failed(format!("1 error occurred:\n\t* Failed to join {address}: {why}\n\n"));
@@ -132,13 +136,13 @@ pub(crate) async fn join(call: Call) -> ApiResult {
 }
 
 /// Leaves the cluster and stops the agent.
-pub(crate) async fn leave(call: Call) -> ApiResult {
+pub(crate) async fn leave(call: ApiCall) -> ApiResult {
     call.host.cluster.leave().await?;
     Ok(Answer::empty())
 }
 
 /// Marks a failed cluster member as left.
-pub(crate) async fn force_leave(call: Call) -> ApiResult {
+pub(crate) async fn force_leave(call: ApiCall) -> ApiResult {
     if call.flag("wan")? {
         return force_leave_wan(&call).await;
     }
@@ -152,7 +156,7 @@ pub(crate) async fn force_leave(call: Call) -> ApiResult {
 }
 
 /// Removes a server of a datacenter that does not answer, and with its last server the datacenter.
-async fn force_leave_wan(call: &Call) -> ApiResult {
+async fn force_leave_wan(call: &ApiCall) -> ApiResult {
     let unknown = || ApiError::failed(format!("agent: No node found with name '{}'", call.rest));
     let (node, datacenter) = call.rest.rsplit_once('.').ok_or_else(unknown)?;
     let mut other =

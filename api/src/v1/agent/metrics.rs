@@ -11,14 +11,14 @@ use weft_host::Host;
 use weft_metrics::{CONTENT_TYPE, Metrics};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::gauges::gauges;
 
 const DISABLED: &str = "Prometheus is not enabled since its retention time is not positive";
 
 /// Returns the metrics of the last complete interval, or for Prometheus the totals since the start.
-pub(crate) async fn metrics(call: Call) -> ApiResult {
+pub(crate) async fn metrics(call: ApiCall) -> ApiResult {
     let host = &call.host;
     let telemetry = &call.host.agent.telemetry;
     let is_text = matches!(call.query.text("format"), "prometheus" | "openmetrics") || call.accept.takes_metrics();
@@ -33,7 +33,7 @@ pub(crate) async fn metrics(call: Call) -> ApiResult {
 }
 
 /// Streams the metrics of each interval when it ends, until the client disconnects or the agent stops.
-pub(crate) async fn stream(call: Call) -> ApiResult {
+pub(crate) async fn stream(call: ApiCall) -> ApiResult {
     let store = Arc::clone(&call.host.store);
     let lines = stream::unfold(Arc::clone(&call.host), |host| async {
         tokio::time::sleep(Metrics::until_next_interval()).await;

@@ -8,11 +8,11 @@ use http::StatusCode;
 use tracing::Level;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// Streams log lines until the client disconnects or the agent stops.
-pub(crate) async fn monitor(call: Call) -> ApiResult {
+pub(crate) async fn monitor(call: ApiCall) -> ApiResult {
     let json = call.flag("logjson")?;
     let wanted = call.query.text("loglevel");
     let level =

@@ -13,7 +13,7 @@ use weft_state::StateView;
 
 use super::local;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::filter::{SERVICE, retain};
 use crate::v1::catalog::authorize;
@@ -23,7 +23,7 @@ use crate::{access, blocking, options};
 const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 
 /// Lists all service instances of this agent by ID.
-pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&SERVICE)?;
     let mut services = local::services(call, view);
     services.retain(|service| call.scope.lists(view.state(), service.value.name.as_str()));
@@ -51,7 +51,7 @@ fn as_nomad_wrote(row: &mut Value) {
 }
 
 /// Returns one service instance. With the `hash` of a previous response, waits until the content differs.
-pub(crate) async fn service(call: Call) -> ApiResult {
+pub(crate) async fn service(call: ApiCall) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let known_hash = call.query.text("hash");
     let find = |view: &StateView<'_>| {
@@ -82,14 +82,14 @@ fn unknown(id: &ServiceId) -> ApiError {
 }
 
 /// Registers or replaces a service instance with its checks and, if requested, its sidecar.
-pub(crate) async fn register_service(call: Call) -> ApiResult {
+pub(crate) async fn register_service(call: ApiCall) -> ApiResult {
     let mut definition: ServiceDefinition = call.decode()?;
     definition.namespace = call.scope.or_field(&definition.namespace)?;
     register(&call, definition, call.flag("replace-existing-checks")?, None).await
 }
 
 /// Changes single fields of a service instance. Its checks stay, and a sidecar still belongs to its service.
-pub(crate) async fn patch_service(call: Call) -> ApiResult {
+pub(crate) async fn patch_service(call: ApiCall) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let service = local::existing_service(&call, &id).await?.value;
     call.require_now(&service.permission(AccessLevel::Write))?;
@@ -107,7 +107,7 @@ pub(crate) async fn patch_service(call: Call) -> ApiResult {
 
     // Register the result like a new definition, which has `Name` where a response has `Service`.
     document["Name"] = document.as_object_mut().and_then(|fields| fields.shift_remove("Service")).into();
-    let mut definition: ServiceDefinition = Call { body: document.to_string().into(), ..call.clone() }.decode()?;
+    let mut definition: ServiceDefinition = ApiCall { body: document.to_string().into(), ..call.clone() }.decode()?;
     definition.namespace.clone_from(&service.namespace);
     register(&call, definition, false, Some(&service)).await
 }
@@ -115,7 +115,7 @@ pub(crate) async fn patch_service(call: Call) -> ApiResult {
 /// Validates a service definition, and registers it with its checks and sidecar. `patched` is the stored instance if the
 /// definition results from a patch of it.
 async fn register(
-    call: &Call,
+    call: &ApiCall,
     definition: ServiceDefinition,
     replace_checks: bool,
     patched: Option<&Service>,
@@ -156,7 +156,7 @@ async fn register(
     Ok(Answer::empty())
 }
 
-fn refuse_scripts(call: &Call, definition: &ServiceDefinition) -> Result<(), ApiError> {
+fn refuse_scripts(call: &ApiCall, definition: &ServiceDefinition) -> Result<(), ApiError> {
     for check in definition.check.iter().chain(&definition.checks) {
         refuse_script(call, check)?;
     }
@@ -167,7 +167,7 @@ fn refuse_scripts(call: &Call, definition: &ServiceDefinition) -> Result<(), Api
 }
 
 /// Refuses script checks from API requests, unless the agent's configuration allows them.
-pub(super) fn refuse_script(call: &Call, check: &CheckBody) -> Result<(), ApiError> {
+pub(super) fn refuse_script(call: &ApiCall, check: &CheckBody) -> Result<(), ApiError> {
     if call.host.agent.remote_scripts || check.command().is_empty() {
         return Ok(());
     }
@@ -177,7 +177,7 @@ pub(super) fn refuse_script(call: &Call, check: &CheckBody) -> Result<(), ApiErr
 }
 
 /// Deregisters a service instance, its checks, and the sidecar registered with it.
-pub(crate) async fn deregister_service(call: Call) -> ApiResult {
+pub(crate) async fn deregister_service(call: ApiCall) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let service = local::existing_service(&call, &id).await?;
     call.require_now(&service.value.permission(AccessLevel::Write))?;

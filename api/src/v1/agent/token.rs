@@ -4,11 +4,11 @@ use weft_host::access::AgentToken;
 use weft_host::documents::acl::AgentTokenRequest;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// Replaces one of the ACL tokens that the agent itself uses.
-pub(crate) async fn set_token(call: Call) -> ApiResult {
+pub(crate) async fn set_token(call: ApiCall) -> ApiResult {
     let kind = kind(&call.rest).ok_or_else(|| ApiError::not_found(format!("Token {:?} is unknown", call.rest)))?;
     let request: AgentTokenRequest = call.decode()?;
     let access = std::sync::Arc::clone(&call.host.access);

@@ -6,17 +6,17 @@ use weft_model::catalog::{Service, ServiceKind};
 use weft_model::registration::Registration;
 use weft_state::{NEW_MESH_GATEWAY, StateView};
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// Refuses callers that lack a permission for a write to the catalog.
-pub(crate) fn write(call: &Call, command: &Command) -> Result<(), ApiError> {
+pub(crate) fn write(call: &ApiCall, command: &Command) -> Result<(), ApiError> {
     missing(call, command, None)?.map_or(Ok(()), |missing| deny(call, &missing))
 }
 
 /// As [`write()`], for a service of this agent. Only the servers can tell a client agent whether the name of a mesh gateway
 /// is new.
-pub(crate) async fn own_service(call: &Call, registration: &Registration) -> Result<(), ApiError> {
+pub(crate) async fn own_service(call: &ApiCall, registration: &Registration) -> Result<(), ApiError> {
     let command = Command::Register(Box::new(registration.clone()));
     let mut lacks = missing(call, &command, None)?;
     let is_gateway = |service: &&Service| service.kind == ServiceKind::MeshGateway;
@@ -30,7 +30,7 @@ pub(crate) async fn own_service(call: &Call, registration: &Registration) -> Res
 }
 
 /// The first permission for a command that the caller lacks, apart from the `waived` one.
-fn missing(call: &Call, command: &Command, waived: Option<&Permission>) -> Result<Option<Permission>, ApiError> {
+fn missing(call: &ApiCall, command: &Command, waived: Option<&Permission>) -> Result<Option<Permission>, ApiError> {
     call.mark_authorized();
     if !call.host.access.enabled() {
         return Ok(None);
@@ -44,6 +44,6 @@ fn missing(call: &Call, command: &Command, waived: Option<&Permission>) -> Resul
     Ok(permissions.missing(|permission| Some(permission) == waived || bearer.authorizer.allows(permission)).cloned())
 }
 
-fn deny(call: &Call, missing: &Permission) -> Result<(), ApiError> {
+fn deny(call: &ApiCall, missing: &Permission) -> Result<(), ApiError> {
     Err(call.denied(&call.bearer(&call.host.store.current())?, missing))
 }

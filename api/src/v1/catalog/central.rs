@@ -8,10 +8,14 @@ use weft_model::NodeName;
 use weft_model::catalog::{Indexed, Service, ServiceKind};
 use weft_state::StateView;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 
 /// Replaces the configuration of proxies by the effective one, if the request has the parameter `merge-central-config`.
-pub(crate) fn merge<'a>(call: &Call, view: &StateView<'_>, services: impl Iterator<Item = &'a mut Indexed<Service>>) {
+pub(crate) fn merge<'a>(
+    call: &ApiCall,
+    view: &StateView<'_>,
+    services: impl Iterator<Item = &'a mut Indexed<Service>>,
+) {
     if !call.query.has("merge-central-config") {
         return;
     }
@@ -21,7 +25,7 @@ pub(crate) fn merge<'a>(call: &Call, view: &StateView<'_>, services: impl Iterat
 }
 
 /// Adds the paths of exposed checks to the effective configurations of a node's sidecars.
-pub(super) fn add_checks(call: &Call, view: &StateView<'_>, node: &NodeName, services: &mut [Indexed<Service>]) {
+pub(super) fn add_checks(call: &ApiCall, view: &StateView<'_>, node: &NodeName, services: &mut [Indexed<Service>]) {
     let exposes = |service: &Indexed<Service>| service.value.proxy.as_ref().is_some_and(|proxy| proxy.expose.checks);
     if !call.query.has("merge-central-config") || !services.iter().any(exposes) {
         return;

@@ -13,7 +13,7 @@ use weft_state::{IngressRoute, StateView};
 
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -49,7 +49,7 @@ struct Link {
 }
 
 /// Lists the services of a gateway, sorted by name and port.
-pub(crate) fn gateway_services(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn gateway_services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let gateway = call.path_name("Missing gateway name")?;
     call.require(view.state(), &access::service(gateway, AccessLevel::Read))?;
     let mut links = links(view, gateway);

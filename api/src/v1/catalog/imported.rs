@@ -12,19 +12,19 @@ use weft_state::{Instance, StateView};
 use super::{central, tagged};
 use crate::access::AclFilter;
 use crate::answer::Answer;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::peering::OfPeer;
 
 /// The catalog of this cluster or of one peer.
 pub(crate) struct Catalog<'a, 's> {
-    call: &'a Call,
+    call: &'a ApiCall,
     view: &'a StateView<'s>,
     peer: Option<String>,
 }
 
 impl<'a, 's> Catalog<'a, 's> {
-    pub(crate) fn of(call: &'a Call, view: &'a StateView<'s>) -> Self {
+    pub(crate) fn of(call: &'a ApiCall, view: &'a StateView<'s>) -> Self {
         let peer = Some(call.query.text("peer")).filter(|peer| !peer.is_empty()).map(str::to_ascii_lowercase);
         Self { call, view, peer }
     }

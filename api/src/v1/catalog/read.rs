@@ -9,7 +9,7 @@ use weft_state::{Instance, StateView};
 use super::imported::Catalog;
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::filter::{CATALOG_ROW, NODE, SERVICE, retain};
 use crate::v1::select::{node_fits, sort_near, tags_fit};
 use crate::wire::catalog::{CatalogRows, Form, NodeServices, catalog_value};
@@ -17,7 +17,7 @@ use crate::wire::node::{NodeRows, node_value};
 use crate::wire::service::service_value;
 
 /// Lists all nodes.
-pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn nodes(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&NODE)?;
     let catalog = Catalog::of(call, view);
     let mut nodes = catalog.nodes();
@@ -30,7 +30,7 @@ pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists all service names with their tags.
-pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&CATALOG_ROW)?;
     let catalog = Catalog::of(call, view);
     let mut services = catalog.services(|node| node_fits(call, node));
@@ -50,18 +50,18 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the instances of a service.
-pub(crate) fn service(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn service(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     instances(call, view, Catalog::of(call, view).instances(&name))
 }
 
 /// Lists the mesh endpoints of a service.
-pub(crate) fn connect(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn connect(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     instances(call, view, Catalog::of(call, view).connect_instances(&name))
 }
 
-fn instances(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) -> ApiResult {
+fn instances(call: &ApiCall, view: &StateView<'_>, mut instances: Vec<Instance>) -> ApiResult {
     let filter = call.filter(&CATALOG_ROW)?;
     let catalog = Catalog::of(call, view);
     catalog.acl_filter()?.instances(&mut instances);
@@ -73,7 +73,7 @@ fn instances(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) ->
 }
 
 /// Returns a node with its instances by ID; `null` if the node does not exist.
-pub(crate) fn node(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn node(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     match on_node(call, view, Form::ById)? {
         Some(found) => Ok(Catalog::of(call, view).answer(found)),
         None => Ok(Answer::json(())),
@@ -81,14 +81,14 @@ pub(crate) fn node(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns a node with the list of its instances.
-pub(crate) fn node_services(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn node_services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     match on_node(call, view, Form::List)? {
         Some(found) => Ok(Catalog::of(call, view).answer(found)),
         None => Ok(Answer::json(json!({ "Node": null, "Services": null }))),
     }
 }
 
-fn on_node(call: &Call, view: &StateView<'_>, form: Form) -> Result<Option<NodeServices>, crate::error::ApiError> {
+fn on_node(call: &ApiCall, view: &StateView<'_>, form: Form) -> Result<Option<NodeServices>, crate::error::ApiError> {
     let name = call.path_name("Missing node name")?;
     let filter = call.filter(&SERVICE)?;
     let catalog = Catalog::of(call, view);

@@ -12,7 +12,7 @@ use weft_state::StateView;
 
 use super::{authorize, node_name};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// The body of `PUT /v1/catalog/deregister`.
@@ -32,7 +32,7 @@ struct DeregisterRequest {
 }
 
 /// Registers or replaces a node, an instance on it, and checks. Either all of them are written or none.
-pub(crate) async fn register(call: Call) -> ApiResult {
+pub(crate) async fn register(call: ApiCall) -> ApiResult {
     let mut request: RegisterRequest = call.decode()?;
     request.namespace = call.scope.or_field(&request.namespace)?;
     call.check_datacenter(&request.datacenter)?;
@@ -56,7 +56,7 @@ pub(crate) async fn register(call: Call) -> ApiResult {
     Ok(Answer::json(true))
 }
 
-fn refuse_reserved(call: &Call, registration: &Registration) -> Result<(), ApiError> {
+fn refuse_reserved(call: &ApiCall, registration: &Registration) -> Result<(), ApiError> {
     let state = call.host.store.current();
     let view = StateView::new(&state);
     if registration.skip_node_update {
@@ -69,7 +69,7 @@ fn refuse_reserved(call: &Call, registration: &Registration) -> Result<(), ApiEr
 }
 
 /// Deregisters a node, an instance or a check. Succeeds if it does not exist.
-pub(crate) async fn deregister(call: Call) -> ApiResult {
+pub(crate) async fn deregister(call: ApiCall) -> ApiResult {
     let request: DeregisterRequest = call.decode()?;
     call.check_datacenter(&request.datacenter)?;
     if request.node.is_empty() {

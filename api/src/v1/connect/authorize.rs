@@ -3,7 +3,7 @@
 use weft_model::acl::{AccessLevel, Permission};
 use weft_state::StateView;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 fn need(name: &str, wanted: AccessLevel) -> Permission {
@@ -11,7 +11,7 @@ fn need(name: &str, wanted: AccessLevel) -> Permission {
 }
 
 /// Reading an intention needs `intentions:read` for its source or its destination.
-pub(super) fn read(call: &Call, view: &StateView<'_>, [source, destination]: [&str; 2]) -> Result<(), ApiError> {
+pub(super) fn read(call: &ApiCall, view: &StateView<'_>, [source, destination]: [&str; 2]) -> Result<(), ApiError> {
     if call.acl_filter(view.state())?.allows(&need(source, AccessLevel::Read)) {
         return Ok(());
     }
@@ -19,6 +19,6 @@ pub(super) fn read(call: &Call, view: &StateView<'_>, [source, destination]: [&s
 }
 
 /// Writing an intention needs `intentions:write` for its destination.
-pub(super) fn write(call: &Call, destination: &str) -> Result<(), ApiError> {
+pub(super) fn write(call: &ApiCall, destination: &str) -> Result<(), ApiError> {
     call.require_now(&need(destination, AccessLevel::Write))
 }

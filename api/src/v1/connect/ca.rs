@@ -10,7 +10,7 @@ use weft_model::feature::VAULT_CA;
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::ca::{Configuration, RootList};
 
@@ -22,7 +22,7 @@ const STAGED: &str =
 const OWN_KEY: &str = "IntermediatePKIPath has no effect: the servers keep the key that signs service certificates";
 
 /// Lists all CA roots, or only their PEM certificates.
-pub(crate) fn roots(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn roots(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let ca =
         view.ca().unwrap_or_else(|| Indexed { value: std::sync::Arc::default(), create_index: 0, modify_index: 0 });
     if call.flag("pem")? {
@@ -34,7 +34,7 @@ pub(crate) fn roots(call: &Call, view: &StateView<'_>) -> ApiResult {
 
 /// Returns the CA's configuration. It has no secrets, except those for Vault with `acl.reveal_secrets`; the route needs
 /// `operator:write`.
-pub(crate) fn configuration(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn configuration(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let ca = view.ca().ok_or_else(|| ApiError::failed("CA is uninitialized"))?;
     let agent = &call.host.agent;
     if agent.reveals_secrets
@@ -60,7 +60,7 @@ struct ConfigureRequest {
 }
 
 /// Changes the CA's configuration. Rotates the root if the change requires it.
-pub(crate) async fn configure(call: Call) -> ApiResult {
+pub(crate) async fn configure(call: ApiCall) -> ApiResult {
     let ConfigureRequest { provider, config, force_without_cross_signing, .. } =
         call.decode_as("Bad request: Request decode failed")?;
     let by = Authorship { author: Some(call.author()), note: call.note.clone() };

@@ -7,13 +7,13 @@ use weft_state::StateView;
 use super::names::{guard, required, service};
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::filter::{INTENTION, retain};
 use crate::wire::intention::{CheckAnswer, IntentionRows, Matches, intention_value};
 
 /// Lists all intentions.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&INTENTION)?;
     let mut intentions = view.intentions();
     intentions.retain(|intention| {
@@ -29,7 +29,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the intentions that match the given service names, by precedence.
-pub(crate) fn matching(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn matching(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let by_source = match required(call, "by")? {
         "source" => true,
         "destination" => false,
@@ -53,7 +53,7 @@ fn read(name: &str) -> Permission {
 }
 
 /// Checks whether one service may call another. Permissions on HTTP attributes are not evaluated.
-pub(crate) fn check(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn check(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let source = required(call, "source")?;
     let destination = required(call, "destination")?;
     let source_type = call.query.text("source-type");
@@ -69,7 +69,7 @@ pub(crate) fn check(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// The response with intentions. Consul leaves out an empty `Meta`.
-pub(super) fn answer(call: &Call, rows: impl serde::Serialize + Send + Sync + 'static) -> ApiResult {
+pub(super) fn answer(call: &ApiCall, rows: impl serde::Serialize + Send + Sync + 'static) -> ApiResult {
     fn drop_empty_meta(value: &mut serde_json::Value) {
         if let Some(fields) = value.as_object_mut() {
             fields.retain(|name, field| name != "Meta" || field.as_object().is_none_or(|meta| !meta.is_empty()));

@@ -14,7 +14,7 @@ use super::authorize;
 use super::intention_exact::{check_audit, check_size};
 use crate::answer::{Answer, ApiResult};
 use crate::body;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::Identified;
 use crate::wire::intention::One;
@@ -48,7 +48,7 @@ struct IntentionRequest {
 }
 
 /// Creates an intention. Refused if one exists for the same source and destination.
-pub(crate) async fn create(call: Call) -> ApiResult {
+pub(crate) async fn create(call: ApiCall) -> ApiResult {
     // Consul responds with 500, not 400, if it cannot decode this request body.
     let request = body::decode::<IntentionRequest>(&call.body, "Failed to decode request body")
         .map_err(|refusal| ApiError::failed(refusal.text))?;
@@ -67,7 +67,7 @@ pub(crate) async fn create(call: Call) -> ApiResult {
 }
 
 /// Returns an intention.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let id = id(call).map_err(|text| ApiError::bad_request(format!("Bad request: {text}")))?;
     let intention = find(view, id).ok_or_else(|| ApiError::not_found("Intention not found"))?;
     authorize::read(call, view, [intention.source.as_str(), intention.destination.as_str()])?;
@@ -81,7 +81,7 @@ fn find(view: &StateView<'_>, id: &str) -> Option<Intention> {
 }
 
 /// Replaces an intention. Its source and destination may change.
-pub(crate) async fn update(call: Call) -> ApiResult {
+pub(crate) async fn update(call: ApiCall) -> ApiResult {
     let request: IntentionRequest = call.decode_as("Bad request: Request decode failed")?;
     let id = id(&call).map_err(lookup_failed)?.to_owned();
     let audit = request.audit;
@@ -95,7 +95,7 @@ pub(crate) async fn update(call: Call) -> ApiResult {
 }
 
 /// Deletes an intention.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let id = id(&call).map_err(lookup_failed)?.to_owned();
     authorize_stored(&call, &id)?;
     call.propose(Command::IntentionDelete(IntentionKey::Legacy(id))).await?;
@@ -103,13 +103,13 @@ pub(crate) async fn delete(call: Call) -> ApiResult {
 }
 
 /// Checks the permission to write the stored intention with this ID. Succeeds if it does not exist.
-fn authorize_stored(call: &Call, id: &str) -> Result<(), ApiError> {
+fn authorize_stored(call: &ApiCall, id: &str) -> Result<(), ApiError> {
     call.mark_authorized();
     let stored = find(&StateView::new(&call.host.store.current()), id);
     stored.map_or(Ok(()), |stored| authorize::write(call, stored.destination.as_str()))
 }
 
-fn id(call: &Call) -> Result<&str, &'static str> {
+fn id(call: &ApiCall) -> Result<&str, &'static str> {
     const LENGTH: usize = 36;
     if call.rest.len() == LENGTH {
         Ok(&call.rest)
@@ -124,7 +124,11 @@ fn lookup_failed(text: &str) -> ApiError {
 
 impl IntentionRequest {
     /// Converts the request to an intention to store. `form` gets its metadata.
-    fn into_write(mut self, call: &Call, form: impl FnOnce(Meta) -> IntentionForm) -> Result<IntentionWrite, ApiError> {
+    fn into_write(
+        mut self,
+        call: &ApiCall,
+        form: impl FnOnce(Meta) -> IntentionForm,
+    ) -> Result<IntentionWrite, ApiError> {
         let qualify = |given: &str, name: &str| {
             namespace::qualify(if given.is_empty() { call.scope.name() } else { given }, name)
         };

@@ -13,7 +13,7 @@ use weft_state::StateView;
 use super::authorize;
 use super::names::{required, service};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::intention::One;
 
@@ -49,14 +49,14 @@ struct ExactRequest {
 }
 
 /// Parses the source and the destination of an intention from the URL.
-fn pair(call: &Call) -> Result<(ServiceName, ServiceName), ApiError> {
+fn pair(call: &ApiCall) -> Result<(ServiceName, ServiceName), ApiError> {
     let source = required(call, "source")?;
     let destination = required(call, "destination")?;
     Ok((service(call, "source", source)?, service(call, "destination", destination)?))
 }
 
 /// Returns an intention.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let source = required(call, "source")?;
     let destination = required(call, "destination")?;
     let (peer, source) = source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')).unwrap_or(("", source));
@@ -72,7 +72,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Creates or replaces an intention.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let (source, destination) = pair(&call)?;
     authorize::write(&call, destination.as_str())?;
     let request: ExactRequest = call.decode_as("Bad request: Request decode failed")?;
@@ -96,7 +96,7 @@ pub(crate) async fn put(call: Call) -> ApiResult {
 }
 
 /// Checks the size of the config entry that an intention would leave. A denial is always possible.
-pub(super) fn check_size(call: &Call, write: &IntentionWrite) -> Result<(), ApiError> {
+pub(super) fn check_size(call: &ApiCall, write: &IntentionWrite) -> Result<(), ApiError> {
     let state = call.host.store.current();
     let stored = StateView::new(&state).document::<ServiceIntentions>(write.destination.as_str());
     let sources = stored.map_or(&[][..], |entry| &entry.sources);
@@ -119,7 +119,7 @@ pub(super) fn check_size(call: &Call, write: &IntentionWrite) -> Result<(), ApiE
 
 /// Refuses a write that would begin or end the audit mode of an intention: only writes of the config entry do so. A
 /// client that does not know this mode must not believe that its intention has an effect.
-pub(super) fn check_audit(call: &Call, write: &IntentionWrite, audit: bool) -> Result<(), ApiError> {
+pub(super) fn check_audit(call: &ApiCall, write: &IntentionWrite, audit: bool) -> Result<(), ApiError> {
     let state = call.host.store.current();
     let stored = StateView::new(&state).intention(&write.source, &write.destination);
     if stored.is_some_and(|stored| stored.is_audit) == audit {
@@ -135,7 +135,7 @@ pub(super) fn check_audit(call: &Call, write: &IntentionWrite, audit: bool) -> R
 }
 
 /// Deletes an intention. Succeeds if it does not exist.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let (source, destination) = pair(&call)?;
     authorize::write(&call, destination.as_str())?;
     call.propose(Command::IntentionDelete(IntentionKey::Exact { source, destination })).await?;

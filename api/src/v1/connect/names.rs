@@ -5,11 +5,11 @@ use weft_model::ServiceName;
 use weft_model::names::{WILDCARD, namespace};
 use weft_state::StateView;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// The value of a required query parameter. The request is refused if it is missing or empty.
-pub(crate) fn required<'a>(call: &'a Call, name: &str) -> Result<&'a str, ApiError> {
+pub(crate) fn required<'a>(call: &'a ApiCall, name: &str) -> Result<&'a str, ApiError> {
     match call.query.get(name) {
         Some(value) if !value.is_empty() => Ok(value),
         Some(_) | None => Err(ApiError::failed(format!("required query parameter '{name}' not set"))),
@@ -17,7 +17,7 @@ pub(crate) fn required<'a>(call: &'a Call, name: &str) -> Result<&'a str, ApiErr
 }
 
 /// Parses `name`, `namespace/name` or `partition/namespace/name`. The only partition is `default`.
-pub(crate) fn service(call: &Call, parameter: &str, text: &str) -> Result<ServiceName, ApiError> {
+pub(crate) fn service(call: &ApiCall, parameter: &str, text: &str) -> Result<ServiceName, ApiError> {
     let refuse = |reason: &str| ApiError::failed(format!("{parameter} {text:?} is invalid: {reason}"));
     if text.starts_with("peer:") {
         return Err(refuse("cannot specify a peer here"));
@@ -43,7 +43,7 @@ pub(crate) fn service(call: &Call, parameter: &str, text: &str) -> Result<Servic
 }
 
 /// The rules of a service, without the ended grants that no leader has removed yet.
-pub(crate) fn guard(call: &Call, view: &StateView<'_>, service: &ServiceName) -> Guard {
+pub(crate) fn guard(call: &ApiCall, view: &StateView<'_>, service: &ServiceName) -> Guard {
     let default = call.host.mesh.scope().default_policy;
     Guard::of(view, default, (service, Basis::Entries), &|grant| weft_host::now() < grant.end)
 }

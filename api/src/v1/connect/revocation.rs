@@ -20,7 +20,7 @@ use weft_state::holders::{Holding, holder_text, revocations_id};
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::members;
 use crate::v1::changes::Wait;
@@ -52,7 +52,7 @@ const REVOCABLE_KEY: &str = REVOCABLE_LEAVES.about.key;
 const DISTRUST: &str = "`weft connect ca rotate --distrust-old` ends all certificates that were issued so far";
 
 /// Whether the deletion of a token or a machine revokes its certificates.
-pub(crate) fn is_wanted(call: &Call, state: &State) -> Result<bool, ApiError> {
+pub(crate) fn is_wanted(call: &ApiCall, state: &State) -> Result<bool, ApiError> {
     if !call.query.has("revoke") {
         return Ok(state.has_revocable_leaves() && StateView::untracked(state).resolve(&REVOKE_ON_DELETE).value);
     }
@@ -71,7 +71,7 @@ fn not_revocable() -> ApiError {
 }
 
 /// Says for how long the certificates of deleted tokens go on working. They may have a longer lifetime than new ones.
-pub(crate) fn note_valid(call: &Call, state: &State, subject: &str, accessors: BTreeSet<Uuid>) {
+pub(crate) fn note_valid(call: &ApiCall, state: &State, subject: &str, accessors: BTreeSet<Uuid>) {
     let lifetime = StateView::new(state).ca().and_then(|ca| weft_ca::config::settings(&ca.value.config).ok());
     let recorded =
         accessors.into_iter().chain([Uuid::nil()]).filter_map(|accessor| Some(state.holding(accessor)?.until));
@@ -90,7 +90,7 @@ pub(crate) fn unrevocable_until(state: &State) -> Option<String> {
 
 /// Revokes the certificates of deleted tokens. `is_local`: no other datacenter knows the tokens.
 pub(crate) async fn revoke(
-    call: &Call,
+    call: &ApiCall,
     subject: &str,
     accessors: BTreeSet<Uuid>,
     is_local: bool,
@@ -129,7 +129,7 @@ pub(crate) async fn revoke(
 }
 
 /// Adds what the datacenters know about the certificates of a token. In one that does not answer, it may be any service.
-async fn complete(call: &Call, state: &State, request: &mut RevocationRequest, is_local: bool) {
+async fn complete(call: &ApiCall, state: &State, request: &mut RevocationRequest, is_local: bool) {
     let mut answers = vec![Ok(held(state, request.accessor_id))];
     if !is_local {
         answers
@@ -151,7 +151,7 @@ fn held(state: &State, accessor: Uuid) -> LocalCertificates {
 }
 
 /// Revokes the certificates of the tokens in the body.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let mut requests: Vec<RevocationRequest> = call.decode()?;
     if requests.len() > TOKENS_MAX
         || requests.iter().any(|request| {
@@ -176,7 +176,7 @@ pub(crate) async fn put(call: Call) -> ApiResult {
 }
 
 /// Adds revocations to the CA and removes the expired ones. The write is a check-and-set, which is retried if it fails.
-async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiError> {
+async fn write(call: &ApiCall, requests: Vec<RevocationRequest>) -> Result<(), ApiError> {
     let mut failure = ApiError::failed("CA is uninitialized");
     for _ in 0..ATTEMPTS_MAX {
         let Some(stored) = StateView::new(&*call.caught_up().await?).ca() else { break };
@@ -209,7 +209,7 @@ async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiE
 }
 
 /// Lists the revocations, and who is not known to enforce them. With `wait`, waits until all do.
-pub(crate) async fn list(call: Call) -> ApiResult {
+pub(crate) async fn list(call: ApiCall) -> ApiResult {
     call.require_primary()?;
     let state = call.caught_up().await?;
     let wait = Wait::of(&call, "wait")?;
@@ -288,7 +288,7 @@ fn unconfirmed_proxies(report: &ChangeReport) -> Vec<String> {
 
 /// One list of [`LocalCertificates`], from all datacenters.
 pub(super) async fn in_all_datacenters(
-    call: &Call,
+    call: &ApiCall,
     list: fn(LocalCertificates) -> Vec<String>,
 ) -> Result<Vec<String>, ApiError> {
     let mut lines = list(here(call).await?);
@@ -301,7 +301,7 @@ pub(super) async fn in_all_datacenters(
     Ok(lines)
 }
 
-pub(crate) async fn local(call: Call) -> ApiResult {
+pub(crate) async fn local(call: ApiCall) -> ApiResult {
     let Some(text) = call.query.get("accessor") else { return here(&call).await.map(Answer::json) };
     let accessor =
         text.parse().map_err(|_| ApiError::bad_request(format!("accessor {text:?} is invalid: expected a UUID")))?;
@@ -309,7 +309,7 @@ pub(crate) async fn local(call: Call) -> ApiResult {
 }
 
 /// Lists what does not enforce revocations in this datacenter, and the proxies that lack a certificate of the active root.
-async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
+async fn here(call: &ApiCall) -> Result<LocalCertificates, ApiError> {
     let state = call.caught_up().await?;
     let view = StateView::untracked(&state);
     let query = StreamsQuery { index: state.touched_at(&Topic::Ca), ..StreamsQuery::default() };

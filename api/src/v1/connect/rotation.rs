@@ -9,20 +9,20 @@ use weft_model::{decode, rfc3339};
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::changes::ChangeReport;
 use crate::wire::rotation::{Distribution, RootRow, RotationAnswer, RotationPhase};
 
 /// Shows the roots, and who does not trust a staged one yet.
-pub(crate) async fn get(call: Call) -> ApiResult {
+pub(crate) async fn get(call: ApiCall) -> ApiResult {
     call.require_primary()?;
     crate::consistency::Freshness::reach(&*call.host.cluster, &call.options).await?;
     describe(&call, call.host.server()?.authority.staged_root().await?)
 }
 
 /// Begins a rotation to a generated root, or with `force` activates the staged root.
-pub(crate) async fn rotate(call: Call) -> ApiResult {
+pub(crate) async fn rotate(call: ApiCall) -> ApiResult {
     if call.flag("distrust-old")? {
         return distrust_former(&call).await;
     }
@@ -30,7 +30,7 @@ pub(crate) async fn rotate(call: Call) -> ApiResult {
 }
 
 /// Returns the request for a CA certificate from an outside CA.
-pub(crate) async fn request(call: Call) -> ApiResult {
+pub(crate) async fn request(call: ApiCall) -> ApiResult {
     call.require_primary()?;
     if call.caught_up().await?.level() < REVISIONS {
         return Err(call.too_early("a certificate from an outside CA", REVISIONS));
@@ -40,7 +40,7 @@ pub(crate) async fn request(call: Call) -> ApiResult {
 }
 
 /// Begins a rotation to the certificate that an outside CA has signed.
-pub(crate) async fn install(call: Call) -> ApiResult {
+pub(crate) async fn install(call: ApiCall) -> ApiResult {
     if let Some(fault) = decode::other_than_pem(&call.body) {
         return Err(ApiError::bad_request(fault));
     }
@@ -49,7 +49,7 @@ pub(crate) async fn install(call: Call) -> ApiResult {
 }
 
 /// Removes the former roots, unless a proxy still needs one.
-async fn distrust_former(call: &Call) -> ApiResult {
+async fn distrust_former(call: &ApiCall) -> ApiResult {
     call.require_primary()?;
     let state = call.caught_up().await?;
     if state.level() < weft_model::feature::REVOCABLE_LEAVES {
@@ -68,7 +68,7 @@ async fn distrust_former(call: &Call) -> ApiResult {
     change(call, RootChange::DistrustFormer).await
 }
 
-async fn change(call: &Call, change: RootChange) -> ApiResult {
+async fn change(call: &ApiCall, change: RootChange) -> ApiResult {
     call.require_primary()?;
     call.caught_up().await?;
     let by = Authorship { author: Some(call.author()), note: call.note.clone() };
@@ -83,7 +83,7 @@ fn refused(error: AuthorityError) -> ApiError {
 }
 
 /// Answers with the phase of the CA rotation, the role of each root, and who still lacks the staged one.
-fn describe(call: &Call, distribution: Option<RootDistribution>) -> ApiResult {
+fn describe(call: &ApiCall, distribution: Option<RootDistribution>) -> ApiResult {
     let ca = StateView::new(&call.host.store.current()).ca();
     let ca = ca.ok_or_else(|| ApiError::failed("CA is uninitialized"))?.value;
     let retention = rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;

@@ -12,7 +12,7 @@ use weft_policy::observed::ObservedEdge;
 use weft_policy::topology::{self, Pair, Reason};
 use weft_state::StateView;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::members::ask;
 use crate::v1::edges;
@@ -20,7 +20,7 @@ use crate::wire::impact::{CallEnd, Impact, KnownCall, KnownCalls, StoppedCall};
 
 impl KnownCalls {
     /// The calls that begin in this datacenter or at its peers.
-    pub(super) async fn here(call: &Call) -> Result<Self, ApiError> {
+    pub(super) async fn here(call: &ApiCall) -> Result<Self, ApiError> {
         let query = edges::query(call, edges::WINDOW_MAX)?;
         let summary = call.host.server()?.edges.summary(query.clone()).await;
         let state = call.host.store.current();
@@ -62,7 +62,7 @@ impl KnownCalls {
     }
 
     /// The calls of all datacenters of the federation that answer.
-    pub(crate) async fn in_all_datacenters(call: &Call) -> Result<Self, ApiError> {
+    pub(crate) async fn in_all_datacenters(call: &ApiCall) -> Result<Self, ApiError> {
         let mut known = Self::here(call).await?;
         let members = call.host.store.current().other_members();
         let answers = join_all(members.iter().map(|name| ask::<Self>(call, name, "/v1/weft/impact/calls"))).await;

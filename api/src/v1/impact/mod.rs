@@ -15,18 +15,18 @@ use weft_state::StateView;
 
 use super::datacenters::{known_name, refused};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::impact::{CallEnd, KnownCall, KnownCalls};
 
 /// Lists the known calls of this datacenter, for the dry runs of the others.
-pub(crate) async fn calls(call: Call) -> ApiResult {
+pub(crate) async fn calls(call: ApiCall) -> ApiResult {
     Ok(Answer::json(KnownCalls::here(&call).await?))
 }
 
 /// The dry run of promoting this datacenter to primary. That stops no call, because the new CA root signs only once
 /// everybody trusts it, so the answer has only notes.
-pub(crate) async fn promote(call: Call) -> ApiResult {
+pub(crate) async fn promote(call: ApiCall) -> ApiResult {
     let state = call.caught_up().await?;
     let links = call.host.server()?.datacenters.links();
     let place = state.check_promotion().map_err(ApiError::bad_request)?;
@@ -59,7 +59,7 @@ pub(crate) async fn promote(call: Call) -> ApiResult {
 }
 
 /// The calls between a datacenter and those that would forget it.
-pub(crate) async fn forget(call: Call) -> ApiResult {
+pub(crate) async fn forget(call: ApiCall) -> ApiResult {
     let name = known_name(&call).await?;
     let local = &call.host.agent.node.datacenter;
     let is_for_all = call.host.store.current().is_for_primary(&FederationOp::Forget(name.clone()).into());
@@ -78,7 +78,7 @@ pub(crate) async fn forget(call: Call) -> ApiResult {
 }
 
 /// The calls of this datacenter, which would get the trust domain and the intentions of its configured primary.
-pub(crate) async fn join(call: Call) -> ApiResult {
+pub(crate) async fn join(call: ApiCall) -> ApiResult {
     call.host.server()?.datacenters.check_join().await.map_err(refused)?;
     let mut known = KnownCalls::here(&call).await?;
     let primary = &call.host.agent.primary_datacenter;
@@ -126,7 +126,7 @@ pub(crate) async fn join(call: Call) -> ApiResult {
 }
 
 /// Whether the primary would allow a call. An imported entry decides only if the primary has none for the destination.
-async fn allows(call: &Call, primary: &Datacenter, from: &str, to: &str, is_imported: bool) -> Result<bool, String> {
+async fn allows(call: &ApiCall, primary: &Datacenter, from: &str, to: &str, is_imported: bool) -> Result<bool, String> {
     let ask = async |path: &str, pairs: [(&str, &str); 2]| {
         let query =
             pairs.map(|(key, value)| format!("{key}={}", utf8_percent_encode(value, NON_ALPHANUMERIC))).join("&");
@@ -150,7 +150,7 @@ fn other_trust_domain(call: &KnownCall) -> &'static str {
 }
 
 /// The dry run of forcing a CA rotation: the calls of the clusters and proxies that do not trust the staged root yet.
-pub(crate) async fn force_rotation(call: Call) -> ApiResult {
+pub(crate) async fn force_rotation(call: ApiCall) -> ApiResult {
     call.require_primary()?;
     let missing = || ApiError::bad_request("No root is staged, so there is no rotation to force");
     let ca = StateView::new(&*call.caught_up().await?).ca().ok_or_else(missing)?.value;
@@ -184,7 +184,7 @@ pub(crate) async fn force_rotation(call: Call) -> ApiResult {
 }
 
 /// The calls from and to a peer.
-pub(crate) async fn delete_peering(call: Call) -> ApiResult {
+pub(crate) async fn delete_peering(call: ApiCall) -> ApiResult {
     let name = call.path_name("Missing peer name")?.to_ascii_lowercase();
     if StateView::new(&*call.caught_up().await?).peering(&name).is_none() {
         return Err(ApiError::bad_request(format!("There is no peering named {name:?}: see `weft peering list`")));

@@ -8,12 +8,12 @@ use weft_state::StateView;
 use super::summary::summary;
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::v1::catalog::gateway;
 use crate::wire::intention::IntentionRows;
 
 /// Summarizes the services of a gateway.
-pub(crate) fn behind(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn behind(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Missing gateway name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let acl_filter = call.acl_filter(view.state())?;
@@ -46,7 +46,7 @@ pub(crate) fn behind(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Lists the intentions whose destination is a service of a gateway.
-pub(crate) fn intentions(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn intentions(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Missing gateway name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let mut instance = Vec::<Intention>::new();

@@ -6,13 +6,13 @@ use weft_state::StateView;
 
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::filter::{NODE_DUMP, retain};
 use crate::wire::ui::NodeDump;
 
 /// Lists all nodes.
-pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn nodes(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filter = call.filter(&NODE_DUMP)?;
     let acl_filter = call.acl_filter(view.state())?;
     let mut dumps: Vec<_> = view.nodes().into_iter().filter_map(|node| dump(&acl_filter, view, node)).collect();
@@ -21,7 +21,7 @@ pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns one node; 404 with an empty body if it does not exist.
-pub(crate) fn node(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn node(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Missing node name")?;
     let acl_filter = call.acl_filter(view.state())?;
     match view.node(&name.into()).and_then(|node| dump(&acl_filter, view, node)) {

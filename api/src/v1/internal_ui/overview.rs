@@ -6,11 +6,11 @@ use weft_model::health::CheckStatus;
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::ui::{Overview, Tally};
 
 /// Counts the whole catalog: nodes by their worst node check, instances by their worst check, and checks by name.
-pub(crate) fn overview(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn overview(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let mut nodes = Tally::default();
     let mut services = Vec::new();
     let mut checks = BTreeMap::new();

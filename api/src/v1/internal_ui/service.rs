@@ -8,7 +8,7 @@ use weft_state::{Instance, StateView};
 use super::summary::summary;
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::filter::{HEALTH_ROW, retain};
 use crate::v1::catalog::gateway;
@@ -17,7 +17,7 @@ use crate::wire::health::health_value;
 use crate::wire::ui::Summary;
 
 /// Summarizes all services. The filter applies to their instances.
-pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let catalog = Catalog::of(call, view);
     let names = catalog.services(|_| true).into_keys().filter(|name| call.scope.lists(view.state(), name.as_str()));
     if !catalog.is_imported() {
@@ -35,13 +35,13 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Summarizes the services exported to a peer.
-pub(crate) fn exported(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn exported(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let names = view.exported_to(call.query.text("peer")).into_iter().collect();
     Ok(Answer::json(summaries(call, view, names)?))
 }
 
 /// Summarizes each of these services by the instances that the token may read and that the `filter` selects.
-fn summaries(call: &Call, view: &StateView<'_>, names: Vec<ServiceName>) -> Result<Vec<Summary>, ApiError> {
+fn summaries(call: &ApiCall, view: &StateView<'_>, names: Vec<ServiceName>) -> Result<Vec<Summary>, ApiError> {
     let filter = call.filter(&HEALTH_ROW)?;
     let acl_filter = call.acl_filter(view.state())?;
     let datacenter = call.host.agent.node.datacenter.as_str();

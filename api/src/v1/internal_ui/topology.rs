@@ -19,7 +19,7 @@ use weft_state::{Instance, StateView};
 use super::summary::{EXTERNAL_SOURCE, summary_with};
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::catalog::gateway;
 use crate::wire::ui::{Decision, Neighbour, Source, Summary, Topology};
@@ -28,7 +28,7 @@ use crate::wire::ui::{Decision, Neighbour, Source, Summary, Topology};
 pub(crate) const KINDS: &[&str] = &["", "ingress-gateway"];
 
 /// Returns the upstreams and downstreams of a service or an ingress gateway.
-pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn topology(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Missing service name")?;
     let kind = call.query.get("kind").ok_or_else(|| ApiError::bad_request("Missing service kind"))?;
     if !KINDS.contains(&kind) {
@@ -62,7 +62,7 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> ApiResult {
 
 /// The request, the state and the sidecars from which the upstreams and downstreams of a service are derived.
 struct TopologyContext<'a> {
-    call: &'a Call,
+    call: &'a ApiCall,
     view: &'a StateView<'a>,
     calls: CallView<'a>,
     acl_filter: AclFilter<'a>,

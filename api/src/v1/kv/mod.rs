@@ -6,11 +6,11 @@ mod write;
 pub(crate) use read::get;
 pub(crate) use write::{delete, put};
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// Refuses KV requests with more than one of the parameters `names`: each selects a different operation.
-fn refuse_conflicts(call: &Call, names: &[&str]) -> Result<(), ApiError> {
+fn refuse_conflicts(call: &ApiCall, names: &[&str]) -> Result<(), ApiError> {
     if names.iter().filter(|name| call.query.has(name)).count() < 2 {
         return Ok(());
     }

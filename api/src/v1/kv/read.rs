@@ -6,12 +6,12 @@ use weft_state::StateView;
 
 use crate::access;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::kv::KvRows;
 
 /// Returns a key, with `recurse` all keys with this prefix, with `keys` only their names. A missing key gives 404 with
 /// an index, so that a blocking query can wait for the key.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     if call.query.has("keys") {
         return keys(call, view);
     }
@@ -33,7 +33,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
     })
 }
 
-fn keys(call: &Call, view: &StateView<'_>) -> ApiResult {
+fn keys(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     // Consul's first versions misspelled the parameter `separator`, and Consul still accepts that spelling.
     let separator = call.query.get("separator").or_else(|| call.query.get("seperator")).unwrap_or_default();
     let mut keys = view.kv_keys(&call.rest, separator);

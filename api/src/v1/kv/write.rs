@@ -5,13 +5,13 @@ use weft_model::{Command, KvOp, KvVerb, SessionId};
 
 use super::refuse_conflicts;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::go_uint;
 use crate::write_notices::took_effect;
 
 /// Writes a key; optionally only if its index is unchanged, or while acquiring or releasing its lock.
-pub(crate) async fn put(call: Call) -> ApiResult {
+pub(crate) async fn put(call: ApiCall) -> ApiResult {
     refuse_conflicts(&call, &["acquire", "cas", "release"])?;
     let key = call.path_name("Missing key name")?.to_owned();
     let flags = number(&call, "flags")?.unwrap_or(0);
@@ -34,7 +34,7 @@ pub(crate) async fn put(call: Call) -> ApiResult {
 }
 
 /// Deletes a key, or with `recurse` all keys with this prefix. Succeeds if there are none.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     refuse_conflicts(&call, &["recurse", "cas"])?;
     if call.query.has("recurse") {
         return write(&call, KvOp::new(KvVerb::DeleteTree, call.rest.as_str())).await;
@@ -44,12 +44,12 @@ pub(crate) async fn delete(call: Call) -> ApiResult {
     write(&call, KvOp::new(verb, key)).await
 }
 
-async fn write(call: &Call, op: KvOp) -> ApiResult {
+async fn write(call: &ApiCall, op: KvOp) -> ApiResult {
     let reply = call.propose_once(Command::Kv(op)).await?;
     Ok(Answer::json(took_effect(&reply)))
 }
 
-fn number(call: &Call, name: &str) -> Result<Option<u64>, ApiError> {
+fn number(call: &ApiCall, name: &str) -> Result<Option<u64>, ApiError> {
     call.query.get(name).map(|text| go_uint(text).map_err(ApiError::failed)).transpose()
 }
 

@@ -14,7 +14,7 @@ use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::connect::revocation::unrevocable_until;
 use crate::v1::edges::WINDOW_MAX;
@@ -37,7 +37,7 @@ pub(crate) struct Linter<'a> {
 }
 
 /// Lists the findings in the current state.
-pub(crate) async fn lint(call: Call) -> ApiResult {
+pub(crate) async fn lint(call: ApiCall) -> ApiResult {
     call.require_now(&ANY_SERVICE)?;
     let query = EdgeQuery { window: WINDOW_MAX, ..EdgeQuery::default() };
     let edges = call.host.server()?.edges.summary(query.clone()).await;
@@ -81,7 +81,7 @@ pub(crate) async fn lint(call: Call) -> ApiResult {
 
 /// Applies a list of config entries to a copy of the state. Lists the findings about these entries, and the new
 /// findings about other objects.
-pub(crate) async fn lint_entries(call: Call) -> ApiResult {
+pub(crate) async fn lint_entries(call: ApiCall) -> ApiResult {
     // Only in the primary datacenter can config entries be applied.
     call.require_primary()?;
     call.require_now(&ANY_SERVICE)?;
@@ -114,7 +114,7 @@ pub(crate) async fn lint_entries(call: Call) -> ApiResult {
 }
 
 /// Lists the services, so that another datacenter can check the names in the shared config entries.
-pub(crate) fn services(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let acl_filter = call.acl_filter(view.state())?;
     Ok(Answer::json(Catalog::of(view, &|need| acl_filter.shows(need))))
 }
@@ -123,7 +123,7 @@ async fn in_pool(find: impl FnOnce() -> Result<BTreeSet<Finding>, ApiError>) -> 
     Queue::Lint.run(find).await.map(Answer::json)
 }
 
-fn findings(call: &Call, state: &State, others: &OtherCatalogs) -> Result<BTreeSet<Finding>, ApiError> {
+fn findings(call: &ApiCall, state: &State, others: &OtherCatalogs) -> Result<BTreeSet<Finding>, ApiError> {
     let acl_filter = call.acl_filter(state)?;
     Ok(lint::lint(&call.host.mesh, &StateView::untracked(state), others, &|need| acl_filter.shows(need)))
 }

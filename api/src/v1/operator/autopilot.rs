@@ -7,7 +7,7 @@ use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
 use crate::body;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::go_uint;
 use crate::wire::operator::{AutopilotRow, HealthAnswer, StateAnswer};
@@ -16,12 +16,12 @@ use crate::write_notices::took_effect;
 const PARSE_FAILED: &str = "Bad request: Error parsing autopilot config";
 
 /// Returns the autopilot configuration.
-pub(crate) fn configuration(_: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn configuration(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(AutopilotRow::from(view.autopilot())))
 }
 
 /// Replaces the autopilot configuration. Omitted fields get their defaults.
-pub(crate) async fn configure(call: Call) -> ApiResult {
+pub(crate) async fn configure(call: ApiCall) -> ApiResult {
     let invalid = |why: String| ApiError::bad_request(format!("Bad request: Error parsing cas value: {why}"));
     let cas = call.query.get("cas").map(go_uint).transpose().map_err(invalid)?;
     let mut document = call.json(PARSE_FAILED)?;
@@ -36,13 +36,13 @@ pub(crate) async fn configure(call: Call) -> ApiResult {
 
 /// Returns the health of each server. The status is 429 if one is unhealthy, for load balancers; the body has the same
 /// format.
-pub(crate) async fn health(call: Call) -> ApiResult {
+pub(crate) async fn health(call: ApiCall) -> ApiResult {
     let health = call.host.server()?.cluster.autopilot_health().await?;
     let status = if health.healthy { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
     Ok(Answer::json(HealthAnswer::from(health)).status(status))
 }
 
 /// Returns the health of each server by node ID.
-pub(crate) async fn state(call: Call) -> ApiResult {
+pub(crate) async fn state(call: ApiCall) -> ApiResult {
     Ok(Answer::json(StateAnswer::from(call.host.server()?.cluster.autopilot_health().await?)))
 }

@@ -7,12 +7,12 @@ use weft_model::names::SERVERS;
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::wire::QueryMeta;
 use crate::wire::operator::{Usage, UsageAnswer};
 
 /// Returns how many nodes, services and instances this datacenter has.
-pub(crate) fn usage(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn usage(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let datacenter = call.host.agent.node.datacenter.as_str().to_owned();
     let usage = BTreeMap::from([(datacenter, count(view))]);
     let meta = QueryMeta::new(view.state_index(), call.host.cluster.contact(), call.options.consistency.as_str());

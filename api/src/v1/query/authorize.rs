@@ -11,7 +11,7 @@ use weft_model::prepared_query::{PreparedQuery, REDACTED_TOKEN};
 use weft_state::StateView;
 
 use crate::access;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 /// The permission to read all prepared queries, with their tokens.
@@ -24,7 +24,7 @@ fn need(query: &PreparedQuery, wanted: AccessLevel) -> Option<Permission> {
 
 /// Removes the prepared queries that the token may not read, and the tokens of the others unless it may read those.
 pub(super) fn filter(
-    call: &Call,
+    call: &ApiCall,
     view: &StateView<'_>,
     queries: &mut Vec<Indexed<PreparedQuery>>,
 ) -> Result<(), ApiError> {
@@ -38,7 +38,7 @@ pub(super) fn filter(
 
 /// Checks the permission to read a prepared query, and returns the query as the token may see it.
 pub(super) fn read(
-    call: &Call,
+    call: &ApiCall,
     view: &StateView<'_>,
     mut query: Indexed<PreparedQuery>,
 ) -> Result<Indexed<PreparedQuery>, ApiError> {
@@ -51,7 +51,7 @@ pub(super) fn read(
 }
 
 /// Replaces the stored token of a query by the token in clear text for a management token, else by a placeholder.
-fn show_token(call: &Call, query: &mut Indexed<PreparedQuery>, manages: bool) {
+fn show_token(call: &ApiCall, query: &mut Indexed<PreparedQuery>, manages: bool) {
     if !query.value.token.is_empty() {
         let open = if manages { sealing::open_token(&call.host.agent.sealing_keys, &query.value).ok() } else { None };
         Arc::make_mut(&mut query.value).token = open.unwrap_or_else(|| REDACTED_TOKEN.into());
@@ -59,7 +59,7 @@ fn show_token(call: &Call, query: &mut Indexed<PreparedQuery>, manages: bool) {
 }
 
 /// Checks the permission to write a prepared query.
-pub(super) fn write(call: &Call, query: &PreparedQuery) -> Result<(), ApiError> {
+pub(super) fn write(call: &ApiCall, query: &PreparedQuery) -> Result<(), ApiError> {
     let state = call.host.store.current();
     call.bearer(&state)?;
     call.mark_authorized();
@@ -67,7 +67,7 @@ pub(super) fn write(call: &Call, query: &PreparedQuery) -> Result<(), ApiError> 
 }
 
 /// Checks the permission to change the stored prepared query with this ID. Succeeds if it does not exist.
-pub(super) fn write_former(call: &Call, id: Uuid) -> Result<(), ApiError> {
+pub(super) fn write_former(call: &ApiCall, id: Uuid) -> Result<(), ApiError> {
     let state = call.host.store.current();
     call.mark_authorized();
     StateView::new(&state).query(id).map_or(Ok(()), |query| write(call, &query.value))

@@ -11,7 +11,7 @@ use weft_state::StateView;
 use super::authorize;
 use crate::answer::{Answer, ApiResult};
 use crate::body;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::Identified;
 use crate::wire::prepared_query::QueryRows;
@@ -19,14 +19,14 @@ use crate::wire::prepared_query::QueryRows;
 const DECODE_FAILED: &str = "Request decode failed";
 
 /// Lists all queries.
-pub(crate) fn list(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let mut queries = view.queries();
     authorize::filter(call, view, &mut queries)?;
     Ok(Answer::json(QueryRows(queries)))
 }
 
 /// Returns a prepared query, as a list.
-pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     call.bearer(view.state())?;
     call.mark_authorized();
     match view.query(id(call, "")?) {
@@ -38,7 +38,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Creates a prepared query with a new ID.
-pub(crate) async fn create(call: Call) -> ApiResult {
+pub(crate) async fn create(call: ApiCall) -> ApiResult {
     let (named, mut query) = request(&call)?;
     if !named.is_empty() {
         return Err(ApiError::failed("ID must be empty when creating a new prepared query"));
@@ -52,7 +52,7 @@ pub(crate) async fn create(call: Call) -> ApiResult {
 }
 
 /// Replaces the prepared query whose ID is in the path. An ID in the body is ignored.
-pub(crate) async fn update(call: Call) -> ApiResult {
+pub(crate) async fn update(call: ApiCall) -> ApiResult {
     let (_, mut query) = request(&call)?;
     query.id = id(&call, "Prepared Query lookup failed: ")?;
     query.validate().map_err(ApiError::failed)?;
@@ -63,19 +63,19 @@ pub(crate) async fn update(call: Call) -> ApiResult {
 }
 
 /// Deletes a query.
-pub(crate) async fn delete(call: Call) -> ApiResult {
+pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let id = id(&call, "Prepared Query lookup failed: ")?;
     authorize::write_former(&call, id)?;
     call.propose(Command::QueryDelete(id)).await?;
     Ok(Answer::empty())
 }
 
-fn id(call: &Call, prefix: &str) -> Result<Uuid, ApiError> {
+fn id(call: &ApiCall, prefix: &str) -> Result<Uuid, ApiError> {
     parse_uuid(&call.rest).map_err(|error| ApiError::failed(format!("{prefix}failed prepared query lookup: {error}")))
 }
 
 /// Parses the request body. Returns its `ID` field and the prepared query.
-fn request(call: &Call) -> Result<(String, PreparedQuery), ApiError> {
+fn request(call: &ApiCall) -> Result<(String, PreparedQuery), ApiError> {
     let mut document = call.json(DECODE_FAILED)?;
     let mut id = String::new();
     let mut session = String::new();

@@ -10,7 +10,7 @@ use weft_state::{FailoverResult, StateView};
 
 use super::authorize;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::go_int;
 use crate::v1::catalog::tagged;
@@ -22,7 +22,7 @@ use crate::wire::prepared_query::{Execution, Explanation};
 const SEGMENT: &str = "";
 
 /// Executes a prepared query, given by ID or name.
-pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn execute(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let limit = limit(call)?;
     let connect = connect(call)?;
     let acl_filter = call.acl_filter(view.state())?;
@@ -61,7 +61,7 @@ fn answer(execution: Execution) -> Answer {
 }
 
 /// The result of a prepared query in the first of its failover datacenters that has instances.
-fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: Option<usize>) -> ApiResult {
+fn fail_over(call: &ApiCall, query: Indexed<PreparedQuery>, connect: bool, limit: Option<usize>) -> ApiResult {
     let server = Arc::clone(call.host.server()?);
     let host = Arc::clone(&call.host);
     let token = call.token.clone();
@@ -78,7 +78,7 @@ fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: O
 }
 
 /// Returns a prepared query as it would be executed, with its template rendered.
-pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> ApiResult {
+pub(crate) fn explain(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     call.bearer(view.state())?;
     call.mark_authorized();
     match resolve(call, view)? {
@@ -87,11 +87,11 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> ApiResult {
     }
 }
 
-fn resolve(call: &Call, view: &StateView<'_>) -> Result<Option<Indexed<PreparedQuery>>, ApiError> {
+fn resolve(call: &ApiCall, view: &StateView<'_>) -> Result<Option<Indexed<PreparedQuery>>, ApiError> {
     view.resolve_query(&call.rest, SEGMENT).map_err(ApiError::failed)
 }
 
-fn limit(call: &Call) -> Result<Option<usize>, ApiError> {
+fn limit(call: &ApiCall) -> Result<Option<usize>, ApiError> {
     match call.query.text("limit") {
         "" => Ok(None),
         text => {
@@ -101,7 +101,7 @@ fn limit(call: &Call) -> Result<Option<usize>, ApiError> {
     }
 }
 
-fn connect(call: &Call) -> Result<bool, ApiError> {
+fn connect(call: &ApiCall) -> Result<bool, ApiError> {
     match call.query.text("connect") {
         "" => Ok(false),
         text => go_text::boolean(text).ok_or_else(|| {
@@ -112,6 +112,6 @@ fn connect(call: &Call) -> Result<bool, ApiError> {
 }
 
 /// The index is always 0 in the response body; a response header has the real one.
-fn meta(call: &Call) -> QueryMeta {
+fn meta(call: &ApiCall) -> QueryMeta {
     QueryMeta::new(0, call.host.cluster.contact(), call.options.consistency.as_str())
 }

@@ -17,7 +17,7 @@ use weft_model::{Command, GoDuration, ServiceName};
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
 use crate::query::go_uint;
@@ -34,7 +34,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// Starts a trial of the candidate `after`, and answers with its first report, or with `null` if no service would
 /// enforce other intentions. No trial starts if calls can fail in a way that it would not see. The caller has checked
 /// the permissions for the write.
-pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> ApiResult {
+pub(super) async fn start(call: &ApiCall, before: Arc<State>, after: State) -> ApiResult {
     let duration = duration(call.query.text("trial"))?;
     let budget = report::budget(call)?;
     let based_on = before.index();
@@ -84,7 +84,7 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> ApiR
 }
 
 /// Starts a trial of another default intention policy.
-pub(crate) async fn of_default_policy(call: Call) -> ApiResult {
+pub(crate) async fn of_default_policy(call: ApiCall) -> ApiResult {
     let DefaultPolicyDocument { default_policy: policy }: DefaultPolicyDocument = call.decode()?;
     call.require_primary()?;
     let before = call.caught_up().await?;
@@ -93,21 +93,21 @@ pub(crate) async fn of_default_policy(call: Call) -> ApiResult {
 }
 
 /// Returns the counts of the running trial, and whether they keep the budget in the query.
-pub(crate) async fn get(call: Call) -> ApiResult {
+pub(crate) async fn get(call: ApiCall) -> ApiResult {
     let budget = report::budget(&call)?;
     let (state, id, trial) = running(&call, AccessLevel::Read).await?;
     Ok(Answer::json(report::report(&call, &state, id, &trial, &budget).await?))
 }
 
 /// Ends the running trial.
-pub(crate) async fn end(call: Call) -> ApiResult {
+pub(crate) async fn end(call: ApiCall) -> ApiResult {
     let (_, id, _) = running(&call, AccessLevel::Write).await?;
     call.propose(Command::TrialEnd(id)).await?;
     Ok(Answer::json(true))
 }
 
 /// The current state, and the ID and the value of the trial that the path names.
-async fn running(call: &Call, wanted: AccessLevel) -> Result<(Arc<State>, u64, Arc<Trial>), ApiError> {
+async fn running(call: &ApiCall, wanted: AccessLevel) -> Result<(Arc<State>, u64, Arc<Trial>), ApiError> {
     let invalid = |_| ApiError::bad_request(format!("trial {:?} is invalid: expected its ID, a number", call.rest));
     let id = go_uint(&call.rest).map_err(invalid)?;
     call.require_primary()?;
@@ -119,7 +119,7 @@ async fn running(call: &Call, wanted: AccessLevel) -> Result<(Arc<State>, u64, A
 }
 
 /// Checks the access to the intentions of all services of a trial.
-fn require(call: &Call, trial: &Trial, wanted: AccessLevel) -> Result<(), ApiError> {
+fn require(call: &ApiCall, trial: &Trial, wanted: AccessLevel) -> Result<(), ApiError> {
     let mut names = trial.services.keys().chain(trial.outside.keys());
     names.try_for_each(|name| call.require_now(&Permission::Intention(name.to_string(), wanted)))
 }

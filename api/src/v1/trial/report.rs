@@ -12,7 +12,7 @@ use weft_policy::trial::{self, Budget, Judgement, Limit, Reports};
 use weft_state::{State, StateView};
 
 use crate::access::{self, AclFilter};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::go_uint;
 use crate::wire::trial::{TrialPairRow, TrialReport, TrialResult};
@@ -36,7 +36,7 @@ pub(super) fn not_started(mut reasons: Vec<String>) -> TrialReport {
 
 /// The counts of the trial `id`, and whether they keep the budget. A trial with gaps never passes.
 pub(super) async fn report(
-    call: &Call,
+    call: &ApiCall,
     state: &State,
     id: u64,
     trial: &Trial,
@@ -98,7 +98,7 @@ fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &A
 }
 
 /// Parses the parameters `max-refused`, `per-pair`, `min-requests` and `primary-only`.
-pub(super) fn budget(call: &Call) -> Result<Budget, ApiError> {
+pub(super) fn budget(call: &ApiCall) -> Result<Budget, ApiError> {
     let invalid = |name: &str, expected: &str| {
         ApiError::bad_request(format!("{name} {:?} is invalid: expected {expected}", call.query.text(name)))
     };

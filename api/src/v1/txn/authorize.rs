@@ -6,13 +6,13 @@ use weft_model::{KvOp, KvVerb, NodeName, TxnError, TxnOp, TxnResult};
 use weft_state::{CatalogPermissions, State, StateView};
 
 use crate::access;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::catalog::node_name;
 
 /// Returns an error for each operation of a transaction that the token may not perform. Reads are not checked here:
 /// [`filter`] removes their results instead.
-pub(super) fn denied(call: &Call, state: &State, ops: &[TxnOp]) -> Result<Vec<TxnError>, ApiError> {
+pub(super) fn denied(call: &ApiCall, state: &State, ops: &[TxnOp]) -> Result<Vec<TxnError>, ApiError> {
     let acl_filter = call.acl_filter(state)?;
     let view = StateView::new(state);
     let mut denied = Vec::new();
@@ -40,7 +40,7 @@ pub(super) fn reserved(state: &State, ops: &[TxnOp]) -> Vec<TxnError> {
     ops.iter().enumerate().filter_map(|(op, found)| Some(TxnError { op, what: taken(found)? })).collect()
 }
 
-fn needs(call: &Call, view: &StateView<'_>, op: &TxnOp) -> CatalogPermissions {
+fn needs(call: &ApiCall, view: &StateView<'_>, op: &TxnOp) -> CatalogPermissions {
     match op {
         // A folder names the default policy also if its owner may not change it.
         TxnOp::Config(weft_model::ConfigOp::DefaultPolicy { policy, .. })
@@ -61,7 +61,7 @@ fn needs(call: &Call, view: &StateView<'_>, op: &TxnOp) -> CatalogPermissions {
     }
 }
 
-fn kv_need(call: &Call, op: &KvOp) -> Option<Permission> {
+fn kv_need(call: &ApiCall, op: &KvOp) -> Option<Permission> {
     match op.verb {
         KvVerb::GetTree if call.host.access.guards_key_lists() => Some(access::key(&op.key, AccessLevel::List)),
         KvVerb::Get | KvVerb::GetTree | KvVerb::GetOrEmpty => None,
@@ -81,7 +81,7 @@ fn kv_need(call: &Call, op: &KvOp) -> Option<Permission> {
 }
 
 /// Removes the results of a transaction that the token may not read.
-pub(super) fn filter(call: &Call, state: &State, outcome: TxnOutcome) -> Result<TxnOutcome, ApiError> {
+pub(super) fn filter(call: &ApiCall, state: &State, outcome: TxnOutcome) -> Result<TxnOutcome, ApiError> {
     let acl_filter = call.acl_filter(state)?;
     let read = |node: &NodeName| access::node(node.as_str(), AccessLevel::Read);
     Ok(outcome.map(|mut results| {

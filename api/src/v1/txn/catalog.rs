@@ -11,7 +11,7 @@ use weft_model::txn::CatalogVerb;
 use weft_model::{NodeName, TxnOp};
 
 use super::request::Op;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 
 #[derive(Debug, Default, Deserialize)]
@@ -54,7 +54,7 @@ pub(super) struct CheckRequest {
 }
 
 impl NodeRequest {
-    pub(super) fn into_op(self, call: &Call) -> Result<Op, ApiError> {
+    pub(super) fn into_op(self, call: &ApiCall) -> Result<Op, ApiError> {
         let Some(verb) = verb(&self.verb, self.node.modify_index) else {
             return Ok(Op::fails(format!("unknown Node verb {:?}", self.verb), true));
         };
@@ -83,7 +83,7 @@ impl NodeRequest {
 impl ServiceRequest {
     /// Converts the request to an operation of a transaction. Reads and deletions of a service need only its ID or
     /// name.
-    pub(super) fn into_op(mut self, call: &Call) -> Result<Op, ApiError> {
+    pub(super) fn into_op(mut self, call: &ApiCall) -> Result<Op, ApiError> {
         self.service.namespace = call.scope.or_field(&self.service.namespace)?;
         if self.verb != "get" && self.service.service.is_empty() && !self.service.id.is_empty() {
             return Ok(Op::unfit("Must provide service name with ID", true));
@@ -103,7 +103,7 @@ impl ServiceRequest {
 }
 
 impl CheckRequest {
-    pub(super) fn into_op(mut self, call: &Call) -> Result<Op, ApiError> {
+    pub(super) fn into_op(mut self, call: &ApiCall) -> Result<Op, ApiError> {
         self.check.namespace = call.scope.or_field(&self.check.namespace)?;
         let Some(verb) = verb(&self.verb, self.check.modify_index) else {
             return Ok(Op::fails(format!("unknown Check verb {:?}", self.verb), true));

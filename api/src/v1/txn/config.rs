@@ -8,13 +8,13 @@ use weft_model::{ConfigOp, TxnOp};
 use weft_policy::policy_document;
 
 use super::request::Op;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::candidate::Target;
 use crate::v1::config_entry;
 use crate::wire::txn::ConfigRequest;
 
 impl ConfigRequest {
-    pub(super) fn into_op(self, call: &Call) -> Op {
+    pub(super) fn into_op(self, call: &ApiCall) -> Op {
         let op = self.parse(&Target::of(call)).and_then(|op| {
             if let ConfigOp::Set { entry, .. } = &op {
                 config_entry::check_destination(call, entry).map_err(|error| error.text)?;

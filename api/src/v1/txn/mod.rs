@@ -16,7 +16,7 @@ use weft_state::{Rows, StateView};
 
 use super::conditions;
 use crate::answer::{Answer, ApiResult};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::v1::{plan, trial};
@@ -26,7 +26,7 @@ use crate::{candidate, options, side_effects};
 
 /// Runs a transaction. A read-only one is evaluated on this server with the requested consistency; others go through
 /// the Raft log.
-pub(crate) async fn run(call: Call) -> ApiResult {
+pub(crate) async fn run(call: ApiCall) -> ApiResult {
     let options = options::without_blocking(&call.query)?;
     let ops = request::ops(&call)?;
     if is_dry_run(&call)? || ops.iter().any(|op| op.op.is_write() || op.writes) {
@@ -60,7 +60,7 @@ pub(crate) async fn run(call: Call) -> ApiResult {
 }
 
 /// Checks a transaction with writes, and proposes it or makes its dry run. Failed operations give 409 with their errors.
-async fn write(call: &Call, ops: Vec<request::Op>) -> ApiResult {
+async fn write(call: &ApiCall, ops: Vec<request::Op>) -> ApiResult {
     // As in Consul, errors that make the transaction fail before it runs are returned first, without any other errors.
     let unfit = ops.iter().enumerate().filter_map(|(op, parsed)| Some(TxnError { op, what: parsed.unfit.clone()? }));
     let unfit: Vec<_> = unfit.collect();
@@ -113,12 +113,12 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> ApiResult {
     }
 }
 
-fn is_dry_run(call: &Call) -> Result<bool, ApiError> {
+fn is_dry_run(call: &ApiCall) -> Result<bool, ApiError> {
     Ok(call.flag("dry-run")? || call.query.has("trial"))
 }
 
 /// Answers with the plan of a transaction or starts its trial, or answers with the errors that it would have.
-async fn dry_run(call: &Call, ops: &[TxnOp]) -> ApiResult {
+async fn dry_run(call: &ApiCall, ops: &[TxnOp]) -> ApiResult {
     if !ops.iter().all(TxnOp::is_config) {
         return Err(ApiError::bad_request("dry-run is invalid: expected a transaction of Config operations only"));
     }

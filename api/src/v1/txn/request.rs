@@ -8,7 +8,7 @@ use weft_model::names::namespace;
 
 use super::{catalog, kv};
 use crate::body;
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
 
@@ -68,7 +68,7 @@ impl OpRequest {
     }
 
     /// Decodes one operation, and checks that it has at most one type.
-    fn decode(call: &Call, item: Value) -> Result<Self, ApiError> {
+    fn decode(call: &ApiCall, item: Value) -> Result<Self, ApiError> {
         let written = call.host.agent.is_consul.then(|| item.clone());
         let mut request: Self = body::decode_value(item, PARSE_FAILED)?;
         if let Some(op) = &mut request.service
@@ -96,7 +96,7 @@ fn refused(reason: &str) -> ApiError {
 }
 
 /// Parses the operations in the body. A transaction of config entries alone may have more of them than others.
-pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
+pub(super) fn ops(call: &ApiCall) -> Result<Vec<Op>, ApiError> {
     let items = match call.json(PARSE_FAILED)? {
         Value::Array(items) => items,
         Value::Null => Vec::new(),
