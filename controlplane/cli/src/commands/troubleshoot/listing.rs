@@ -2,15 +2,15 @@
 
 use weft_client::HttpFlags;
 use weft_policy::diagnosis::quoted;
-use weft_policy::diagnosis::report::{Diagnosis, Outcome, Step, Verdict};
+use weft_policy::diagnosis::report::{Diagnosis, Step, StepStatus, Verdict};
 
 use crate::output::printable;
 
 /// The steps up to the first cause.
 pub(super) fn diagnosis(Diagnosis { verdict, steps }: &Diagnosis, http: &HttpFlags) -> String {
-    let mut parts = steps.split_inclusive(|step| step.outcome == Outcome::Failed);
+    let mut parts = steps.split_inclusive(|step| step.outcome == StepStatus::Failed);
     let text: String = parts.next().unwrap_or_default().iter().map(|shown| step(shown, http)).collect();
-    let further_causes = parts.flatten().filter(|step| step.outcome == Outcome::Failed).count();
+    let further_causes = parts.flatten().filter(|step| step.outcome == StepStatus::Failed).count();
 
     text + &match (verdict, further_causes) {
         (Verdict::Works, _) => "The call works.".to_owned(),
@@ -25,10 +25,10 @@ pub(super) fn diagnosis(Diagnosis { verdict, steps }: &Diagnosis, http: &HttpFla
 /// A step with its fix, whose commands go to the agent that has answered.
 pub(super) fn step(step: &Step, http: &HttpFlags) -> String {
     let mark = match step.outcome {
-        Outcome::Passed => '✓',
-        Outcome::Failed => '✕',
-        Outcome::Note => '!',
-        Outcome::Unknown => '?',
+        StepStatus::Passed => '✓',
+        StepStatus::Failed => '✕',
+        StepStatus::Note => '!',
+        StepStatus::Unknown => '?',
     };
     let address =
         http.http_addr.as_ref().filter(|address| !address.contains('@') && (step.node.is_none() || is_local(address)));

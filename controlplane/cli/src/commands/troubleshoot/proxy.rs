@@ -10,7 +10,7 @@ use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, HttpFlags, non_empty};
 use weft_model::Timestamp;
 use weft_policy::diagnosis::proxy as checks;
-use weft_policy::diagnosis::report::{Diagnosis, Outcome, Step};
+use weft_policy::diagnosis::report::{Diagnosis, Step, StepStatus};
 use weft_policy::observed::proxies::{ProxyResources, ProxyRow};
 
 use super::{PATH, Sidecar, SidecarFlags, listing};
@@ -68,7 +68,7 @@ impl Proxy {
             checks.retain(|check| seen.insert(check.message.clone()));
             let text = checks.iter().map(|check| listing::step(check, &self.http)).collect::<String>()
                 + &labels::unreported(&answer.servers);
-            let has_fault = checks.iter().any(|check| check.outcome == Outcome::Failed);
+            let has_fault = checks.iter().any(|check| check.outcome == StepStatus::Failed);
             Ok(View { json: json!(checks), text, has_fault })
         };
         self.view.show(read).await
@@ -148,6 +148,9 @@ async fn of_call(client: &Client, proxy: &ProxyRow, id: &str) -> Vec<Step> {
             Err(error) => vec![Step::note(format!("Instances, intentions and calls are not checked: {error}"))],
         };
     // Scripts know only three outcomes of this command.
-    steps.iter_mut().filter(|step| step.outcome == Outcome::Unknown).for_each(|step| step.outcome = Outcome::Note);
+    steps
+        .iter_mut()
+        .filter(|step| step.outcome == StepStatus::Unknown)
+        .for_each(|step| step.outcome = StepStatus::Note);
     steps
 }

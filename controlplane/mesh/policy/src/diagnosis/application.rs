@@ -7,7 +7,7 @@ use weft_state::Instance;
 use super::evidence::{Series, Symptom, find};
 use super::fix::{Document, quoted};
 use super::{Case, filters, instances, limits, protocols, routes};
-use crate::diagnosis::report::{Cause, Outcome, Step};
+use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::observed::CallCounts;
 use crate::patch::Patch;
 
@@ -173,11 +173,11 @@ impl<'a> Delivery<'a> {
 
         let is_http = protocols::of_sidecar(self.case, self.target, Some(proxy)).is_http();
         let (outcome, advice) = match (is_http, cluster.open > 0) {
-            (true, false) => (Outcome::Failed, "The callers have given up. Find out why the application is slow."),
-            (true, true) => (Outcome::Unknown, "The application is slow, or hangs. Read its log."),
-            (false, false) => (Outcome::Unknown, "Unless its protocol has no answers, read its log."),
+            (true, false) => (StepStatus::Failed, "The callers have given up. Find out why the application is slow."),
+            (true, true) => (StepStatus::Unknown, "The application is slow, or hangs. Read its log."),
+            (false, false) => (StepStatus::Unknown, "Unless its protocol has no answers, read its log."),
             (false, true) => (
-                Outcome::Unknown,
+                StepStatus::Unknown,
                 "It hangs, or the connections are still in use: the built-in proxy reports answers when a connection ends.",
             ),
         };

@@ -11,7 +11,7 @@ use weft_state::{Instance, StateView};
 
 use super::fix::{Document, Field};
 use super::{Case, instances, placed, proxy};
-use crate::diagnosis::report::{Cause, Outcome, Step};
+use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::explain::Question;
 use crate::patch::Patch;
 
@@ -58,7 +58,7 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     if !proxies.iter().all(|proxy| case.is_away(proxy)) {
         // A disconnected proxy is not certainly the cause, because the call may come from a connected one.
         for step in steps.iter_mut().filter(|step| step.has_cause(Cause::ProxyAway)) {
-            step.outcome = Outcome::Unknown;
+            step.outcome = StepStatus::Unknown;
         }
     }
 
@@ -180,14 +180,14 @@ pub(super) fn resources(case: &Case<'_>) -> Option<Step> {
 
     let now = rfc3339(weft_model::Timestamp(case.seen.now.seconds() * 1_000_000_000));
     let certificates = proxy::certificates(&held.resources, &Value::Null, &now);
-    if certificates.outcome == Outcome::Failed {
+    if certificates.outcome == StepStatus::Failed {
         return Some(certificates);
     }
 
     // An empty cluster proves nothing, because it may belong to a route that the call does not take.
     let wanted = held.upstreams.iter().filter(|upstream| upstream.id == id);
     let mut steps = wanted.flat_map(|upstream| proxy::resources(upstream, &held.resources));
-    steps.find(|step| step.outcome == Outcome::Failed && !step.has_cause(Cause::NoEndpoint))
+    steps.find(|step| step.outcome == StepStatus::Failed && !step.has_cause(Cause::NoEndpoint))
 }
 
 impl<'a> Case<'a> {

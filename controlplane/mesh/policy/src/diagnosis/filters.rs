@@ -9,7 +9,7 @@ use weft_model::intention::Rule;
 
 use super::fix::{Document, Field};
 use super::{Case, id, instances, intentions};
-use crate::diagnosis::report::{Cause, Outcome, Step};
+use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::explain::{Leg, Question, answer};
 
 /// Reports a filter that refuses, or may refuse, the calls of a leg. Outages are reported with the instances instead.
@@ -69,7 +69,7 @@ fn authorizer_fault(case: &Case<'_>, target: &Target) -> Option<Step> {
     let legs = inner.legs().into_iter().filter(|leg| inner.shows(&leg.call.target));
     let mut steps =
         legs.flat_map(|leg| instances::of_leg(&inner, leg).into_iter().chain(intentions::of_leg(&inner, leg)));
-    let cause = steps.find(|step| step.outcome == Outcome::Failed)?;
+    let cause = steps.find(|step| step.outcome == StepStatus::Failed)?;
 
     let message = format!("{} cannot ask its ExtAuthz service: {}", target.service, cause.message);
     let step = Step { code: Cause::ExtAuthz.code().to_owned(), message, ..cause };

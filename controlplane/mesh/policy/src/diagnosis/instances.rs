@@ -10,7 +10,7 @@ use weft_state::Instance;
 
 use super::fix::{Document, quoted};
 use super::{ACKNOWLEDGE_MAX, Case, evidence, placed, routes};
-use crate::diagnosis::report::{Cause, Outcome, Step};
+use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::explain::Leg;
 use crate::observed::proxies::{ProxyRow, SyncState};
 use crate::patch::Patch;
@@ -45,7 +45,7 @@ pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Vec<Step> {
 
     if let Some(outage) = &leg.outage {
         let step = Step::failed(Cause::Unreachable, format!("Calls to {name} fail: {}", outage.reason), &outage.advice);
-        let remote_cause = remote.find(|step| step.outcome == Outcome::Failed);
+        let remote_cause = remote.find(|step| step.outcome == StepStatus::Failed);
         if let Some(cause) = remote_cause
             && leg.lacks_instance()
         {
@@ -56,11 +56,11 @@ pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Vec<Step> {
             steps.push(routes::rerouted(case, step, target));
         }
         // Keep the notes that follow the remote cause.
-        steps.extend(remote.filter(|step| step.outcome == Outcome::Note));
+        steps.extend(remote.filter(|step| step.outcome == StepStatus::Note));
     } else if let Some(behind) = leg.terminated {
         let counted = format!("{} of {} instances of {name} are passing", behind.healthy, behind.all);
         steps.push(Step::passed(format!("{counted}, behind a terminating gateway")));
-        steps.extend(remote.filter(|step| step.outcome != Outcome::Passed));
+        steps.extend(remote.filter(|step| step.outcome != StepStatus::Passed));
     } else if !target.peer.is_empty() {
         steps.push(Step::passed(format!(
             "Peer {} exports {}, and has reported a healthy instance",
@@ -188,7 +188,7 @@ pub(super) fn streams(
     is_needed: &dyn Fn(&str) -> bool,
 ) -> Vec<Step> {
     let mut faults: Vec<_> = proxies.iter().filter_map(|proxy| stream(case, proxy, is_needed)).collect();
-    faults.sort_by_key(|step| step.outcome != Outcome::Failed);
+    faults.sort_by_key(|step| step.outcome != StepStatus::Failed);
     faults.truncate(NAMED_MAX);
 
     if faults.is_empty() && !proxies.is_empty() {
@@ -225,7 +225,7 @@ fn stream(case: &Case<'_>, proxy: &Instance, is_needed: &dyn Fn(&str) -> bool) -
     if row.state.is(SyncState::Waiting) {
         let step = Step::failed(Cause::ProxyStalled, format!("{name} has not acknowledged its configuration"), advice);
         let is_late = row.since.as_ref().is_some_and(|since| *since < rfc3339(case.seen.now.minus(ACKNOWLEDGE_MAX)));
-        return Some(Step { outcome: if is_late { Outcome::Failed } else { Outcome::Unknown }, ..step });
+        return Some(Step { outcome: if is_late { StepStatus::Failed } else { StepStatus::Unknown }, ..step });
     }
     if row.state.is(SyncState::Away) {
         return Some(Step::unknown(format!("{name} has no stream on the servers that have answered"), "Ask again."));
@@ -251,7 +251,7 @@ fn rejection(name: &str, row: &ProxyRow, is_needed: &dyn Fn(&str) -> bool) -> St
 
     let is_cause = row.refusal.as_ref().is_some_and(|refusal| is_needed(&refusal.resource) || is_needed(why));
     let step = Step::failed(Cause::ProxyRejects, message, advice);
-    Step { outcome: if is_cause { Outcome::Failed } else { Outcome::Unknown }, ..step }
+    Step { outcome: if is_cause { StepStatus::Failed } else { StepStatus::Unknown }, ..step }
 }
 
 /// Why an instance gets no calls: maintenance, a proxy that does not run, or a failing check.
@@ -285,7 +285,7 @@ fn unhealthy(case: &Case<'_>, sidecar: &Instance) -> Step {
     if is_sidecar_check
         && !registration.native
         && let Some(step) = stream(case, sidecar, &|_| true)
-        && step.outcome == Outcome::Failed
+        && step.outcome == StepStatus::Failed
     {
         return step;
     }

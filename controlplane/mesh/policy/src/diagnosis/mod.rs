@@ -39,7 +39,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Timestamp};
 use weft_state::{Instance, StateView};
 
-use crate::diagnosis::report::{Cause, Diagnosis, Outcome, Step, Verdict};
+use crate::diagnosis::report::{Cause, Diagnosis, Step, StepStatus, Verdict};
 use crate::explain::{Explanation, Leg, Question};
 use crate::observed::proxies::{ProxyResources, ProxyRow, SyncState};
 use crate::observed::{PlainCaller, ProxyOutcomes, Refusal};
@@ -114,7 +114,7 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
     };
 
     // Reported calls matter only if the configuration does not already explain a failure.
-    let needs_calls = reads_called && !has(&steps, Outcome::Failed);
+    let needs_calls = reads_called && !has(&steps, StepStatus::Failed);
     if needs_calls {
         steps.extend(traffic::check(case));
         steps.extend(plain::check(case));
@@ -129,9 +129,9 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
     let mut messages = BTreeSet::new();
     steps.retain(|step| messages.insert(step.message.clone()));
 
-    let verdict = if has(&steps, Outcome::Failed) {
+    let verdict = if has(&steps, StepStatus::Failed) {
         Verdict::Fails
-    } else if has(&steps, Outcome::Unknown) {
+    } else if has(&steps, StepStatus::Unknown) {
         Verdict::Unknown
     } else {
         Verdict::Works
@@ -204,13 +204,13 @@ fn configuration(case: &Case<'_>) -> Vec<Step> {
     }
 
     // Any failure above also shows up as a missing xDS resource, which would only repeat it.
-    if !has(&steps, Outcome::Failed) {
+    if !has(&steps, StepStatus::Failed) {
         steps.extend(caller::resources(case));
     }
     steps
 }
 
-fn has(steps: &[Step], outcome: Outcome) -> bool {
+fn has(steps: &[Step], outcome: StepStatus) -> bool {
     steps.iter().any(|step| step.outcome == outcome)
 }
 

@@ -191,7 +191,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::diagnosis::report::Outcome;
+    use crate::diagnosis::report::StepStatus;
 
     #[test]
     fn an_expired_leaf_fails_and_an_expired_root_beside_a_valid_one_does_not() {
@@ -201,6 +201,6 @@ mod tests {
             let secret = json!({"Type": "sds", "Name": name, "Held": "1", "Certificates": [until(2021), until(2040)]});
             certificates(&[serde_json::from_value(secret).unwrap()], &Value::Null, "2030-01-01T00:00:00Z").outcome
         };
-        assert_eq!([outcome("leaf"), outcome("roots")], [Outcome::Failed, Outcome::Passed]);
+        assert_eq!([outcome("leaf"), outcome("roots")], [StepStatus::Failed, StepStatus::Passed]);
     }
 }

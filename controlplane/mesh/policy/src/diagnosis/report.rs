@@ -24,7 +24,7 @@ pub enum Verdict {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Step {
-    pub outcome: Outcome,
+    pub outcome: StepStatus,
     /// The code of a [`Cause`], for scripts. It is text, because a newer server can send one that this version lacks.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub code: String,
@@ -41,7 +41,7 @@ pub struct Step {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Outcome {
+pub enum StepStatus {
     Passed,
     Failed,
     /// A fact that may explain a failed call.
@@ -156,11 +156,11 @@ impl Step {
     }
 
     pub(crate) fn passed(message: String) -> Self {
-        Self { outcome: Outcome::Passed, message, ..Self::default() }
+        Self { outcome: StepStatus::Passed, message, ..Self::default() }
     }
 
     pub(crate) fn failed(cause: Cause, message: String, advice: impl Into<String>) -> Self {
-        Self { outcome: Outcome::Failed, code: cause.code().to_owned(), ..Self::unknown(message, advice) }
+        Self { outcome: StepStatus::Failed, code: cause.code().to_owned(), ..Self::unknown(message, advice) }
     }
 
     pub(crate) fn unknown(message: String, advice: impl Into<String>) -> Self {
@@ -169,6 +169,6 @@ impl Step {
 
     #[must_use]
     pub fn note(message: String) -> Self {
-        Self { outcome: Outcome::Note, message, ..Self::default() }
+        Self { outcome: StepStatus::Note, message, ..Self::default() }
     }
 }

@@ -12,7 +12,7 @@ use weft_state::StateView;
 
 use super::fix::{Document, Field};
 use super::{Case, caller};
-use crate::diagnosis::report::{Cause, Outcome, Step};
+use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::explain::{Action, Explanation, Leg, Question, Route, answer};
 use crate::patch::Patch;
 
@@ -147,8 +147,8 @@ fn fault(case: &Case<'_>, route: &Route) -> Option<Step> {
     let (injected, percent) = active("Abort").or_else(|| active("Delay"))?;
 
     let (effect, outcome) = match injected.value["Duration"].as_str() {
-        Some(duration) => (format!("wait {duration}"), Outcome::Note),
-        None => (format!("get the status {}", injected.value["Status"]), Outcome::Failed),
+        Some(duration) => (format!("wait {duration}"), StepStatus::Note),
+        None => (format!("get the status {}", injected.value["Status"]), StepStatus::Failed),
     };
     let message = format!("The route {} injects a fault: {percent} % of the {} {effect}", route.name, requests(route));
 

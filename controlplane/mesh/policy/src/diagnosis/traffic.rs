@@ -11,7 +11,7 @@ use super::application::Delivery;
 use super::evidence::{self, Series, Symptom, find};
 use super::fix::quoted;
 use super::{Case, caller, filters, has, instances, intentions, limits, placed, protocols, routes};
-use crate::diagnosis::report::{Cause, Outcome, Step};
+use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::explain::Question;
 use crate::observed::{CallCounts, Sample};
 
@@ -61,7 +61,7 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
         steps.extend(with_protocol_mismatch(case, target, judged));
     }
     steps.extend(targets.iter().find_map(|target| at_other_port(case, target)));
-    if case.end.is_some() || has(&steps, Outcome::Failed) {
+    if case.end.is_some() || has(&steps, StepStatus::Failed) {
         return steps;
     }
 
@@ -84,8 +84,8 @@ fn with_protocol_mismatch(case: &Case<'_>, target: &Target, judged: Option<Step>
     let Some(mismatch) = mismatch else { return Vec::from_iter(judged) };
 
     match judged {
-        None => vec![Step { outcome: Outcome::Unknown, ..mismatch }],
-        Some(step) if step.outcome == Outcome::Passed => vec![Step::note(mismatch.message), step],
+        None => vec![Step { outcome: StepStatus::Unknown, ..mismatch }],
+        Some(step) if step.outcome == StepStatus::Passed => vec![Step::note(mismatch.message), step],
         Some(_) => vec![mismatch],
     }
 }
@@ -112,7 +112,7 @@ fn at_other_port(case: &Case<'_>, target: &Target) -> Option<Step> {
     sidecar.service.value.ports.iter().filter(|port| port.name != target.port).find_map(|port| {
         let other = Target { port: port.name.clone(), ..target.clone() };
         let traffic = Traffic::to(case, &other);
-        let step = traffic.judge().filter(|step| step.outcome == Outcome::Failed && !traffic.sent.is_empty())?;
+        let step = traffic.judge().filter(|step| step.outcome == StepStatus::Failed && !traffic.sent.is_empty())?;
         Some(Step { message: format!("At the port {}: {}", port.name, step.message), ..step })
     })
 }
