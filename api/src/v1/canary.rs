@@ -38,7 +38,7 @@ pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(readable.map(|canary| row(view, canary)).collect::<Vec<_>>()))
 }
 
-/// Returns one canary with the figures of its step.
+/// Returns one canary with the statistics of its step.
 pub(crate) async fn get(call: ApiCall) -> ApiResult {
     authorize(&call, AccessLevel::Read)?;
     let state = call.caught_up().await?;
@@ -58,14 +58,13 @@ pub(crate) async fn get(call: ApiCall) -> ApiResult {
         return Ok(Answer::json(row));
     }
 
-    let (figures, decision) =
-        assess(&call, &state, canary, |situation| (situation.figures(), situation.decide())).await?;
+    let (stats, decision) = assess(&call, &state, canary, |situation| (situation.stats(), situation.decide())).await?;
     let waiting = match decision {
         Decision::Wait(why) => Some(why),
         Decision::Change(_) if canary.phase() == Phase::Running => unconfirmed(&call.host, &state, &canary.name).await,
         Decision::Change(_) => None,
     };
-    Ok(Answer::json(CanaryRow { figures, waiting, ..row }))
+    Ok(Answer::json(CanaryRow { figures: stats, waiting, ..row }))
 }
 
 /// Checks a canary and begins its first step, also if an equal one has ended. A failed check writes nothing.

@@ -336,7 +336,7 @@ fn cas(call: &ApiCall) -> Result<Option<u64>, ApiError> {
     }
 }
 
-/// The status of a canary has figures and callers of its versions, so its author must be able to read them.
+/// The status of a canary has statistics and callers of its versions, so its author must be able to read them.
 fn check_versions(call: &ApiCall, canary: &Canary) -> Result<(), ApiError> {
     let state = call.host.store.current();
     let view = StateView::untracked(&state);

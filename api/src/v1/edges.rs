@@ -38,7 +38,7 @@ pub(super) const WINDOW_MAX: Duration = Duration::from_secs(3600);
 struct PointRow {
     time: String,
     #[serde(flatten)]
-    figures: Option<TrafficStats>,
+    stats: Option<TrafficStats>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     gap: bool,
 }
@@ -78,22 +78,22 @@ pub(crate) async fn summary(call: ApiCall) -> ApiResult {
 fn called(view: &StateView<'_>, service: ObservedService) -> CalledRow {
     let detected = protocol::detected(view, &service).into_values().flatten().collect();
     let unobserved = protocol::is_unobserved(view, &service);
-    let ObservedService { name, figures, trend, reporting, reporting_since, .. } = service;
+    let ObservedService { name, stats, trend, reporting, reporting_since, .. } = service;
     let exported = peers::consumers(view, &name).iter().any(|peer| view.peer(peer).is_some());
-    let calls = TrafficStatsRow::from(figures).with_evidence(!unobserved);
+    let calls = TrafficStatsRow::from(stats).with_evidence(!unobserved);
     let reporting_since = reporting_since.map(rfc3339);
     CalledRow { name, calls, trend, reporting, reporting_since, exported, detected, unobserved }
 }
 
-fn remote(RemoteService { name, datacenter, peer, figures }: RemoteService) -> RemoteRow {
-    RemoteRow { name, datacenter, peer, calls: figures.into() }
+fn remote(RemoteService { name, datacenter, peer, stats }: RemoteService) -> RemoteRow {
+    RemoteRow { name, datacenter, peer, calls: stats.into() }
 }
 
 /// Returns the sum of the selected edges for each step of a window.
 pub(crate) async fn history(call: ApiCall) -> ApiResult {
     let query = with_incoming(&call, of_subset(&call, query(&call, WINDOW_MAX)?)?).await;
     let history = call.host.server()?.edges.history(query).await;
-    let row = |EdgePoint { time, figures }| PointRow { time: rfc3339(time), gap: figures.is_none(), figures };
+    let row = |EdgePoint { time, stats }| PointRow { time: rfc3339(time), gap: stats.is_none(), stats };
     let points: Vec<_> = history.points.into_iter().map(row).collect();
     let mut answer = json!({ "Step": history.step.as_secs() * 1000, "Servers": history.servers, "Points": points });
     if !history.not_known.is_empty() {
@@ -211,7 +211,7 @@ impl Judge<'_> {
         let allowed = ruling.as_ref().map(|ruling| ruling.action != Some(Action::Deny));
         let need = (self.with_needs && ruling.is_some()).then(|| suggest::need(&self.calls, &edge.from, &edge.to));
 
-        let ObservedEdge { from, to, datacenter, peer, figures, last_call, last_heard } = edge;
+        let ObservedEdge { from, to, datacenter, peer, stats, last_call, last_heard } = edge;
         let last_call = last_call.map(rfc3339);
         let last_heard = rfc3339(last_heard);
         let allowed_by = ruling.filter(|ruling| ruling.action != Some(Action::Deny)).map(|ruling| ruling.to_string());
@@ -221,7 +221,7 @@ impl Judge<'_> {
             to,
             datacenter,
             peer,
-            calls: figures.into(),
+            calls: stats.into(),
             last_call,
             last_heard,
             allowed,

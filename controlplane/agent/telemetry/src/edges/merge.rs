@@ -97,7 +97,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         let Heard { first, reporting, until, .. } = heard.get(name).copied().unwrap_or_default();
         ObservedService {
             name: name.clone(),
-            figures: sum.figures(question, Some(sum.open)),
+            stats: sum.figures(question, Some(sum.open)),
             trend: trend(question, &trends, &sum, name),
             detected: sum.detected,
             reporting,
@@ -112,14 +112,14 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
             to: to.service.clone(),
             datacenter: to.datacenter.clone(),
             peer: to.peer.clone(),
-            figures: sum.figures(question, (reporting > 0).then_some(sum.open)),
+            stats: sum.figures(question, (reporting > 0).then_some(sum.open)),
             last_call: sum.last_call,
             last_heard: last,
         }
     };
     let remote = |(to, sum): (&Callee, &Sum)| {
         let Callee { service: name, datacenter, peer } = to.clone();
-        RemoteService { name, datacenter, peer, figures: sum.figures(question, Some(sum.open)) }
+        RemoteService { name, datacenter, peer, stats: sum.figures(question, Some(sum.open)) }
     };
     let from_other = |one: &OutgoingEdge| edge(&one.from, &Callee::local(&one.to), &one.sum, Some(&one.heard));
     let oldest = question.now.minus(Duration::from_secs(COARSE.kept.unsigned_abs()));
@@ -279,7 +279,7 @@ pub(super) fn history(question: &Question, answers: Vec<History>, servers: Serve
         points.clone().filter_map(|points| points.get(&step.start)).for_each(|more| counts += more);
         let time = Timestamp::default().plus(Duration::from_secs(step.start.unsigned_abs()));
         let seconds = coverage.within(step);
-        EdgePoint { time, figures: (seconds > 0).then(|| counts.figures(seconds, None)) }
+        EdgePoint { time, stats: (seconds > 0).then(|| counts.figures(seconds, None)) }
     };
     let of_others = others.values().flat_map(|other| &other.edges).map(|edge| edge.sum.delay);
     let delay = answers.iter().map(|answer| answer.delay).chain(of_others).max().unwrap_or(0);

@@ -61,7 +61,7 @@ fn summary(tables: &mut [Table], query: EdgeQuery, now: u64) -> EdgeSummary {
 /// The requests per second in each step of a history.
 fn rates(table: &Table, question: &Question) -> Vec<Option<f64>> {
     let history = merge::history(question, vec![table.history(question)], ServersAsked::default());
-    history.points.into_iter().map(|point| point.figures?.requests_per_second).collect()
+    history.points.into_iter().map(|point| point.stats?.requests_per_second).collect()
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn subsets_have_their_own_figures_and_history() {
     tables[0].record(in_subset(to_api(15, 100.0), "v2"), at(5));
     tables[1].record(in_subset(to_api(5, 100.0), "v2"), at(5));
     let found = summary(&mut tables, last(60), 10);
-    for figures in [&found.edges[0].figures, &found.services[0].figures] {
+    for figures in [&found.edges[0].stats, &found.services[0].stats] {
         let subsets: Vec<_> =
             figures.subsets.iter().map(|(name, one)| (name.as_str(), one.requests, one.p50)).collect();
         assert_eq!((figures.requests, subsets), (100, vec![("v1", 80, Some(0.5)), ("v2", 20, Some(75.0))]));
@@ -128,14 +128,14 @@ fn the_number_of_subsets_is_limited_and_idle_ones_make_room() {
         tables[0].record(in_subset(to_api(1, 1.0), &format!("v{subset}")), at(5));
     }
     tables[0].record(in_subset(to_api(1, 1.0), "next"), at(100));
-    let subsets = summary(tables, last(300), 100).edges.remove(0).figures.subsets;
+    let subsets = summary(tables, last(300), 100).edges.remove(0).stats.subsets;
     assert!(subsets.len() == EDGE_SUBSETS_MAX && subsets.contains_key("next"), "{subsets:?}");
     for subset in 0..6 {
         let all = calls("other", (0..CALLEES_MAX).map(|number| format!("s{number}")), 1, 1.0);
         tables[0].record(in_subset(all, &format!("v{subset}")), at(100));
     }
     let edges = summary(tables, last(300), 100).edges;
-    assert_eq!(edges.iter().map(|edge| edge.figures.subsets.len()).sum::<usize>(), SUBSETS_MAX);
+    assert_eq!(edges.iter().map(|edge| edge.stats.subsets.len()).sum::<usize>(), SUBSETS_MAX);
 }
 
 #[test]
@@ -152,9 +152,9 @@ fn missed_reports_are_a_gap_and_reports_without_calls_are_zero() {
     let tables = &mut [table];
     let heard = summary(tables, last(300), 67);
     let silent = summary(tables, last(10), 90);
-    assert_eq!((heard.services[1].reporting, heard.edges[0].figures.connections), (1, Some(2)));
+    assert_eq!((heard.services[1].reporting, heard.edges[0].stats.connections), (1, Some(2)));
     let edge = &silent.edges[0];
-    assert_eq!((edge.figures.requests_per_second, edge.figures.connections, edge.last_heard), (None, None, at(52)));
+    assert_eq!((edge.stats.requests_per_second, edge.stats.connections, edge.last_heard), (None, None, at(52)));
     assert!(summary(tables, last(3600), 3720).edges.is_empty());
 }
 
@@ -167,11 +167,11 @@ fn a_proxy_that_reports_to_each_server_in_turn_counts_once() {
     }
     for window in [300, 3600] {
         let all = summary(&mut tables, last(window), 61);
-        let figures = &all.edges[0].figures;
+        let figures = &all.edges[0].stats;
         assert_eq!((figures.requests, figures.requests_per_second, figures.connections), (1200, Some(20.0), Some(2)));
         // One report of twelve was slow. The mean of the servers' percentiles would be far lower.
         assert_eq!((figures.p50, figures.p95), (Some(7.73), Some(700.0)));
-        assert_eq!((&all.total, &all.services[0].figures, all.since), (figures, figures, at(2)));
+        assert_eq!((&all.total, &all.services[0].stats, all.since), (figures, figures, at(2)));
         assert_eq!((all.services[0].trend.last(), all.services[1].reporting), (Some(&Some(20.0)), 1));
     }
 }
@@ -186,8 +186,8 @@ fn the_rate_of_an_edge_is_that_of_the_seconds_in_which_its_caller_has_reported()
         }
     }
     let all = summary(&mut [table], last(300), 300);
-    let rates: Vec<_> = all.edges.iter().map(|edge| edge.figures.requests_per_second).collect();
-    assert_eq!((rates, all.services[0].figures.requests_per_second), (vec![Some(10.0), Some(20.0)], Some(20.0)));
+    let rates: Vec<_> = all.edges.iter().map(|edge| edge.stats.requests_per_second).collect();
+    assert_eq!((rates, all.services[0].stats.requests_per_second), (vec![Some(10.0), Some(20.0)], Some(20.0)));
     let since: Vec<_> = all.services.iter().map(|service| service.reporting_since).collect();
     assert_eq!(since, [None, None, Some(at(5)), Some(at(245))]);
 }
@@ -218,7 +218,7 @@ fn a_rate_is_right_although_most_proxies_have_not_reported_the_last_seconds() {
         }
         let mut all = summary(&mut [table], last(window), 4020);
         let api = all.services.remove(0);
-        let rates = api.trend.into_iter().chain([api.figures.requests_per_second, all.total.requests_per_second]);
+        let rates = api.trend.into_iter().chain([api.stats.requests_per_second, all.total.requests_per_second]);
         let rates = Vec::from_iter(rates.map(Option::unwrap));
         assert!(rates.iter().all(|rate| (19.5..20.5).contains(rate)), "{callers} callers, {window} s: {rates:?}");
         assert!(window < 120 || rates.len() > 5, "{rates:?}");
@@ -234,7 +234,7 @@ fn a_stopped_proxy_does_not_raise_the_rate_of_the_others() {
         table.record(Calls { proxy: 2, interval, ..to_api(100, 1.0) }, at(second));
     }
     let api = summary(&mut [table], last(120), 400).services.remove(0);
-    assert_eq!(api.figures.requests_per_second, Some(2.0));
+    assert_eq!(api.stats.requests_per_second, Some(2.0));
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn a_caller_with_a_long_interval_delays_only_the_steps_of_its_callees() {
     let to = |name: &str| rates(&table, &Question::new(EdgeQuery { to: Some(name.into()), ..last(120) }, at(420)));
     assert_eq!((to("api"), to("db")), (vec![Some(20.0); 7], vec![Some(1.0); 11]));
     let all = summary(&mut [table], last(120), 420);
-    let figures = all.services.iter().take(2).map(|one| (one.figures.requests_per_second, one.trend.len()));
+    let figures = all.services.iter().take(2).map(|one| (one.stats.requests_per_second, one.trend.len()));
     assert_eq!(Vec::from_iter(figures), [(Some(20.0), 7), (Some(1.0), 11)]);
 }
 
@@ -330,8 +330,8 @@ fn calls_of_another_datacenter_replace_the_connections_of_the_mesh_gateway() {
     assert!(rates(&here, &Question::new(query.clone(), at(15))).contains(&Some(10.0)));
     let found = summary(&mut [here], query, 15);
     let [api, db, _] = &found.services[..] else { panic!("{found:?}") };
-    assert_eq!((api.figures.requests, api.figures.connections, db.figures.connections), (50, Some(2), Some(2)));
-    assert!(api.figures.p50 > Some(50.0) && api.trend.contains(&Some(10.0)), "{api:?}");
+    assert_eq!((api.stats.requests, api.stats.connections, db.stats.connections), (50, Some(2), Some(2)));
+    assert!(api.stats.p50 > Some(50.0) && api.trend.contains(&Some(10.0)), "{api:?}");
     assert_eq!((found.incoming.len(), found.not_known), (1, [("dc3".into(), "away".to_owned())].into()));
 }
 

@@ -76,7 +76,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Why the new version is bad, if the figures show it.
+    /// Why the new version is bad, if the statistics show it.
     pub(super) fn failure(&self) -> Option<String> {
         let windows = &self.situation.observed.windows;
         if let Some(why) = self.clear_excess(&windows.all, 0.0) {

@@ -1,4 +1,4 @@
-//! Decides what a canary does next. Time and figures are inputs, so each server comes to the same decision.
+//! Decides what a canary does next. Time and statistics are inputs, so each server comes to the same decision.
 //!
 //! ```text
 //! entry, Observation, now ─preflight, judge─> Decision ─Transition─> one transaction with the entry
@@ -63,7 +63,7 @@ pub struct Observation {
     pub covered: Duration,
     /// The healthy instances of the old and the new version in each datacenter.
     pub healthy: BTreeMap<Datacenter, [usize; 2]>,
-    /// Why the figures prove nothing: the step is not enforced, or reports are missing.
+    /// Why the statistics prove nothing: the step is not enforced, or reports are missing.
     pub gap: Option<String>,
     /// Whether a proxy of another namespace causes the gap. Another team must not roll a canary back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -185,9 +185,9 @@ impl Situation<'_> {
         }
     }
 
-    /// The figures of the old and the new version in the step so far.
+    /// The statistics of the old and the new version in the step so far.
     #[must_use]
-    pub fn figures(&self) -> Option<[Summary; 2]> {
+    pub fn stats(&self) -> Option<[Summary; 2]> {
         self.canary.phase().is_active().then(|| Judge::new(self).summaries(&self.observed.windows.all))
     }
 
@@ -225,7 +225,7 @@ impl Situation<'_> {
             phase: if next.is_some() { Phase::Running } else { Phase::Promoted },
             step: next.or(progress.step),
             reason: format!("step {} has passed", progress.step.unwrap_or(Step::ALL)),
-            figures: Some(judge.summaries(&self.observed.windows.enforced)),
+            stats: Some(judge.summaries(&self.observed.windows.enforced)),
         })
     }
 
@@ -273,7 +273,7 @@ impl Situation<'_> {
     /// A change of the phase within the current step.
     fn to(&self, phase: Phase, reason: String) -> Transition {
         let step = self.canary.progress.as_ref().and_then(|progress| progress.step);
-        Transition { phase, step, reason, figures: self.figures() }
+        Transition { phase, step, reason, stats: self.stats() }
     }
 
     fn started(&self) -> Option<(&Progress, &Routing)> {

@@ -97,7 +97,7 @@ fn check_deadline(view: &StateView<'_>, canary: &Canary) -> Result<(), CanaryErr
     Ok(())
 }
 
-/// Checks that the figures of each version are its own.
+/// Checks that the statistics of each version are its own.
 fn check_versions(view: &StateView<'_>, canary: &Canary, old: &Version, new: &Version) -> Result<(), CanaryError> {
     if old.includes(new) || new.includes(old) {
         return Err(CanaryError::OverlappingVersions { old: old.clone(), new: new.clone() });

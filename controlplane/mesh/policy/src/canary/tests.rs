@@ -1,4 +1,4 @@
-//! Canaries against a real state: entries and figures in, revisions out.
+//! Canaries against a real state: entries and statistics in, revisions out.
 #![allow(clippy::unwrap_used)]
 
 use serde_json::{Value, json};

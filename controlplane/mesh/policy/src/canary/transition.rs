@@ -17,15 +17,15 @@ pub struct Transition {
     pub phase: Phase,
     pub step: Option<Step>,
     pub reason: String,
-    pub figures: Option<[Summary; 2]>,
+    pub stats: Option<[Summary; 2]>,
 }
 
 impl Transition {
     /// The note of the revision.
     #[must_use]
     pub fn note(&self, canary: &Canary) -> String {
-        let figures = self.figures.map(|summaries| format!(" ({})", canary.describe(summaries))).unwrap_or_default();
-        format!("{}{figures}", self.status())
+        let stats = self.stats.map(|summaries| format!(" ({})", canary.describe(summaries))).unwrap_or_default();
+        format!("{}{stats}", self.status())
     }
 
     fn status(&self) -> Status {
@@ -73,7 +73,7 @@ impl Situation<'_> {
             progress.routing.as_ref().is_some_and(|routing| self.observed.check_instances(OLD, &routing.old).is_err());
         progress.phase = change.phase;
         progress.step = change.step;
-        progress.events.push(Event { at: self.now, revision: 0, status: change.status(), figures: change.figures });
+        progress.events.push(Event { at: self.now, revision: 0, status: change.status(), figures: change.stats });
         progress.events.drain(..progress.events.len().saturating_sub(EVENTS_MAX));
 
         let canary = Canary { progress: Some(progress), promotions, ..self.canary.settings() };

@@ -43,7 +43,7 @@ impl EdgeQuery {
     }
 }
 
-/// The figures of calls, as their callers see them. Times are in milliseconds; `None` is unknown.
+/// The statistics of calls, as their callers see them. Times are in milliseconds; `None` is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrafficStats {
@@ -93,7 +93,7 @@ pub struct RemoteService {
     pub name: ServiceName,
     pub datacenter: Datacenter,
     pub peer: String,
-    pub figures: TrafficStats,
+    pub stats: TrafficStats,
 }
 
 /// The calls from one service to another.
@@ -104,7 +104,7 @@ pub struct ObservedEdge {
     /// The datacenter of the called service; empty for this one.
     pub datacenter: Datacenter,
     pub peer: String,
-    pub figures: TrafficStats,
+    pub stats: TrafficStats,
     pub last_call: Option<Timestamp>,
     /// The time of the last report of one of the caller's proxies.
     pub last_heard: Timestamp,
@@ -117,7 +117,7 @@ pub type PortProtocol = (String, Protocol);
 #[derive(Debug)]
 pub struct ObservedService {
     pub name: ServiceName,
-    pub figures: TrafficStats,
+    pub stats: TrafficStats,
     /// The requests per second in equal steps of the window, oldest first.
     pub trend: Vec<Option<f64>>,
     /// The protocols that callers have detected in their TCP connections.
@@ -130,7 +130,7 @@ pub struct ObservedService {
     pub reported_until: Option<Timestamp>,
 }
 
-/// The figures of edges over time.
+/// The statistics of edges over time.
 #[derive(Debug, Default)]
 pub struct EdgeHistory {
     pub step: Duration,
@@ -140,9 +140,9 @@ pub struct EdgeHistory {
     pub not_known: BTreeMap<Datacenter, String>,
 }
 
-/// The figures of the step that begins at `time`; `None`: no caller has reported it.
+/// The statistics of the step that begins at `time`; `None`: no caller has reported it.
 #[derive(Debug)]
 pub struct EdgePoint {
     pub time: Timestamp,
-    pub figures: Option<TrafficStats>,
+    pub stats: Option<TrafficStats>,
 }

@@ -254,7 +254,7 @@ impl Observed {
         for edge in direct {
             let from = &edge.from;
             let [was_allowed, would_allow] = decisions(&edge.from);
-            let uses_http = service.is_http && (edge.figures.requests > 0 || coverage.http_callers.contains(from));
+            let uses_http = service.is_http && (edge.stats.requests > 0 || coverage.http_callers.contains(from));
             if uses_http && !coverage.tcp_callers.contains(from) && !trial::is_transparent(view, from) {
                 continue;
             }
@@ -286,7 +286,7 @@ impl Observed {
     }
 
     fn count_connections(&mut self, edge: &ObservedEdge, was_allowed: bool, would_allow: bool) {
-        let requests = edge.figures.connections_opened.max(edge.figures.connections.unwrap_or(0));
+        let requests = edge.stats.connections_opened.max(edge.stats.connections.unwrap_or(0));
         let refused = if was_allowed && !would_allow { requests } else { 0 };
         let allowed = if !was_allowed && would_allow { requests } else { 0 };
 

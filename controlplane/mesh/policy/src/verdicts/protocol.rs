@@ -26,12 +26,10 @@ pub fn detected<'a>(view: &StateView<'_>, service: &'a ObservedService) -> BTree
 #[must_use]
 pub fn is_unobserved(view: &StateView<'_>, service: &ObservedService) -> bool {
     let ports = detected(view, service);
-    let figures = &service.figures;
+    let stats = &service.stats;
     let is_unknown =
         ports.is_empty() && declared_protocol(view, &service.name, "").is_none() && detects_protocols(view);
-    figures.requests == 0
-        && is_used(figures)
-        && (is_unknown || ports.values().flatten().any(|protocol| protocol.is_http()))
+    stats.requests == 0 && is_used(stats) && (is_unknown || ports.values().flatten().any(|protocol| protocol.is_http()))
 }
 
 /// The one protocol that carries all these; `None`: that is only `tcp`.

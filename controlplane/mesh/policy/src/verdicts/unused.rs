@@ -1,4 +1,4 @@
-//! Which intentions allow calls that nobody makes. Where calls may be missing from the figures, that is not known.
+//! Which intentions allow calls that nobody makes. Where calls may be missing from the statistics, that is not known.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use weft_state::StateView;
 
 use crate::observed::{EdgeQuery, EdgeSummary, TrafficStats};
 
-/// Whether the figures show any traffic. A call that has failed counts too.
-pub fn is_used(figures: &TrafficStats) -> bool {
-    let TrafficStats { requests, errors, connections, connections_opened, bytes_sent, bytes_received, .. } = *figures;
+/// Whether the statistics show any traffic. A call that has failed counts too.
+pub fn is_used(stats: &TrafficStats) -> bool {
+    let TrafficStats { requests, errors, connections, connections_opened, bytes_sent, bytes_received, .. } = *stats;
     [requests, errors, connections.unwrap_or(0), connections_opened, bytes_sent, bytes_received] != [0; 6]
 }
 
@@ -57,7 +57,7 @@ pub fn intentions(
     for edge in &summary.edges {
         let last_call: &mut Option<Timestamp> = last_calls.entry((&edge.from, &edge.to)).or_default();
         *last_call = edge.last_call.max(*last_call);
-        if is_used(&edge.figures) || edge.last_call.is_some_and(|at| !is_before_window(at)) {
+        if is_used(&edge.stats) || edge.last_call.is_some_and(|at| !is_before_window(at)) {
             used.insert((&edge.from, &edge.to));
         }
     }
@@ -166,7 +166,7 @@ mod tests {
         let service = |name: &str| ObservedService {
             detected: Default::default(),
             name: name.into(),
-            figures: TrafficStats::default(),
+            stats: TrafficStats::default(),
             trend: Vec::new(),
             reporting: 1,
             reported_until: None,
@@ -177,7 +177,7 @@ mod tests {
             to: "api".into(),
             datacenter: "".into(),
             peer: String::new(),
-            figures: TrafficStats::default(),
+            stats: TrafficStats::default(),
             last_call: Some(Timestamp(1)),
             last_heard: Timestamp(1),
         };

@@ -200,7 +200,7 @@ fn a_trial_waits_until_an_idle_caller_has_reported_after_its_beginning() {
     let gaps = |reported_until| {
         let of = |name: &str| ObservedService {
             name: name.into(),
-            figures: TrafficStats::default(),
+            stats: TrafficStats::default(),
             trend: Vec::new(),
             detected: Default::default(),
             reporting: 1,
