@@ -11,7 +11,7 @@ use weft_ca::seal::field::Field;
 use weft_ca::seal::secret::is_sealed_text;
 use weft_ca::seal::state::has_sealed_text;
 use weft_ca::seal::{Keyring, SealError};
-use weft_mesh::Unsealer;
+use weft_mesh::{UnsealError, Unsealer};
 use weft_model::acl::{AclOp, Token};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
 use weft_model::feature::SEALED_ENTRIES;
@@ -29,14 +29,11 @@ const RESEAL_TOKENS_MAX: usize = 2000;
 pub struct CertificateKeys(pub Keyring);
 
 impl Unsealer for CertificateKeys {
-    fn private_key(&self, certificate: &InlineCertificate) -> Result<Secret, String> {
+    fn private_key(&self, certificate: &InlineCertificate) -> Result<Secret, UnsealError> {
         open_key(&self.0, certificate).map_err(|error| match error {
-            SealError::NoKeys { id } | SealError::UnknownKey { id } => format!(
-                "this server lacks the sealing key {id}. Add it to connect.ca_seal_key_file; a secondary datacenter \
-                 needs the key of the primary"
-            ),
+            SealError::NoKeys { id } | SealError::UnknownKey { id } => UnsealError::UnknownSealingKey { id },
             SealError::Damaged { .. } | SealError::UnknownFormat | SealError::Unsealed | SealError::Failed => {
-                error.to_string()
+                UnsealError::Unreadable(error.into())
             }
         })
     }

@@ -45,7 +45,7 @@ pub mod text;
 pub mod trust;
 pub mod write_notices;
 
-pub use mesh::{Mesh, Scope, Unsealer};
+pub use mesh::{Mesh, PrivateKeyError, Scope, UnsealError, Unsealer};
 pub use no_effect::entry as settings_without_effect;
 pub use notice::Notice;
 pub use plan::{Part, Plan, ProxyId};

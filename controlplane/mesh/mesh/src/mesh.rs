@@ -45,7 +45,30 @@ pub trait Unsealer: std::fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// Why the key cannot be opened.
-    fn private_key(&self, certificate: &InlineCertificate) -> Result<Secret, String>;
+    fn private_key(&self, certificate: &InlineCertificate) -> Result<Secret, UnsealError>;
+}
+
+/// Why a server cannot open a sealed key.
+#[derive(Debug, thiserror::Error)]
+pub enum UnsealError {
+    #[error("there is no sealing key")]
+    NoSealingKey,
+    #[error(
+        "this server lacks the sealing key {id}. Add it to connect.ca_seal_key_file; a secondary datacenter needs the \
+         key of the primary"
+    )]
+    UnknownSealingKey { id: String },
+    /// The sealed data cannot be decrypted.
+    #[error(transparent)]
+    Unreadable(Box<dyn std::error::Error + Send + Sync>),
+}
+
+/// The private key of an `inline-certificate` entry is not available on this server.
+#[derive(Debug, thiserror::Error)]
+#[error("the private key of the inline-certificate {certificate} cannot be opened: {cause}")]
+pub struct PrivateKeyError {
+    certificate: String,
+    cause: UnsealError,
 }
 
 /// The number of values that each cache can contain before it drops those that no reader holds.
@@ -147,14 +170,14 @@ impl Mesh {
     ///
     /// # Errors
     /// The key is sealed, and this server cannot open it.
-    pub fn private_key(&self, certificate: &InlineCertificate) -> Result<Secret, String> {
+    pub fn private_key(&self, certificate: &InlineCertificate) -> Result<Secret, PrivateKeyError> {
         if certificate.sealed_key().is_none() {
             return Ok(certificate.private_key.clone());
         }
-        let unsealer = self.scope.unsealer.as_ref().ok_or_else(|| "there is no sealing key".to_owned());
-        unsealer.and_then(|unsealer| unsealer.private_key(certificate)).map_err(|why| {
-            format!("the private key of the inline-certificate {} cannot be opened: {why}", certificate.name)
-        })
+        let unsealer = self.scope.unsealer.as_ref().ok_or(UnsealError::NoSealingKey);
+        unsealer
+            .and_then(|unsealer| unsealer.private_key(certificate))
+            .map_err(|cause| PrivateKeyError { certificate: certificate.name.clone(), cause })
     }
 
     /// The discovery chain of a service for callers in this datacenter.

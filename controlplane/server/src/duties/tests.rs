@@ -162,7 +162,9 @@ fn write_certificate(chain: &str, key: &str) -> Command {
 /// The private key of the certificate, as a server with these sealing keys opens it.
 fn opened(state: &State, keys: &[u8]) -> Result<String, String> {
     let entry = StateView::new(state).config_entry(Kind::InlineCertificate, "shop").unwrap();
-    let key = sealing::CertificateKeys(keyring(keys)).private_key(entry.value.document().unwrap())?;
+    let key = sealing::CertificateKeys(keyring(keys))
+        .private_key(entry.value.document().unwrap())
+        .map_err(|error| error.to_string())?;
     Ok(key.reveal().to_owned())
 }
 

@@ -186,7 +186,10 @@ pub(super) fn check_certificate(mesh: &Mesh, view: &StateView<'_>, named: &Resou
     }
     let entry = Kind::parse(&named.kind).and_then(|kind| view.config_entry(kind, &named.name));
     let entry = entry.ok_or_else(|| format!("the {} {} does not exist", named.kind, named.name))?;
-    entry.value.document().map_or(Ok(()), |inline| mesh.private_key(inline).map(drop))
+    if let Some(inline) = entry.value.document() {
+        mesh.private_key(inline).map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }
 
 pub(super) fn parents(route: &ConfigEntry) -> &[ResourceReference] {
