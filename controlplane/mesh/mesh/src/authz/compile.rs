@@ -24,7 +24,8 @@ pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Au
     compile_for(&WILDCARD.into(), intentions, terms, trust_domain)
 }
 
-/// Like [`compile`], with a default policy for the callers of the wildcard `any`, and not only for those of `default`.
+/// Compiles the intentions of one destination, sorted by precedence. The default policy applies to the callers that the
+/// wildcard `any` covers, which may include other namespaces than `default`.
 pub(super) fn compile_for(
     any: &ServiceName,
     intentions: &[Intention],
@@ -35,6 +36,8 @@ pub(super) fn compile_for(
         [] if active(Mutant::AllowWithoutIntentions) => Terms { default: DefaultPolicy::Allow, ..terms },
         _ => terms,
     };
+
+    // The rules list only the exceptions from the default policy.
     let listed = match terms.default {
         DefaultPolicy::Deny => Action::Allow,
         DefaultPolicy::Allow => Action::Deny,
@@ -55,16 +58,21 @@ pub(super) fn compile_for(
         revoked: Vec::new(),
         notices: Vec::new(),
     };
+
+    // The first intention that covers a caller decides, so each rule excludes the sources that are already decided.
     let mut decided = BTreeSet::new();
     let mut refused = BTreeSet::new();
     let mut wildcards = Vec::<&ServiceName>::new();
-    for intention in
-        intentions.iter().filter(|one| one.grant.is_none() && (!one.is_implied() || any.covers(&one.source)))
-    {
+    for intention in intentions {
         let source = &intention.source;
+        if intention.grant.is_some() || (intention.is_implied() && !any.covers(source)) {
+            continue;
+        }
         if decided.contains(source) || wildcards.iter().any(|wildcard| wildcard.covers(source)) {
             continue;
         }
+
+        // A caller may connect if some of its calls can be allowed. JWTs and permissions need HTTP.
         let admits = match &intention.rule {
             Rule::Action(action) => *action == Action::Allow && (intention.jwt.is_none() || terms.protocol.is_http()),
             Rule::Permissions(_) => terms.protocol.is_http(),
@@ -74,13 +82,19 @@ pub(super) fn compile_for(
         } else {
             refused.insert(source.clone());
         }
+
         compiled.add(principal(source, &decided), intention, terms);
         decided.insert(source.clone());
-        wildcards.extend(source.is_wildcard().then_some(source));
+        if source.is_wildcard() {
+            wildcards.push(source);
+        }
     }
+
+    // The default policy admits the remaining callers, unless a wildcard has decided about all of them.
     if terms.default == DefaultPolicy::Allow && !wildcards.iter().any(|wildcard| wildcard.covers(any)) {
         compiled.admit(any, &refused);
     }
+
     compiled.add_grants(intentions, terms);
     compiled
 }
@@ -92,7 +106,7 @@ fn principal(source: &ServiceName, others: &BTreeSet<ServiceName>) -> Principal 
     }
     let others = others.iter().filter(|name| source.covers(name));
     let wildcards = Vec::from_iter(others.clone().filter(|name| name.is_wildcard()));
-    let needed = others.filter(|name| name.is_wildcard() || !wildcards.iter().any(|it| it.covers(name)));
+    let needed = others.filter(|name| name.is_wildcard() || !wildcards.iter().any(|wildcard| wildcard.covers(name)));
     Principal::AnyBut(source.clone(), needed.cloned().collect())
 }
 
@@ -106,7 +120,7 @@ pub(super) fn refuse_underscores(intentions: &[Intention]) -> bool {
 /// The names of the headers that permissions match. Those of grants do not count: a grant must not change a listener.
 pub(super) fn header_names(intentions: &[Intention]) -> impl Iterator<Item = &String> {
     let permissions =
-        intentions.iter().filter(|one| one.grant.is_none()).filter_map(|intention| match &intention.rule {
+        intentions.iter().filter(|intention| intention.grant.is_none()).filter_map(|intention| match &intention.rule {
             Rule::Permissions(permissions) => Some(permissions),
             Rule::Action(_) => None,
         });
@@ -119,7 +133,8 @@ impl Authorization {
     fn admit(&mut self, callers: &ServiceName, refused: &BTreeSet<ServiceName>) {
         if callers.is_wildcard() {
             let excluded = Vec::from_iter(refused.iter().filter(|name| name.is_wildcard()));
-            let includes = |name: &ServiceName| callers.covers(name) && !excluded.iter().any(|it| it.covers(name));
+            let includes =
+                |name: &ServiceName| callers.covers(name) && !excluded.iter().any(|wildcard| wildcard.covers(name));
             self.admitted.retain(
                 |known| !matches!(known, Principal::Service(name) | Principal::AnyBut(name, _) if includes(name)),
             );
@@ -127,47 +142,53 @@ impl Authorization {
         self.admitted.push(principal(callers, refused));
     }
 
+    /// Adds the rules of one intention, which decides about the callers in `principal`. An intention that needs HTTP
+    /// denies all connections to a TCP service.
     fn add(&mut self, principal: Principal, intention: &Intention, terms: Terms) {
         self.denials.extend(denial::of(intention, &principal, terms));
+
+        let is_http = terms.protocol.is_http();
         let token = intention.jwt.as_ref().map(condition::token);
-        match &intention.rule {
-            Rule::Action(action) => match token.filter(|_| *action == Action::Allow) {
-                None => self.add_layer4(principal, *action),
-                Some(token) if terms.protocol.is_http() => {
-                    let rule = if self.listed == Action::Allow { token } else { token.not() };
-                    self.layer7.push(Layer7 { principal, rules: vec![rule] });
-                }
-                Some(_) => {
-                    let reason = "a JWT needs an HTTP protocol; the intention denies all connections";
-                    self.add_notice(intention, reason.to_owned());
-                    self.add_layer4(principal, Action::Deny);
-                }
-            },
-            Rule::Permissions(_) if !terms.protocol.is_http() => {
-                self.add_notice(
-                    intention,
-                    format!(
-                        "permissions need an HTTP protocol, but the service uses {}; the intention denies all \
-                         connections",
-                        terms.protocol.as_str()
-                    ),
-                );
+        match (&intention.rule, token) {
+            (Rule::Action(Action::Allow), Some(token)) if is_http => {
+                let rule = if self.listed == Action::Allow { token } else { token.not() };
+                self.layer7.push(Layer7 { principal, rules: vec![rule] });
+            }
+            (Rule::Action(Action::Allow), Some(_)) => {
+                let reason = "a JWT needs an HTTP protocol; the intention denies all connections";
+                self.add_notice(intention, reason.to_owned());
                 self.add_layer4(principal, Action::Deny);
             }
-            Rule::Permissions(permissions) => {
+            (Rule::Action(action), _) => self.add_layer4(principal, *action),
+            (Rule::Permissions(permissions), token) if is_http => {
                 self.check_patterns(permissions, intention);
-                let mut rules = rules(permissions, self.listed, terms.guard_paths);
-                match (token, self.listed) {
-                    (None, _) => {}
-                    (Some(token), Action::Allow) => {
-                        rules.iter_mut().for_each(|rule| *rule = Expr::all(vec![rule.clone(), token.clone()]));
-                    }
-                    (Some(token), Action::Deny) => rules.push(token.not()),
-                }
-                if !rules.is_empty() {
-                    self.layer7.push(Layer7 { principal, rules });
+                self.add_layer7(principal, rules(permissions, self.listed, terms.guard_paths), token);
+            }
+            (Rule::Permissions(_), _) => {
+                let reason = format!(
+                    "permissions need an HTTP protocol, but the service uses {}; the intention denies all connections",
+                    terms.protocol.as_str()
+                );
+                self.add_notice(intention, reason);
+                self.add_layer4(principal, Action::Deny);
+            }
+        }
+    }
+
+    /// Adds rules for the requests of some callers. With `token`, requests without that JWT are denied.
+    fn add_layer7(&mut self, principal: Principal, mut rules: Vec<Expr>, token: Option<Expr>) {
+        match (token, self.listed) {
+            (None, _) => {}
+            (Some(token), Action::Allow) => {
+                for rule in &mut rules {
+                    *rule = Expr::all(vec![rule.clone(), token.clone()]);
                 }
             }
+            (Some(token), Action::Deny) => rules.push(token.not()),
+        }
+
+        if !rules.is_empty() {
+            self.layer7.push(Layer7 { principal, rules });
         }
     }
 
@@ -204,10 +225,11 @@ pub(super) fn rules(permissions: &[Permission], listed: Action, guard_paths: boo
     if let Some((first, second)) = halves(permissions, listed) {
         let decided = first.iter().filter(is_other).map(|permission| condition::permission(permission, guard_paths));
         let later = Expr::all(vec![Expr::any(decided.collect()).not(), Expr::any(rules(second, listed, guard_paths))]);
-        let mut all = rules(first, listed, guard_paths);
-        all.extend(Some(later).filter(|later| *later != Expr::Always(false)));
-        return all;
+        let mut joined = rules(first, listed, guard_paths);
+        joined.extend(Some(later).filter(|later| *later != Expr::Always(false)));
+        return joined;
     }
+
     let mut rules = Vec::new();
     let mut decided: Vec<Expr> = Vec::new();
     for permission in permissions.iter().filter(|permission| !permission.audit) {
@@ -226,6 +248,7 @@ pub(super) fn rules(permissions: &[Permission], listed: Action, guard_paths: boo
 /// Splits a long list of permissions. The rules of the second half share one exclusion, so the size is n log n, and the
 /// depth log n.
 pub(super) fn halves(permissions: &[Permission], listed: Action) -> Option<(&[Permission], &[Permission])> {
-    let others = permissions.iter().filter(|one| !one.audit && condition::action(one) != listed).count();
+    let others =
+        permissions.iter().filter(|permission| !permission.audit && condition::action(permission) != listed).count();
     (others * (permissions.len() - others) > FLAT_EXCLUSIONS_MAX).then(|| permissions.split_at(permissions.len() / 2))
 }

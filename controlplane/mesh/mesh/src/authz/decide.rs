@@ -25,26 +25,29 @@ pub fn decide(intentions: &[Intention], terms: Terms, source: &ServiceName, requ
 /// Like [`decide`], but also names the rule that decides.
 #[must_use]
 pub fn verdict(intentions: &[Intention], terms: Terms, source: &ServiceName, request: Option<&Request>) -> Verdict {
-    let http = request.filter(|_| terms.protocol.is_http());
-    if let Some(grant) =
-        partial_grants(intentions, source).find(|one| http.is_some_and(|request| is_granted(one, terms, request)))
+    let http = if terms.protocol.is_http() { request } else { None };
+    if let Some(request) = http
+        && let Some(grant) = partial_grants(intentions, source).find(|grant| is_granted(grant, terms, request))
     {
         return Verdict { action: Action::Allow, by: Some(RuleId::of(grant, None)) };
     }
+
+    // An allowed call is still denied if it lacks the JWT that the whole intention requires.
     let verdict = without_tokens(intentions, terms, source, request);
-    let intention = deciding(intentions, source).filter(|_| verdict.action == Action::Allow);
-    match intention.and_then(|intention| Some((intention, intention.jwt.as_ref()?))) {
-        Some((intention, jwt)) if !http.is_some_and(|request| has_token(jwt, request)) => {
-            Verdict { action: Action::Deny, by: Some(RuleId::of(intention, None)) }
-        }
-        _ => verdict,
+    if verdict.action == Action::Allow
+        && let Some(intention) = deciding(intentions, source)
+        && let Some(jwt) = &intention.jwt
+        && !http.is_some_and(|request| has_token(jwt, request))
+    {
+        return Verdict { action: Action::Deny, by: Some(RuleId::of(intention, None)) };
     }
+    verdict
 }
 
 fn is_granted(grant: &Intention, terms: Terms, request: &Request) -> bool {
     let is_listed = match &grant.rule {
         Rule::Action(_) => true,
-        Rule::Permissions(all) => all.iter().any(|one| matches(one, terms, request)),
+        Rule::Permissions(permissions) => permissions.iter().any(|permission| matches(permission, terms, request)),
     };
     is_listed && grant.jwt.as_ref().is_none_or(|jwt| has_token(jwt, request))
 }
@@ -85,10 +88,10 @@ fn has_token(requirement: &JwtRequirement, request: &Request) -> bool {
     requirement.providers.iter().any(|provider| {
         let Some(claims) = request.tokens.get(&provider.name) else { return false };
         provider.verify_claims.iter().all(|wanted| {
-            let found = wanted.path.iter().try_fold(claims, |claims, name| claims.get(name));
-            let texts = found
+            let claim = wanted.path.iter().try_fold(claims, |claims, name| claims.get(name));
+            let texts = claim
                 .and_then(Value::as_array)
-                .map_or_else(|| found.into_iter().collect(), |all| all.iter().collect::<Vec<_>>());
+                .map_or_else(|| claim.into_iter().collect(), |values| values.iter().collect::<Vec<_>>());
             texts.iter().any(|text| text.as_str() == Some(&wanted.value))
         })
     })

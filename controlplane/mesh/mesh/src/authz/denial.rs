@@ -62,7 +62,8 @@ pub(super) fn of(intention: &Intention, principal: &Principal, terms: Terms) -> 
 
 /// The position and the condition of each permission that denies.
 fn of_permissions(intention: &Intention, permissions: &[Permission], terms: Terms) -> Vec<(usize, Expr)> {
-    let matches: Vec<_> = permissions.iter().map(|one| condition::permission(one, terms.guard_paths)).collect();
+    let matches: Vec<_> =
+        permissions.iter().map(|permission| condition::permission(permission, terms.guard_paths)).collect();
     let conditions = exclusions(permissions, intention.jwt.is_some()).map(|(position, excluded)| {
         let excluded = excluded.into_iter().map(|earlier| matches[earlier].clone().not());
         (position, Expr::all(std::iter::once(matches[position].clone()).chain(excluded).collect()))
@@ -82,9 +83,12 @@ pub(super) fn exclusions(permissions: &[Permission], has_jwt: bool) -> impl Iter
     let mut earlier: Vec<usize> = Vec::new();
     (0..count).filter(move |at| !permissions[*at].audit).filter_map(move |at| {
         let is_excluded = |other: &usize| !denies(*other) || labels[*other] > labels[at];
-        let found = denies(at).then(|| (at, earlier.iter().copied().filter(is_excluded).collect()));
-        earlier.extend(if denies(at) { count <= UNPADDED_MAX } else { excludes_allowed }.then_some(at));
-        found
+        let denial = denies(at).then(|| (at, earlier.iter().copied().filter(is_excluded).collect()));
+        let may_be_excluded = if denies(at) { count <= UNPADDED_MAX } else { excludes_allowed };
+        if may_be_excluded {
+            earlier.push(at);
+        }
+        denial
     })
 }
 
@@ -104,7 +108,7 @@ fn name(intention: &Intention, permission: Option<usize>) -> String {
             format!("{}/{}", name.namespace(), escaped(name.local()))
         }
     });
-    let count = if let Rule::Permissions(all) = &intention.rule { all.len() } else { 0 };
+    let count = if let Rule::Permissions(permissions) = &intention.rule { permissions.len() } else { 0 };
     let permission = permission.map(|position| label(position, count)).unwrap_or_default();
     format!("{peer}{source}~{destination}{permission}@{}", intention.modify_index)
 }

@@ -20,8 +20,8 @@ pub(crate) fn partial_grants<'a>(
     intentions: &'a [Intention],
     source: &ServiceName,
 ) -> impl Iterator<Item = &'a Intention> {
-    let grants = intentions.iter().take_while(|one| one.grant.is_some());
-    grants.filter(|one| one.source.covers(source)).take_while(|one| one.is_partial_grant())
+    let grants = intentions.iter().take_while(|intention| intention.grant.is_some());
+    grants.filter(|grant| grant.source.covers(source)).take_while(|grant| grant.is_partial_grant())
 }
 
 /// The condition for the requests that a grant allows.
@@ -29,9 +29,9 @@ pub(super) fn allowed(grant: &Intention, terms: Terms) -> Expr {
     let requests = match &grant.rule {
         _ if grant.is_partial_grant() && !terms.protocol.is_http() => Expr::Always(false),
         Rule::Action(_) => Expr::Always(true),
-        Rule::Permissions(all) => {
-            Expr::any(all.iter().map(|one| condition::permission(one, terms.guard_paths)).collect())
-        }
+        Rule::Permissions(permissions) => Expr::any(
+            permissions.iter().map(|permission| condition::permission(permission, terms.guard_paths)).collect(),
+        ),
     };
     Expr::all([requests].into_iter().chain(grant.jwt.as_ref().map(condition::token)).collect())
 }
@@ -39,7 +39,7 @@ pub(super) fn allowed(grant: &Intention, terms: Terms) -> Expr {
 impl Authorization {
     /// Adds the grants among some intentions.
     pub(super) fn add_grants(&mut self, intentions: &[Intention], terms: Terms) {
-        for (grant, id) in intentions.iter().filter_map(|one| Some((one, one.grant.as_deref()?))) {
+        for (grant, id) in intentions.iter().filter_map(|intention| Some((intention, intention.grant.as_deref()?))) {
             let condition = allowed(grant, terms);
             if condition == Expr::Always(false) {
                 let reason = "permissions and JWTs need an HTTP protocol; the grant allows no TCP connection";

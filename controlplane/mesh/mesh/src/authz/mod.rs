@@ -142,40 +142,53 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     let grants = view.grants_to(destination);
     let intentions: Vec<_> = grants.iter().cloned().chain(view.intentions_to(destination)).collect();
     let enforced = selected(&intentions, Intention::is_enforced);
+
     let any = &view.any_caller();
     let importers = trust::importers(view, destination, trust_domain);
-    let mut compiled = peers::compile_all(&enforced, terms, (any, trust_domain), &importers);
+    let mut compiled = peers::compile_all(&enforced, terms, any, trust_domain, &importers);
     compiled.revoked = trust::revoked_callers(view, destination, trust_domain);
     compiled.refuse_underscores |= has_own_headers(view, destination, &enforced);
+
     let has_http_port = || Ports::of(view, destination, Basis::Entries).has_http();
     if !terms.protocol.is_http() && !compiled.notices.is_empty() && has_http_port() {
-        let needs_http = enforced.iter().filter(|one| one.grant.is_none() && one.needs_http());
-        let subjects: BTreeSet<_> = needs_http.map(|one| about(&one.source, &one.destination)).collect();
-        for notice in compiled.notices.iter_mut().filter(|notice| subjects.contains(&notice.about)) {
-            "permissions and JWTs need an HTTP protocol; the intention applies to the HTTP ports of the service, and \
-             denies the connections to its TCP ports"
-                .clone_into(&mut notice.reason);
-            notice.is_advisory = true;
-        }
+        soften_http_notices(&mut compiled.notices, &enforced);
     }
+
+    // Proxies also evaluate the rules that would apply if audit mode were off, but only to count the result.
     if intentions.iter().any(Intention::has_audit) {
         if terms.protocol.is_http() {
-            let all: Vec<_> = intentions.iter().cloned().map(Intention::without_audit).collect();
-            compiled.audit = Some(Box::new(peers::compile_all(&all, terms, (any, trust_domain), &importers)));
+            let unaudited: Vec<_> = intentions.iter().cloned().map(Intention::without_audit).collect();
+            compiled.audit = Some(Box::new(peers::compile_all(&unaudited, terms, any, trust_domain, &importers)));
         } else {
             let reason = "Audit counts no calls: it needs an HTTP protocol";
             compiled.notices.push(Notice::new(format!("intentions of {destination}"), reason));
         }
     }
-    if let Some(trial) = view.trial_of(destination).filter(|_| terms.protocol.is_http())
+
+    // While a trial runs, its candidate takes the place of these rules.
+    if let Some(trial) = view.trial_of(destination)
+        && terms.protocol.is_http()
         && let Some(tried) = trial.value.services.get(destination)
     {
         let terms = Terms { default: trial.value.default_policy.unwrap_or(terms.default), ..terms };
         let tried = if tried.keeps_intentions { enforced } else { [grants, tried.intentions.clone()].concat().into() };
-        compiled.audit = Some(Box::new(peers::compile_all(&tried, terms, (any, trust_domain), &importers)));
+        compiled.audit = Some(Box::new(peers::compile_all(&tried, terms, any, trust_domain, &importers)));
         compiled.trial = Some(trial.create_index);
     }
     compiled
+}
+
+/// Makes the notices about intentions that need HTTP advisory, for the TCP port of a service that also has HTTP ports.
+fn soften_http_notices(notices: &mut [Notice], enforced: &[Intention]) {
+    const REASON: &str = "permissions and JWTs need an HTTP protocol; the intention applies to the HTTP ports of the \
+                          service, and denies the connections to its TCP ports";
+
+    let needs_http = enforced.iter().filter(|intention| intention.grant.is_none() && intention.needs_http());
+    let subjects: BTreeSet<_> = needs_http.map(|intention| about(&intention.source, &intention.destination)).collect();
+    for notice in notices.iter_mut().filter(|notice| subjects.contains(&notice.about)) {
+        REASON.clone_into(&mut notice.reason);
+        notice.is_advisory = true;
+    }
 }
 
 /// The intentions that `keeps` selects. Mostly these are all, which need no copy.
@@ -183,7 +196,7 @@ fn selected(intentions: &[Intention], keeps: fn(&Intention) -> bool) -> Cow<'_, 
     if intentions.iter().all(keeps) {
         intentions.into()
     } else {
-        intentions.iter().filter(|one| keeps(one)).cloned().collect()
+        intentions.iter().filter(|intention| keeps(intention)).cloned().collect()
     }
 }
 
@@ -202,14 +215,18 @@ fn has_own_headers(view: &StateView<'_>, destination: &ServiceName, enforced: &[
         {
             let replaced = config.http_service.unwrap_or_default().authorization_response.allowed_upstream_headers;
             names.extend(
-                replaced.into_iter().map(|it| [it.exact, it.prefix, it.suffix, it.contains, it.safe_regex].concat()),
+                replaced
+                    .into_iter()
+                    .map(|name| [name.exact, name.prefix, name.suffix, name.contains, name.safe_regex].concat()),
             );
         }
     }
+
     for provider in jwt_providers(enforced).into_iter().filter_map(|name| view.jwt_provider(name)) {
         names.extend(provider.claim_headers.iter().map(|claim| claim.header.clone()));
         names.extend(provider.forwarding.map(|forwarding| forwarding.header_name));
     }
+
     let uses_underscores = || names.iter().chain(compile::header_names(enforced)).any(|name| name.contains('_'));
     !names.is_empty() && !uses_underscores()
 }
@@ -220,7 +237,8 @@ pub fn jwt_providers(enforced: &[Intention]) -> BTreeSet<&str> {
         Rule::Permissions(permissions) => permissions.as_slice(),
         Rule::Action(_) => &[],
     });
-    let of_permissions = of_permissions.filter(|permission| !permission.audit).filter_map(|one| one.jwt.as_ref());
+    let of_permissions =
+        of_permissions.filter(|permission| !permission.audit).filter_map(|permission| permission.jwt.as_ref());
     let needed = enforced.iter().filter_map(|intention| intention.jwt.as_ref()).chain(of_permissions);
     needed.flat_map(|jwt| &jwt.providers).map(|provider| provider.name.as_str()).collect()
 }

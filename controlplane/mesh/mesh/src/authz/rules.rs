@@ -17,14 +17,18 @@ pub struct ListedRule {
 /// The rules that can decide about calls from `source`, in the order in which they apply. `intentions` are those of one
 /// destination, sorted by precedence. After the grants, only the first one that matches `source` has an effect.
 pub(super) fn rules(intentions: &[Intention], terms: Terms, source: &ServiceName) -> Vec<ListedRule> {
-    let grants = partial_grants(intentions, source).filter(|_| terms.protocol.is_http()).map(of_grant);
-    grants.chain(of_intention(deciding(intentions, source), terms)).collect()
+    let mut rules = Vec::new();
+    if terms.protocol.is_http() {
+        rules.extend(partial_grants(intentions, source).map(of_grant));
+    }
+    rules.extend(of_intention(deciding(intentions, source), terms));
+    rules
 }
 
 /// `allow GET /* until 2030-01-31T14:00:00Z: INC-4711`.
 fn of_grant(grant: &Intention) -> ListedRule {
-    let permissions = if let Rule::Permissions(all) = &grant.rule { all.as_slice() } else { &[] };
-    let allowed = Vec::from_iter(permissions.iter().flat_map(|one| &one.http).map(requests)).join(" or ");
+    let permissions = if let Rule::Permissions(permissions) = &grant.rule { permissions.as_slice() } else { &[] };
+    let allowed = Vec::from_iter(permissions.iter().flat_map(|permission| &permission.http).map(requests)).join(" or ");
     let token = grant.jwt.as_ref().map(|jwt| format!("with {}", tokens(jwt)));
     let until = grant.grant.as_ref().map(|id| format!("until {}", id.until()));
     let words = ["allow".to_owned(), allowed].into_iter().chain(token).chain(until).filter(|word| !word.is_empty());
@@ -33,6 +37,8 @@ fn of_grant(grant: &Intention) -> ListedRule {
     ListedRule { verdict: Verdict { action: Action::Allow, by: Some(RuleId::of(grant, None)) }, text }
 }
 
+/// Describes the rules of an intention in the order in which they apply: its JWT requirement, its action or its
+/// permissions, and the default policy for what remains.
 fn of_intention(intention: Option<&Intention>, terms: Terms) -> Vec<ListedRule> {
     let default = |others: &str| {
         let action = by_default(terms.default);
@@ -41,12 +47,14 @@ fn of_intention(intention: Option<&Intention>, terms: Terms) -> Vec<ListedRule> 
     let Some(intention) = intention else {
         return vec![default("calls that no intention matches")];
     };
+
     let rule = |action: Action, permission: Option<usize>, more: &str| ListedRule {
         verdict: Verdict { action, by: Some(RuleId::of(intention, permission)) },
         text: format!("{}{more}", action.as_str()),
     };
     let without_token =
         intention.jwt.as_ref().map(|jwt| rule(Action::Deny, None, &format!(" requests without {}", tokens(jwt))));
+
     let rules = match &intention.rule {
         Rule::Action(_) if intention.grant.is_some() => vec![of_grant(intention)],
         Rule::Action(action) if intention.description.is_empty() => vec![rule(*action, None, "")],

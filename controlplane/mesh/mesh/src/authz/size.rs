@@ -12,27 +12,32 @@ const IDENTITY_BYTES: usize = 100;
 
 /// The size of all conditions in the rules as JSON, with the default policy that makes them larger.
 pub(crate) fn compiled_bytes(entry: &ServiceIntentions) -> usize {
-    let token = entry.jwt.as_ref().map_or(0, json_bytes);
+    let token_bytes = entry.jwt.as_ref().map_or(0, json_bytes);
+    let all_callers_bytes: usize = entry.sources.iter().map(|source| source.name.as_str().len() + IDENTITY_BYTES).sum();
+    let destination_bytes = denial::escaped(entry.name.as_str()).len();
+
     let mut total = 0;
-    let all_callers: usize = entry.sources.iter().map(|source| source.name.as_str().len() + IDENTITY_BYTES).sum();
-    let destination = denial::escaped(entry.name.as_str()).len();
     for source in &entry.sources {
         // Permissions in audit mode are compiled too.
         let permissions: Vec<_> =
-            source.permissions.iter().map(|one| Permission { audit: false, ..one.clone() }).collect();
+            source.permissions.iter().map(|permission| Permission { audit: false, ..permission.clone() }).collect();
         let sizes: Vec<_> = permissions.iter().map(json_bytes).collect();
-        // The enforced permissions alone may be split otherwise.
-        let of_both =
+        let name_bytes =
+            destination_bytes + denial::escaped(source.name.as_str()).len() + denial::escaped(&source.peer).len();
+
+        // The rules that decide. The enforced permissions alone may be split differently, so measure both lists.
+        let rule_bytes =
             |listed| of_rules(&permissions, &sizes, listed).max(of_rules(&source.permissions, &sizes, listed));
-        let [allowing, denying] = [Action::Allow, Action::Deny].map(of_both);
-        let name = destination + denial::escaped(source.name.as_str()).len() + denial::escaped(&source.peer).len();
-        // Each denial of the wildcard lists the callers to which it does not apply.
-        let callers = if source.name.is_wildcard() { all_callers } else { source.name.as_str().len() + IDENTITY_BYTES };
+        total += name_bytes + rule_bytes(Action::Allow).max(rule_bytes(Action::Deny));
+        total += token_bytes * (permissions.len() + 1);
+
+        // The named denials. Each denial of a wildcard lists the callers to which it does not apply.
+        let caller_bytes =
+            if source.name.is_wildcard() { all_callers_bytes } else { source.name.as_str().len() + IDENTITY_BYTES };
         for (position, excluded) in denial::exclusions(&permissions, entry.jwt.is_some()) {
-            total +=
-                name + callers + sizes[position] + excluded.into_iter().map(|earlier| sizes[earlier]).sum::<usize>();
+            let excluded_bytes: usize = excluded.into_iter().map(|earlier| sizes[earlier]).sum();
+            total += name_bytes + caller_bytes + sizes[position] + excluded_bytes;
         }
-        total += name + allowing.max(denying) + token * (permissions.len() + 1);
     }
     total
 }
@@ -43,7 +48,7 @@ fn of_rules(permissions: &[Permission], sizes: &[usize], listed: Action) -> usiz
     let mut flat = 0;
     let mut excluded = 0;
     for (permission, size) in
-        halves.map_or(permissions, |(first, _)| first).iter().zip(sizes).filter(|(one, _)| !one.audit)
+        halves.map_or(permissions, |(first, _)| first).iter().zip(sizes).filter(|(permission, _)| !permission.audit)
     {
         if condition::action(permission) == listed { flat += size + excluded } else { excluded += size }
     }

@@ -236,7 +236,8 @@ impl<'a> Atoms<'a> {
         if let Some(known) = self.solved.get(literals) {
             return Ok(known.clone());
         }
-        let wanted: Vec<_> = literals.iter().map(|one| (&self.matchers[one.atom], !one.is_negated)).collect();
+        let wanted: Vec<_> =
+            literals.iter().map(|literal| (&self.matchers[literal.atom], !literal.is_negated)).collect();
         let line = shortest(&wanted, self.dimensions[literals[0].dimension].alphabet(), self.budget)?;
         self.solved.insert(literals.to_vec(), line.clone());
         Ok(line)

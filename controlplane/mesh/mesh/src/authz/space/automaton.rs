@@ -109,6 +109,8 @@ pub(super) fn shortest(
     let automata = automata.collect::<Result<Vec<_>, Unknown>>()?;
     let alphabet = distinct(&automata, alphabet);
     budget.spend(256 * automata.len())?;
+
+    // Each queue entry has the state of every automaton, and the text that leads to these states.
     let start: Vec<LazyStateID> = automata.iter().map(|(automaton, _)| automaton.start).collect();
     let mut seen = BTreeSet::from([start.clone()]);
     let mut queue = VecDeque::from([(start, Vec::new())]);
@@ -120,8 +122,11 @@ pub(super) fn shortest(
         if is_wanted {
             return Ok(Some(text));
         }
+
         for byte in &alphabet {
-            if let Some(next) = step(&automata, &states, *byte, budget)?.filter(|next| !seen.contains(next)) {
+            if let Some(next) = step(&automata, &states, *byte, budget)?
+                && !seen.contains(&next)
+            {
                 budget.spend(text.len())?;
                 seen.insert(next.clone());
                 queue.push_back((next, [text.as_slice(), &[*byte]].concat()));
@@ -137,7 +142,8 @@ pub(super) fn shortest(
 /// The first byte of each class of bytes that none of the automata distinguishes.
 fn distinct(automata: &[(&Automaton, bool)], alphabet: impl Iterator<Item = u8>) -> Vec<u8> {
     // The classes of an automaton are ranges with ascending numbers, so their sum differs if one of them does.
-    let class = |byte| automata.iter().map(|(one, _)| usize::from(one.dfa.byte_classes().get(byte))).sum::<usize>();
+    let class =
+        |byte| automata.iter().map(|(automaton, _)| usize::from(automaton.dfa.byte_classes().get(byte))).sum::<usize>();
     let mut seen = BTreeSet::new();
     alphabet.filter(|byte| seen.insert(class(*byte))).collect()
 }

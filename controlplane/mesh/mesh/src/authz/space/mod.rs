@@ -118,7 +118,7 @@ pub fn find_within(
     let found = match action {
         // An ordinary example is easier to understand.
         Action::Allow => first(&mut atoms, &cases, &matching)?
-            .map(|found| first(&mut atoms, &cases, &ordinary).ok().flatten().unwrap_or(found)),
+            .map(|example| first(&mut atoms, &cases, &ordinary).ok().flatten().unwrap_or(example)),
         Action::Deny if search(&mut atoms, &ordinary)?.is_none() => return Err(Unknown::only_ambiguous()),
         Action::Deny => first(&mut atoms, &cases, &ordinary)?,
     };
@@ -161,7 +161,7 @@ impl<'a> Policy<'a> {
     pub fn contents(self) -> Vec<(Rule, Option<JwtRequirement>, bool)> {
         super::applying(self.intentions, self.source)
             .iter()
-            .map(|one| (one.rule.clone(), one.jwt.clone(), one.is_partial_grant()))
+            .map(|intention| (intention.rule.clone(), intention.jwt.clone(), intention.is_partial_grant()))
             .collect()
     }
 
@@ -225,8 +225,11 @@ fn first(
 /// The rules that decide on `action`, in the order in which they apply.
 fn cases(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action) -> Result<Vec<Case>, Unknown> {
     let grants: Vec<Case> = grant::partial_grants(policy.intentions, policy.source)
-        .map(|one| {
-            (Some(RuleId::of(one, None)), atoms.formula(&grant::allowed(one, policy.terms), action == Action::Allow))
+        .map(|grant| {
+            (
+                Some(RuleId::of(grant, None)),
+                atoms.formula(&grant::allowed(grant, policy.terms), action == Action::Allow),
+            )
         })
         .collect();
     let others = cases_of_intention(atoms, policy, action)?;
@@ -238,18 +241,22 @@ fn cases(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action) -> Result<Ve
     Ok(others.into_iter().map(|(rule, case)| (rule, Formula::all([case, not_granted.clone()]))).collect())
 }
 
-/// The cases of the deciding intention and of the default policy.
+/// The cases in which the caller's intention or the default policy decides on `action`. Each case is a rule with a
+/// formula for its requests.
 fn cases_of_intention(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action) -> Result<Vec<Case>, Unknown> {
     let Terms { default, protocol, guard_paths } = policy.terms;
-    let for_all = |rule, own: Action| Vec::from_iter((own == action).then(|| (rule, Formula::all([]))));
+    // A rule for all requests is a case only if it has the wanted action.
+    let for_all = |rule, decided: Action| if decided == action { vec![(rule, Formula::all([]))] } else { Vec::new() };
     let Some(intention) = deciding(policy.intentions, policy.source) else {
         return Ok(for_all(None, by_default(default)));
     };
+
     let rule = |permission| Some(RuleId::of(intention, permission));
     let mut cases = match &intention.rule {
-        Rule::Action(own) => for_all(rule(None), *own),
+        Rule::Action(decided) => for_all(rule(None), *decided),
         Rule::Permissions(_) if !protocol.is_http() => for_all(rule(None), Action::Deny),
         Rule::Permissions(permissions) => {
+            // A permission decides only if no earlier one with the other action matches.
             let mut cases = Vec::new();
             let mut unmatched = Vec::new();
             for (position, permission) in permissions.iter().enumerate().filter(|(_, permission)| !permission.audit) {
@@ -262,15 +269,23 @@ fn cases_of_intention(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action)
                     unmatched.push(atoms.formula(&matches, false));
                 }
             }
-            cases.extend((by_default(default) == action).then(|| (None, Formula::all(unmatched))));
+            if by_default(default) == action {
+                cases.push((None, Formula::all(unmatched)));
+            }
             cases
         }
     };
+
+    // Every allowed request needs the intention's JWT, and lacking it is one more way to be denied.
     if let Some(jwt) = &intention.jwt {
         let token = if protocol.is_http() { condition::token(jwt) } else { Expr::Always(false) };
         let token = atoms.formula(&token, action == Action::Allow);
         match action {
-            Action::Allow => cases.iter_mut().for_each(|(_, case)| *case = Formula::all([case.clone(), token.clone()])),
+            Action::Allow => {
+                for (_, case) in &mut cases {
+                    *case = Formula::all([case.clone(), token.clone()]);
+                }
+            }
             Action::Deny => cases.push((rule(None), token)),
         }
     }

@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 400;
 /// The choices that have led to an assumption or to a conflict, by their depth.
 type Choices = BTreeSet<usize>;
 
-enum Outcome {
+enum SearchResult {
     /// The value of each dimension.
     Found(Vec<Lines>),
     Conflict(Choices),
@@ -35,8 +35,8 @@ pub(super) fn search(atoms: &mut Atoms<'_>, formula: &Formula) -> Result<Option<
     let values = atoms.usual_values();
     let mut search = Search { atoms, literals: Vec::new(), open: Vec::new() };
     Ok(match search.assume(&formula, &Rc::default(), values, 0)? {
-        Outcome::Found(values) => Some(search.atoms.request(&values)),
-        Outcome::Conflict(_) => None,
+        SearchResult::Found(values) => Some(search.atoms.request(&values)),
+        SearchResult::Conflict(_) => None,
     })
 }
 
@@ -48,18 +48,18 @@ impl Search<'_, '_> {
         because: &Rc<Choices>,
         mut values: Vec<Lines>,
         depth: usize,
-    ) -> Result<Outcome, Unknown> {
+    ) -> Result<SearchResult, Unknown> {
         let literals = self.literals.len();
         let open = self.open.len();
         self.add(formula, because);
         self.atoms.budget.spend(values.len() + self.literals.len() + self.open.len())?;
-        let outcome = match self.satisfy_literals(literals, &mut values)? {
-            Some(conflict) => Outcome::Conflict(conflict),
+        let result = match self.satisfy_literals(literals, &mut values)? {
+            Some(conflict) => SearchResult::Conflict(conflict),
             None => self.branch(values, depth)?,
         };
         self.literals.truncate(literals);
         self.open.truncate(open);
-        Ok(outcome)
+        Ok(result)
     }
 
     fn add(&mut self, formula: &Formula, because: &Rc<Choices>) {
@@ -82,7 +82,8 @@ impl Search<'_, '_> {
             match self.atoms.solve(literal, &assumed)? {
                 Ok(lines) => values[literal.dimension] = lines,
                 Err(conflict) => {
-                    let causes = conflict.iter().filter_map(|one| self.literals.iter().find(|(other, _)| other == one));
+                    let causes =
+                        conflict.iter().filter_map(|cause| self.literals.iter().find(|(other, _)| other == cause));
                     return Ok(Some(causes.flat_map(|(_, because)| because.iter().copied()).collect()));
                 }
             }
@@ -91,8 +92,8 @@ impl Search<'_, '_> {
     }
 
     /// Tries the alternatives of a disjunction that the values fail.
-    fn branch(&mut self, values: Vec<Lines>, depth: usize) -> Result<Outcome, Unknown> {
-        let Some(position) = self.shortest_failed(&values)? else { return Ok(Outcome::Found(values)) };
+    fn branch(&mut self, values: Vec<Lines>, depth: usize) -> Result<SearchResult, Unknown> {
+        let Some(position) = self.shortest_failed(&values)? else { return Ok(SearchResult::Found(values)) };
         if depth == DEPTH_MAX {
             return Err(Unknown::too_complex());
         }
@@ -101,17 +102,17 @@ impl Search<'_, '_> {
         let mut conflict = Choices::clone(&because);
         for alternative in alternatives.iter() {
             match self.assume(alternative, &chosen, values.clone(), depth + 1)? {
-                Outcome::Found(values) => return Ok(Outcome::Found(values)),
-                Outcome::Conflict(causes) if causes.contains(&depth) => conflict.extend(causes.range(..depth)),
+                SearchResult::Found(values) => return Ok(SearchResult::Found(values)),
+                SearchResult::Conflict(causes) if causes.contains(&depth) => conflict.extend(causes.range(..depth)),
                 // The other alternatives would end in the same conflict.
-                Outcome::Conflict(causes) => {
+                SearchResult::Conflict(causes) => {
                     conflict = causes;
                     break;
                 }
             }
         }
         self.open.insert(position, (alternatives, because));
-        Ok(Outcome::Conflict(conflict))
+        Ok(SearchResult::Conflict(conflict))
     }
 
     /// The position of the open disjunction with the fewest alternatives among those that the values fail.
