@@ -37,7 +37,7 @@ pub(super) const NOTICE: &str = "notice";
 /// Writes `A.{B,C}` as `A.B` and `A.C`.
 fn expand(path: &str) -> Vec<String> {
     let Some((before, (choices, after))) =
-        path.split_once('{').and_then(|(one, rest)| Some((one, rest.split_once('}')?)))
+        path.split_once('{').and_then(|(prefix, rest)| Some((prefix, rest.split_once('}')?)))
     else {
         return vec![path.to_owned()];
     };

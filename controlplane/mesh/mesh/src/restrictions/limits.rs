@@ -67,9 +67,12 @@ impl Limits {
         if config.keys().all(|key| key == "protocol") {
             return faults;
         }
+
+        // Pair each unknown key with the known key that it resembles most.
         let known = fields::keys(self.sections, "");
         let unknown = set(config).filter(|(key, _)| !known.iter().any(|known| is_same_setting(known, key)));
         let unknown: Vec<_> = unknown.map(|(key, _)| (key.as_str(), nearest_setting(key, &known))).collect();
+
         for &(limit, shape) in self.keys.iter().filter(|(_, shape)| protocol.is_http() || *shape != Shape::HttpNumber) {
             match setting(config, limit).filter(|value| is_set(value)) {
                 Some(value) => self.check_value(limit, shape, value, &mut faults),
@@ -79,6 +82,8 @@ impl Limits {
                     }
                 }
             }
+
+            // Report the keys of a block that were written next to it.
             if shape == Shape::Block {
                 let inner = fields::keys(self.sections, limit);
                 for &(key, _) in unknown.iter().filter(|(key, _)| inner.iter().any(|inner| is_same_setting(inner, key)))
@@ -90,45 +95,55 @@ impl Limits {
         faults
     }
 
+    /// Checks that the value at `path` has the shape of its limit.
     fn check_value(&self, path: &str, shape: Shape, value: &Value, faults: &mut Faults) {
-        let expected = |wanted: &str| Some(format!("must be {wanted}, not {value}"));
-        let fault = match (shape, value) {
-            (Shape::Number | Shape::HttpNumber, _) => {
-                // A negative number and a duration of 0 ask for no limit.
-                let number = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok());
-                let is_valid = as_whole_number(value).is_some()
-                    || number.is_some_and(|number| number < 0.0)
-                    || value == "0s"
-                    || value == "0ms";
-                expected("a whole number").filter(|_| !is_valid)
-            }
-            (Shape::Json, Value::String(json)) => json_fault(json),
-            (Shape::Json, _) => Some("must be a string that contains JSON".to_owned()),
-            (Shape::Block, Value::Object(block)) => {
-                let known = fields::keys(self.sections, path);
-                for (key, value) in set(block) {
-                    if known.iter().any(|known| is_same_setting(known, key)) {
-                        self.check_value(&format!("{path}.{key}"), Shape::Number, value, faults);
-                    } else {
-                        faults.add(format!("{path}.{key}"), format!("is unknown; the limits are {}", known.join(", ")));
-                    }
+        match (shape, value) {
+            (Shape::Number | Shape::HttpNumber, _) if is_valid_number(value) => {}
+            (Shape::Number | Shape::HttpNumber, _) => faults.add(path, format!("must be a whole number, not {value}")),
+
+            (Shape::Json, Value::String(json)) => {
+                if let Some(reason) = json_fault(json) {
+                    faults.add(path, reason);
                 }
-                None
             }
+            (Shape::Json, _) => faults.add(path, "must be a string that contains JSON"),
+
+            (Shape::Block, Value::Object(block)) => self.check_block(path, block, faults),
             // HCL parsers write a block as a list with one object.
             (Shape::Block, Value::Array(items)) if items.len() <= 1 && items.iter().all(Value::is_object) => {
-                items.iter().for_each(|block| self.check_value(path, shape, block, faults));
-                None
+                if let Some(Value::Object(block)) = items.first() {
+                    self.check_block(path, block, faults);
+                }
             }
-            (Shape::Block, _) => expected("a block"),
-        };
-        fault.into_iter().for_each(|reason| faults.add(path, reason));
+            (Shape::Block, _) => faults.add(path, format!("must be a block, not {value}")),
+        }
     }
+
+    /// Checks that a block has only known keys, and that their values are numbers.
+    fn check_block(&self, path: &str, block: &Map<String, Value>, faults: &mut Faults) {
+        let known = fields::keys(self.sections, path);
+        for (key, value) in set(block) {
+            if known.iter().any(|known| is_same_setting(known, key)) {
+                self.check_value(&format!("{path}.{key}"), Shape::Number, value, faults);
+            } else {
+                faults.add(format!("{path}.{key}"), format!("is unknown; the limits are {}", known.join(", ")));
+            }
+        }
+    }
+}
+
+/// Whether a limit is a whole number, or is turned off by a negative number or a duration of 0.
+fn is_valid_number(value: &Value) -> bool {
+    let number = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok());
+    as_whole_number(value).is_some() || number.is_some_and(|number| number < 0.0) || value == "0s" || value == "0ms"
 }
 
 /// Why a text that is not empty cannot be a resource of Envoy.
 pub(super) fn json_fault(json: &str) -> Option<String> {
-    let error = serde_json::from_str::<Map<String, Value>>(json).err().filter(|_| !json.is_empty())?;
+    if json.is_empty() {
+        return None;
+    }
+    let error = serde_json::from_str::<Map<String, Value>>(json).err()?;
     Some(format!("must be a JSON object: {error}"))
 }
 

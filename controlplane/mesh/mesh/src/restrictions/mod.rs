@@ -21,7 +21,7 @@ use weft_model::catalog::{Service, setting};
 use weft_model::config_entry::Destination;
 use weft_model::config_entry::{
     ApiGatewayTls, ConfigEntry, EnvoyExtension, ExtensionSettings, HttpRoute, Protocol, ProxyDefaults, RateLimits,
-    RemoteKeySet, ServiceDefaults,
+    RemoteKeySet, ServiceDefaults, UpstreamDefaults,
 };
 use weft_model::discovery_chain::protocol;
 use weft_model::faults::Faults;
@@ -51,26 +51,28 @@ pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
 pub fn unenforceable(entry: &ConfigEntry) -> Faults {
     let mut faults = Faults::default();
     match entry {
-        ConfigEntry::ServiceDefaults(defaults) => service_defaults(defaults, &mut faults),
+        ConfigEntry::ServiceDefaults(defaults) => check_service_defaults(defaults, &mut faults),
         ConfigEntry::ProxyDefaults(defaults) => {
             faults.extend_from("Config", limits::SIDECAR.faults(&defaults.config, Protocol::Http));
-            extensions(&defaults.envoy_extensions, &mut faults);
+            check_extensions(&defaults.envoy_extensions, &mut faults);
         }
         ConfigEntry::Mesh(mesh) => {
             let tls = mesh.tls.clone().unwrap_or_default();
-            ciphers("TLS.Incoming", &tls.incoming.unwrap_or_default().cipher_suites, &mut faults);
-            ciphers("TLS.Outgoing", &tls.outgoing.unwrap_or_default().cipher_suites, &mut faults);
+            check_ciphers("TLS.Incoming", &tls.incoming.unwrap_or_default().cipher_suites, &mut faults);
+            check_ciphers("TLS.Outgoing", &tls.outgoing.unwrap_or_default().cipher_suites, &mut faults);
         }
         ConfigEntry::IngressGateway(gateway) => {
-            ciphers("TLS", &gateway.tls.cipher_suites, &mut faults);
+            check_ciphers("TLS", &gateway.tls.cipher_suites, &mut faults);
             for (position, listener) in gateway.listeners.iter().enumerate() {
                 let suites = listener.tls.as_ref().map_or(&[][..], |tls| &tls.cipher_suites);
-                ciphers(&format!("Listeners[{position}].TLS"), suites, &mut faults);
+                check_ciphers(&format!("Listeners[{position}].TLS"), suites, &mut faults);
             }
         }
         ConfigEntry::ApiGateway(gateway) => {
             for (position, listener) in gateway.listeners.iter().enumerate() {
-                ciphers(&format!("Listeners[{position}].TLS"), &listener.tls.cipher_suites, &mut faults);
+                check_ciphers(&format!("Listeners[{position}].TLS"), &listener.tls.cipher_suites, &mut faults);
+
+                // TLS settings need a certificate, which any listener with the same port and server name can provide.
                 let mut on_port =
                     gateway.listeners.iter().filter(|other| other.connections() == listener.connections());
                 if on_port.all(|other| other.tls.certificates.is_empty())
@@ -80,13 +82,15 @@ pub fn unenforceable(entry: &ConfigEntry) -> Faults {
                 }
             }
         }
-        ConfigEntry::HttpRoute(route) => matches(route, &mut faults),
+        ConfigEntry::HttpRoute(route) => check_jwt_matches(route, &mut faults),
         ConfigEntry::JwtProvider(provider) => {
             let remote = provider.key_set.as_ref().and_then(|keys| keys.remote.as_ref());
             if let Some(Err(reason)) = remote.map(check_issuer) {
                 faults.say(reason);
             }
         }
+
+        // These kinds need no check.
         ConfigEntry::ServiceIntentions(_)
         | ConfigEntry::Grant(_)
         | ConfigEntry::Canary(_)
@@ -110,17 +114,19 @@ pub fn unenforceable(entry: &ConfigEntry) -> Faults {
 /// The settings that it cannot enforce. If such a registration is stored, the proxy refuses the calls that these cover.
 pub fn check_proxy(service: &Service) -> Result<(), Faults> {
     let mut faults = Faults::default();
-    if let Some(proxy) = service.proxy.as_deref().filter(|_| service.proxy_identity().is_some()) {
+    if let Some(proxy) = service.proxy.as_deref()
+        && service.proxy_identity().is_some()
+    {
         let known = if service.kind.is_gateway() { &limits::GATEWAY } else { &limits::SIDECAR };
         faults.extend_from("Proxy.Config", known.faults(&proxy.config, Protocol::Http));
         faults.0.extend(invalid_protections(service).0);
         for (position, upstream) in proxy.upstreams.iter().enumerate() {
-            let found = limits::UPSTREAM.faults(&upstream.config, Protocol::Http);
-            faults.extend_from(&format!("Proxy.Upstreams[{position}].Config"), found);
+            let nested = limits::UPSTREAM.faults(&upstream.config, Protocol::Http);
+            faults.extend_from(&format!("Proxy.Upstreams[{position}].Config"), nested);
         }
-        let mut found = Faults::default();
-        extensions(&proxy.envoy_extensions, &mut found);
-        faults.extend_from("Proxy", found);
+        let mut nested = Faults::default();
+        check_extensions(&proxy.envoy_extensions, &mut nested);
+        faults.extend_from("Proxy", nested);
     }
     faults.into_result()
 }
@@ -157,19 +163,15 @@ pub fn protections(config: &Map<String, Value>, place: Place) -> Faults {
     faults
 }
 
-fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
-    for (position, address) in
-        defaults.destination.iter().filter(|it| !it.direct).flat_map(|it| &it.addresses).enumerate()
+/// Checks the destination, the extensions, the upstreams and the TCP ports of a `service-defaults` entry.
+fn check_service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
+    if let Some(destination) = &defaults.destination
+        && !destination.direct
     {
-        let is_exact = address.parse::<std::net::IpAddr>().is_ok() || crate::destinations::host(address).is_some();
-        if !is_exact && !Destination::is_range(address) {
-            let reason = format!(
-                "must be an IP address, a network without host bits, a host name or a wildcard, not {address:?}"
-            );
-            faults.add(format!("Destination.Addresses[{position}]"), reason);
-        }
+        check_addresses(destination, faults);
     }
-    extensions(&defaults.envoy_extensions, faults);
+
+    check_extensions(&defaults.envoy_extensions, faults);
     for (position, item) in defaults.envoy_extensions.iter().enumerate() {
         if let Ok(EnvoyExtension { is_outbound: false, settings: Some(ExtensionSettings::ExtAuthz(config)), .. }) =
             EnvoyExtension::read(item)
@@ -178,23 +180,24 @@ fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
             faults.add(format!("EnvoyExtensions[{position}]"), "cannot ask the service itself");
         }
     }
+
     if let Some(config) = &defaults.upstream_config {
-        let overrides = config.overrides.iter().enumerate().map(|(at, one)| (format!("Overrides[{at}]"), one));
-        for (place, upstream) in overrides.chain(config.defaults.iter().map(|all| ("Defaults".to_owned(), all))) {
-            for (field, json) in [
-                ("EnvoyListenerJSON", &upstream.envoy_listener_json),
-                ("EnvoyClusterJSON", &upstream.envoy_cluster_json),
-            ] {
-                if let Some(reason) = limits::json_fault(json) {
-                    faults.add(format!("UpstreamConfig.{place}.{field}"), reason);
-                }
-            }
+        for (position, upstream) in config.overrides.iter().enumerate() {
+            check_custom_json(&format!("Overrides[{position}]"), upstream, faults);
+        }
+        if let Some(upstream) = &config.defaults {
+            check_custom_json("Defaults", upstream, faults);
         }
     }
+
+    // Some settings fail if any port has TCP. Limits for paths and headers fail only if all ports have it.
     if defaults.protocol == "tcp" || defaults.port_protocols.values().any(|protocol| protocol == "tcp") {
-        tcp_faults(defaults).into_iter().for_each(|reason| faults.say(reason));
+        for reason in tcp_faults(defaults) {
+            faults.say(reason);
+        }
     }
-    let has_routes = |limits: &RateLimits| limits.instance_level.as_ref().is_some_and(|all| !all.routes.is_empty());
+    let has_routes =
+        |limits: &RateLimits| limits.instance_level.as_ref().is_some_and(|instance| !instance.routes.is_empty());
     if defaults.protocol == "tcp"
         && defaults.port_protocols.values().all(|protocol| protocol == "tcp")
         && defaults.rate_limits.as_deref().is_some_and(|limits| has_routes(limits) || !limits.headers.is_empty())
@@ -203,8 +206,32 @@ fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
     }
 }
 
+/// Checks the addresses of a destination behind a terminating gateway.
+fn check_addresses(destination: &Destination, faults: &mut Faults) {
+    for (position, address) in destination.addresses.iter().enumerate() {
+        let is_exact = address.parse::<std::net::IpAddr>().is_ok() || crate::destinations::host(address).is_some();
+        if !is_exact && !Destination::is_range(address) {
+            let reason = format!(
+                "must be an IP address, a network without host bits, a host name or a wildcard, not {address:?}"
+            );
+            faults.add(format!("Destination.Addresses[{position}]"), reason);
+        }
+    }
+}
+
+/// Checks the user-defined listener and cluster at `place` in `UpstreamConfig`.
+fn check_custom_json(place: &str, upstream: &UpstreamDefaults, faults: &mut Faults) {
+    let fields =
+        [("EnvoyListenerJSON", &upstream.envoy_listener_json), ("EnvoyClusterJSON", &upstream.envoy_cluster_json)];
+    for (field, json) in fields {
+        if let Some(reason) = limits::json_fault(json) {
+            faults.add(format!("UpstreamConfig.{place}.{field}"), reason);
+        }
+    }
+}
+
 /// Checks the items of `EnvoyExtensions` that no call may pass without.
-fn extensions(items: &[Value], faults: &mut Faults) {
+fn check_extensions(items: &[Value], faults: &mut Faults) {
     for (position, item) in items.iter().enumerate().filter(|(_, item)| EnvoyExtension::must_run(item)) {
         let place = format!("EnvoyExtensions[{position}]");
         match EnvoyExtension::read(item) {
@@ -213,28 +240,28 @@ fn extensions(items: &[Value], faults: &mut Faults) {
                 faults.add(place, format!("{name} is not supported: use RateLimits of service-defaults"));
             }
             Ok(EnvoyExtension { name, .. }) => faults.add(place, format!("{name} is Required, but not supported")),
-            Err(mut found) => {
+            Err(mut nested) => {
                 // Without a path, the API would not show the place of a value of the wrong type.
-                for fault in found.0.iter_mut().filter(|fault| fault.path.is_empty()) {
+                for fault in nested.0.iter_mut().filter(|fault| fault.path.is_empty()) {
                     fault.path = std::mem::take(&mut fault.at);
                 }
-                faults.extend_from(&place, found);
+                faults.extend_from(&place, nested);
             }
         }
     }
 }
 
-fn ciphers(place: &str, names: &[String], faults: &mut Faults) {
+fn check_ciphers(place: &str, names: &[String], faults: &mut Faults) {
     if let Err(reason) = TlsRules::check_ciphers(names) {
         faults.add(format!("{place}.CipherSuites"), reason);
     }
 }
 
 /// Checks the matches of the rules that require a JWT. Without such a match, a later rule would get its requests.
-fn matches(route: &HttpRoute, faults: &mut Faults) {
+fn check_jwt_matches(route: &HttpRoute, faults: &mut Faults) {
     for (position, rule) in route.rules.iter().enumerate().filter(|(_, rule)| http_route::has_jwt(rule)) {
-        for (at, found) in rule.matches.iter().enumerate() {
-            if let Err(reason) = http_route::criteria(found) {
+        for (at, route_match) in rule.matches.iter().enumerate() {
+            if let Err(reason) = http_route::criteria(route_match) {
                 faults.add(format!("Rules[{position}].Matches[{at}]"), format!("is invalid: {reason}"));
             }
         }
@@ -269,7 +296,7 @@ pub(crate) fn connection_rate(limits: &RateLimits) -> Result<Option<(u32, u32)>,
         return Err("RateLimits of a TCP port cannot have Callers or Shared".to_owned());
     }
     let instance = limits.instance_level.as_ref().filter(|instance| instance.requests_per_second > 0);
-    Ok(instance.map(|it| (it.requests_per_second, it.requests_max_burst.max(it.requests_per_second))))
+    Ok(instance.map(|limit| (limit.requests_per_second, limit.requests_max_burst.max(limit.requests_per_second))))
 }
 
 /// Whether an item of `EnvoyExtensions`, which may be invalid, is for API gateways.
@@ -300,7 +327,8 @@ pub(crate) fn needs_grpc(setting: &str) -> String {
 /// Why the TCP ports of a service cannot enforce its `service-defaults`, whatever other entries say.
 fn tcp_faults(defaults: &ServiceDefaults) -> Vec<String> {
     let extensions = defaults.envoy_extensions.iter().filter_map(|item| EnvoyExtension::read(item).ok());
-    let of_extensions = extensions.filter(|it| !it.is_outbound).filter_map(|it| needs_http(&it));
+    let of_extensions =
+        extensions.filter(|extension| !extension.is_outbound).filter_map(|extension| needs_http(&extension));
     defaults.rate_limits.iter().filter_map(|limits| connection_rate(limits).err()).chain(of_extensions).collect()
 }
 
@@ -322,6 +350,8 @@ pub(crate) fn on_tcp_ports(view: &StateView<'_>, defaults: &ServiceDefaults) -> 
 /// Notices about the extensions of `proxy-defaults` because of which the TCP ports of all services are closed.
 pub(crate) fn on_all_tcp_ports(defaults: &ProxyDefaults) -> impl Iterator<Item = Notice> {
     let extensions = defaults.envoy_extensions.iter().filter_map(|item| EnvoyExtension::read(item).ok());
-    let reasons = extensions.filter(|it| !it.is_outbound && !it.is_for_api_gateways).filter_map(|it| needs_http(&it));
+    let reasons = extensions
+        .filter(|extension| !extension.is_outbound && !extension.is_for_api_gateways)
+        .filter_map(|extension| needs_http(&extension));
     reasons.map(|reason| Notice::new("proxy-defaults global", format!("{reason}; TCP ports accept no connections")))
 }

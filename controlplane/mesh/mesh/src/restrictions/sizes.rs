@@ -38,6 +38,7 @@ pub fn check_size(entry: &ConfigEntry) -> Result<(), Faults> {
     if let Some(defaults) = entry.document::<ProxyDefaults>() {
         limit("Config", keys(&defaults.config), "keys", CONFIG_KEYS_MAX, &mut faults);
     }
+
     if let Some(intentions) = entry.document::<ServiceIntentions>() {
         let most = if intentions.jwt.is_some() { PERMISSIONS_WITH_JWT_MAX } else { PERMISSIONS_MAX };
         let counts = intentions.sources.iter().map(|source| source.permissions.len());
@@ -45,17 +46,20 @@ pub fn check_size(entry: &ConfigEntry) -> Result<(), Faults> {
             limit(&format!("Sources[{position}].Permissions"), count, "items", most, &mut faults);
         }
         limit("Sources", counts.sum(), "permissions", ALL_PERMISSIONS_MAX, &mut faults);
+
+        // Measure the compiled rules only if the number of permissions is within its limits.
         if faults.0.is_empty() {
             let unit = "bytes of compiled rules, which repeat the JWT, earlier permissions and the names of sources";
             limit("Sources", authz::compiled_bytes(intentions), unit, COMPILED_BYTES_MAX, &mut faults);
         }
     }
+
     if let Some(resolver) = entry.document::<ServiceResolver>() {
-        let mut all = 0;
+        let mut pattern_count = 0;
         for (name, subset) in &resolver.subsets {
-            all += of_filter(&format!("Subsets[{name:?}].Filter"), &subset.filter, &mut faults);
+            pattern_count += of_filter(&format!("Subsets[{name:?}].Filter"), &subset.filter, &mut faults);
         }
-        limit("Subsets", all, "regular expressions", ALL_PATTERNS_MAX, &mut faults);
+        limit("Subsets", pattern_count, "regular expressions", ALL_PATTERNS_MAX, &mut faults);
     }
     faults.into_result()
 }
@@ -86,7 +90,7 @@ pub fn check_proxy_size(proxy: &Proxy) -> Result<(), Faults> {
 /// # Errors
 /// As [`check_size`].
 pub fn check_registration_size(view: &StateView<'_>, registration: &Registration) -> Result<(), Faults> {
-    for service in registration.services.iter().map(|one| &one.service) {
+    for service in registration.services.iter().map(|registered| &registered.service) {
         if let Some(Err(faults)) = service.proxy.as_deref().map(check_proxy_size)
             && view
                 .own_service(&registration.node.name, &service.id)
