@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use weft_mesh::plan::{self, GatewayPart, ListenerForm, SharedHost};
 use weft_mesh::request::Request;
-use weft_mesh::routing::{Action, MILLION, Outcome as Decided, RedirectPath, Rewrite, Route, Routing, decide};
+use weft_mesh::routing::{Action, Handling as Decided, MILLION, RedirectPath, Rewrite, Route, Routing, decide};
 use weft_mesh::{Mesh, Part, ProxyId, Scope};
 use weft_model::catalog::{Node, Service, ServiceKind, settle_ports};
 use weft_model::config_entry::{ApiGatewayListener, ConfigEntry, Kind, Protocol};

@@ -117,11 +117,11 @@ impl End {
             WILDCARD => format!("port {}, host {}", listener.port, listener.named_hosts.join(" or ")),
             host => format!("port {}, host {host}", listener.port),
         });
-        let own = criteria.conditions().filter(|condition| any.conditions().all(|trivial| trivial != *condition));
+        let of_route = criteria.conditions().filter(|condition| any.conditions().all(|trivial| trivial != *condition));
         let share = (criteria.share < MILLION).then(|| format!("{} %", f64::from(criteria.share) / 10_000.0));
         let tokens = self.tokens().iter().map(ToString::to_string);
         listener
-            .chain(own.map(|condition| condition.to_string()))
+            .chain(of_route.map(|condition| condition.to_string()))
             .chain(share)
             .chain(tokens)
             .collect::<Vec<_>>()
@@ -131,7 +131,11 @@ impl End {
     /// The JWTs without which a gateway refuses the requests of the route.
     #[must_use]
     pub fn tokens(&self) -> &[TokenRequirement] {
-        self.table.listener.as_ref().and_then(|own| own.rules.get(self.position)).map_or(&[], |rule| &rule.tokens)
+        self.table
+            .listener
+            .as_ref()
+            .and_then(|listener| listener.rules.get(self.position))
+            .map_or(&[], |rule| &rule.tokens)
     }
 
     /// How the calls get to their target, as text: `10 % to`, `failover to`.

@@ -41,6 +41,7 @@ pub fn taken<'t>(targets: &[&'t Target], states: TargetStates<'_>) -> Taken<'t> 
     Taken { targets: targets.iter().copied().filter(is_taken).collect(), depends_on_proxy: isolated != others }
 }
 
+/// The targets that one proxy tries, in order, until one accepts its handshake. See [`taken`] for hidden targets.
 fn taken_by_proxy<'t>(
     targets: &[&'t Target],
     TargetStates { is_up, refuses, .. }: TargetStates<'_>,
@@ -49,15 +50,20 @@ fn taken_by_proxy<'t>(
     if let Some(first) = targets.first().filter(|first| is_hidden(first)) {
         return vec![first];
     }
+
     let (mut hidden, known): (Vec<_>, Vec<_>) =
         targets.iter().copied().filter(|target| is_up(target)).partition(|target| is_hidden(target));
     if known.is_empty() {
         hidden.truncate(1);
         return hidden;
     }
-    let mut goes_on = true;
-    known
-        .into_iter()
-        .take_while(|target| std::mem::replace(&mut goes_on, target.is_guarded() && refuses(target)))
-        .collect()
+
+    let mut taken = Vec::new();
+    for target in known {
+        taken.push(target);
+        if !(target.is_guarded() && refuses(target)) {
+            break;
+        }
+    }
+    taken
 }

@@ -14,68 +14,87 @@ use crate::gateway::{self, BoundListener, hosts};
 use crate::plan::TokenRequirement;
 use crate::routing::{Action, Route, Routing, http_route};
 
+/// All route tables of the ingress or API gateway with this name.
 pub(super) fn tables(router: &Router<'_>, name: &ServiceName) -> Vec<Table> {
     let mut tables = Vec::new();
     for entry in GATEWAY_KINDS.into_iter().filter_map(|kind| router.view.config_entry(kind, name.as_str())) {
-        tables.extend(entry.value.document::<IngressGateway>().into_iter().flat_map(|own| of_ingress(router, own)));
-        let bound = entry.value.document::<ApiGateway>().map(|own| gateway::bind(&router.mesh, router.view, own));
-        let (http, tcp): (Vec<_>, Vec<_>) =
-            bound.into_iter().flatten().partition(|one| one.listener.protocol == "http");
-        tables.extend(of_http_listeners(router, &http));
-        for bound in tcp {
-            let services = bound.routes.iter().flat_map(|route| gateway::route_services(route));
-            tables.extend(
-                services.filter_map(|service| of_service(router, bound.listener.connections(), &service, false)),
-            );
+        if let Some(gateway) = entry.value.document::<IngressGateway>() {
+            tables.extend(of_ingress(router, gateway));
         }
-        for backend in entry.value.document::<ApiGateway>().into_iter().flat_map(|own| &own.tls_backends) {
-            tables.extend(of_tls_backend(router, backend, &tables));
-            for listener in tables.iter_mut().filter(|table| table.is_http).filter_map(|table| table.listener.as_mut())
-            {
-                listener.tls_backends.insert(backend.name.as_str().into());
-            }
+        if let Some(gateway) = entry.value.document::<ApiGateway>() {
+            add_api_gateway(router, gateway, &mut tables);
         }
     }
+
     tables.iter_mut().for_each(name_backends);
     tables
 }
 
+/// Adds the tables of an API gateway's HTTP listeners, TCP listeners and TLS backends.
+fn add_api_gateway(router: &Router<'_>, gateway: &ApiGateway, tables: &mut Vec<Table>) {
+    let listeners = gateway::bind(&router.mesh, router.view, gateway);
+    let (http, tcp): (Vec<_>, Vec<_>) = listeners.into_iter().partition(|bound| bound.listener.protocol == "http");
+    tables.extend(of_http_listeners(router, &http));
+
+    for bound in tcp {
+        let (port, server_name) = bound.listener.connections();
+        for service in bound.routes.iter().flat_map(|route| gateway::route_services(route)) {
+            tables.extend(of_service(router, port, server_name, &service, false));
+        }
+    }
+
+    // Requests for a TLS backend do not end in the HTTP tables, but continue in the tables of the backend.
+    for backend in &gateway.tls_backends {
+        let of_backend = of_tls_backend(router, backend, tables);
+        tables.extend(of_backend);
+        for listener in tables.iter_mut().filter(|table| table.is_http).filter_map(|table| table.listener.as_mut()) {
+            listener.tls_backends.insert(backend.name.as_str().into());
+        }
+    }
+}
+
 /// A rule names the services of its backends too: the routes of Kubernetes reach them only through generated names.
 fn name_backends(table: &mut Table) {
-    for (rule, route) in table.listener.iter_mut().flat_map(|own| &mut own.rules).zip(&table.routing.routes) {
+    for (rule, route) in table.listener.iter_mut().flat_map(|listener| &mut listener.rules).zip(&table.routing.routes) {
         let Action::Forward(forward) = &route.action else { continue };
         let backends = forward.legs.iter().map(|leg| &leg.target).filter(|to| to.selection.is_some() && !to.is_plain());
         rule.services.extend(backends.map(|to| to.service.clone()));
     }
 }
 
-/// The requests for a backend with TLS reach its services as connections, from each listener that has a route to it.
+/// The requests for a TLS backend reach its services as connections. Returns a TCP table for each of these services,
+/// and for each of the `tables` that has a route to the backend.
 fn of_tls_backend(router: &Router<'_>, backend: &TlsBackend, tables: &[Table]) -> Vec<Table> {
     let leads_there = |route: &Route| match &route.action {
         Action::Forward(forward) => forward.legs.iter().any(|leg| leg.target.service.as_str() == backend.name),
         Action::Redirect(_) | Action::Respond(_) => false,
     };
-    let has_it = |table: &&Table| table.routing.all_targets().any(|to| to.service.as_str() == backend.name);
-    let mut found = Vec::new();
-    for (listener, routes) in
-        tables.iter().filter(has_it).filter_map(|it| Some((it.listener.as_ref()?, &it.routing.routes)))
-    {
+
+    let mut backend_tables = Vec::new();
+    for Table { listener, routing, .. } in tables {
+        let Some(listener) = listener else { continue };
+        if !routing.all_targets().any(|to| to.service.as_str() == backend.name) {
+            continue;
+        }
+
         for service in &backend.services {
             let name = ServiceName::from(service.name.as_str());
-            let Some(mut table) = of_service(router, (listener.port, &listener.server_name), &name, false) else {
+            let Some(mut table) = of_service(router, listener.port, &listener.server_name, &name, false) else {
                 continue;
             };
+
+            // The table inherits the services and JWT requirements of the rules that lead to the backend.
             let mut rule = GatewayRule { services: BTreeSet::from([name]), tokens: Vec::new() };
-            for (origin, _) in listener.rules.iter().zip(routes).filter(|(_, route)| leads_there(route)) {
+            for (origin, _) in listener.rules.iter().zip(&routing.routes).filter(|(_, route)| leads_there(route)) {
                 rule.services.extend(origin.services.iter().cloned());
                 rule.tokens.extend(origin.tokens.iter().cloned());
             }
             let rules = vec![rule; table.routing.routes.len()];
-            table.listener = table.listener.map(|own| Listener { host: listener.host.clone(), rules, ..own });
-            found.push(table);
+            table.listener = table.listener.map(|base| Listener { host: listener.host.clone(), rules, ..base });
+            backend_tables.push(table);
         }
     }
-    found
+    backend_tables
 }
 
 /// An ingress gateway calls each service as a sidecar does.
@@ -85,19 +104,24 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
         let is_http = listener.protocol != "tcp";
         for (name, ingress) in router.view.ingress_services(listener) {
             let Some(service) = listener.service(name.as_str()) else { continue };
-            let Some(mut table) = of_service(router, (listener.port, hosts::ANY), &name, is_http) else { continue };
+            let Some(mut table) = of_service(router, listener.port, hosts::ANY, &name, is_http) else { continue };
+
+            // The gateway changes request headers after the service's routes have done so.
             let edits = http_route::header_edits(service.request_headers.as_slice(), &mut Vec::new());
             for route in &mut Arc::make_mut(&mut table.routing).routes {
                 let Action::Forward(forward) = &mut route.action else { continue };
-                forward.legs.iter_mut().for_each(|leg| leg.request_headers = leg.request_headers.with(&edits));
+                for leg in &mut forward.legs {
+                    leg.request_headers = leg.request_headers.with(&edits);
+                }
             }
+
             let is_https = service.tls.as_ref().is_some_and(|tls| tls.sds.is_some())
                 || listener
                     .tls
                     .iter()
                     .chain([&gateway.tls])
                     .any(|tls| tls.enabled || tls.sds.as_ref().is_some_and(|sds| !sds.cert_resource.is_empty()));
-            table.listener = table.listener.map(|own| Listener { is_https, named_hosts: ingress.hosts, ..own });
+            table.listener = table.listener.map(|base| Listener { is_https, named_hosts: ingress.hosts, ..base });
             tables.push(table);
         }
     }
@@ -107,7 +131,8 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
 /// The table of a listener that leaves all routing to the discovery chain of a service.
 fn of_service(
     router: &Router<'_>,
-    (port, server_name): (u16, &str),
+    port: u16,
+    server_name: &str,
     service: &ServiceName,
     is_http: bool,
 ) -> Option<Table> {
@@ -128,68 +153,88 @@ fn of_service(
 
 /// A table for each port and host of an API gateway, with the matches of its routes in the order of precedence.
 fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Vec<Table> {
-    let mut by_host = BTreeMap::<((u16, &str), String), Vec<_>>::new();
+    // Collect the matches of all rules by port, server name and host.
+    let mut by_host = BTreeMap::<_, Vec<_>>::new();
     for BoundListener { listener, routes, .. } in listeners {
+        let (port, server_name) = listener.connections();
         for route in routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
             for (position, rule) in route.rules.iter().enumerate() {
                 let services = rule.services.iter().map(|service| service.name.as_str().into()).collect();
                 let origin = GatewayRule { services, tokens: TokenRequirement::of_rule(listener, rule) };
-                for found in rule.effective_matches() {
-                    let routing = of_match(router, (route, position), (rule, found));
+                for matcher in rule.effective_matches() {
+                    let routing = of_match(router, route, position, rule, matcher);
                     for host in gateway::domains(listener, route) {
-                        let rank = (http_route::precedence(found, Defaults::of(router.view)), origin.tokens.is_empty());
-                        by_host.entry((listener.connections(), host)).or_default().push((
-                            rank,
-                            routing.clone(),
-                            origin.clone(),
-                        ));
+                        let precedence = http_route::precedence(matcher, Defaults::of(router.view));
+                        let ranked = RankedMatch { precedence, routing: routing.clone(), rule: origin.clone() };
+                        by_host.entry((port, server_name, host)).or_default().push(ranked);
                     }
                 }
             }
         }
     }
+
     let mut tables = Vec::new();
-    for (((port, server_name), host), mut matches) in by_host {
-        matches.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
-        let mut all = Routing::default();
-        let mut rules = Vec::new();
-        for (_, routing, origin) in matches {
-            rules.extend(std::iter::repeat_n(origin, routing.routes.len()));
-            all.routes.extend(routing.routes);
-            all.targets.extend(routing.targets);
-        }
-        tables.push(Table {
-            is_http: true,
-            routing: Arc::new(all),
-            listener: Some(Listener {
-                port,
-                is_https: listeners
-                    .iter()
-                    .any(|it| it.listener.port == port && !it.listener.tls.certificates.is_empty()),
-                server_name: server_name.to_owned(),
-                host,
-                named_hosts: Vec::new(),
-                tls_backends: BTreeSet::new(),
-                rules,
-            }),
-        });
+    for ((port, server_name, host), matches) in by_host {
+        let (routing, rules) = in_order(matches);
+        let is_https =
+            listeners.iter().any(|bound| bound.listener.port == port && !bound.listener.tls.certificates.is_empty());
+        let listener = Listener {
+            port,
+            is_https,
+            server_name: server_name.to_owned(),
+            host,
+            named_hosts: Vec::new(),
+            tls_backends: BTreeSet::new(),
+            rules,
+        };
+        tables.push(Table { is_http: true, routing: Arc::new(routing), listener: Some(listener) });
     }
     tables
+}
+
+/// The routes for one match of a rule.
+struct RankedMatch<P> {
+    precedence: P,
+    routing: Routing,
+    rule: GatewayRule,
+}
+
+/// Joins the routes of a host's matches in the order of precedence, and returns the rule of each route.
+fn in_order<P: Ord + Copy>(mut matches: Vec<RankedMatch<P>>) -> (Routing, Vec<GatewayRule>) {
+    // Among equal matches, one that requires a JWT comes first.
+    matches.sort_by_key(|ranked| (ranked.precedence, ranked.rule.tokens.is_empty()));
+
+    let mut joined = Routing::default();
+    let mut rules = Vec::new();
+    for RankedMatch { routing, rule, .. } in matches {
+        rules.extend(std::iter::repeat_n(rule, routing.routes.len()));
+        joined.routes.extend(routing.routes);
+        joined.targets.extend(routing.targets);
+    }
+    (joined, rules)
 }
 
 /// The routes for one match of the rule at `position` in an `http-route`, with their targets.
 fn of_match(
     router: &Router<'_>,
-    (route, position): (&HttpRoute, usize),
-    (rule, found): (&HttpRouteRule, &HttpRouteMatch),
+    route: &HttpRoute,
+    position: usize,
+    rule: &HttpRouteRule,
+    matcher: &HttpRouteMatch,
 ) -> Routing {
-    let callable = rule.services.iter().filter_map(|service| {
+    let mut callable = Vec::new();
+    for service in &rule.services {
         let name = service.name.as_str().into();
-        gateway::check_protocol(router.view, &name, true).ok()?;
-        Some((service, router.routing(&name, true).ok()?))
-    });
-    let callable: Vec<_> = callable.collect();
-    if let ([(service, routing)], 1) = (callable.as_slice(), rule.services.len())
+        if gateway::check_protocol(router.view, &name, true).is_ok()
+            && let Ok(routing) = router.routing(&name, true)
+        {
+            callable.push((service, routing));
+        }
+    }
+
+    // A rule with a single service can leave the routing to the `service-router` of that service.
+    if rule.services.len() == 1
+        && let [(service, routing)] = callable.as_slice()
         && route.uses_service_routers()
         && router.view.config_entry(Kind::ServiceRouter, &service.name).is_some()
     {
@@ -198,10 +243,11 @@ fn of_match(
         routing.routes.pop();
         return routing;
     }
+
     let services: Vec<_> = callable.iter().map(|(service, routing)| (*service, &**routing)).collect();
     let name = format!("{}[{position}]", route.name);
     Routing {
-        routes: http_route::routes(&name, (rule, found), &services, false, Defaults::of(router.view), &mut Vec::new()),
+        routes: http_route::routes(&name, rule, matcher, &services, false, Defaults::of(router.view), &mut Vec::new()),
         targets: services.iter().flat_map(|(_, routing)| routing.targets.clone()).collect(),
     }
 }

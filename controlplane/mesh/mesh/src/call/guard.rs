@@ -71,7 +71,7 @@ impl Guard {
         counts: &dyn Fn(&GrantId) -> bool,
     ) -> Self {
         let mut grants = view.grants_to(service);
-        grants.retain(|one| one.grant.as_deref().is_some_and(counts));
+        grants.retain(|intention| intention.grant.as_deref().is_some_and(counts));
         Self {
             service: service.clone(),
             default: view.default_policy().unwrap_or(default),
@@ -91,14 +91,16 @@ impl Guard {
     /// The guard with other [stored](Self::stored) intentions and another default policy.
     #[must_use]
     pub fn with(&self, stored: &[Intention], default: DefaultPolicy) -> Self {
-        let grants = self.intentions("").iter().filter(|one| one.grant.is_some()).cloned().collect();
+        let grants = self.intentions("").iter().filter(|intention| intention.grant.is_some()).cloned().collect();
         Self { default, intentions: by_peer(grants, stored), ..self.clone() }
     }
 
     /// The guard after the end of its grants.
     #[must_use]
     pub fn without_grants(mut self) -> Self {
-        self.intentions.values_mut().for_each(|all| all.retain(|one| one.grant.is_none()));
+        for intentions in self.intentions.values_mut() {
+            intentions.retain(|intention| intention.grant.is_none());
+        }
         self
     }
 
@@ -123,7 +125,7 @@ impl Guard {
             let named: BTreeSet<_> = sources.filter(|source| *source != WILDCARD && *source != ALL).collect();
             // Rules without namespaces allow other namespaces nothing that they deny `*`.
             let has_namespaces = !self.service.is_in_default()
-                || intentions.iter().any(|one| one.names_namespace() && !one.is_implied());
+                || intentions.iter().any(|intention| intention.names_namespace() && !intention.is_implied());
             let others = once(WILDCARD).chain(has_namespaces.then_some(ALL)).map(ServiceName::from);
             named.into_iter().chain(others).map(move |service| Caller { peer: peer.to_owned(), service })
         })
@@ -162,7 +164,10 @@ impl Guard {
     /// The intention that decides about a caller. It can be a grant for all calls; grants for some requests apply before.
     #[must_use]
     pub fn deciding(&self, caller: &Caller) -> Option<&Intention> {
-        authz::deciding(self.intentions(&caller.peer), &caller.service).filter(|_| self.accepts(caller))
+        if !self.accepts(caller) {
+            return None;
+        }
+        authz::deciding(self.intentions(&caller.peer), &caller.service)
     }
 
     /// The grants and the intention that can decide about a caller.
@@ -201,7 +206,10 @@ impl Guard {
     #[must_use]
     pub fn decision(&self, caller: &Caller, port: &str, request: Option<&Request>) -> Option<Decision> {
         let policy = self.written(caller, self.ports.strictest(port));
-        let rule = policy.rule(request).filter(|_| request.is_some() || policy.rules().len() == 1)?;
+        let rule = policy.rule(request)?;
+        if request.is_none() && policy.rules().len() != 1 {
+            return None;
+        }
         Some(Decision { service: self.service.clone(), rule })
     }
 
@@ -214,7 +222,9 @@ impl Guard {
         let verdicts: Vec<_> = rules.map(|rule| rule.verdict).collect();
         let first = verdicts.first();
         Ruling {
-            action: first.map(|first| first.action).filter(|action| verdicts.iter().all(|one| one.action == *action)),
+            action: first
+                .map(|first| first.action)
+                .filter(|action| verdicts.iter().all(|verdict| verdict.action == *action)),
             intention: first.and_then(|first| first.by.clone()).map(|by| (by.source, by.destination)),
         }
     }
@@ -223,15 +233,19 @@ impl Guard {
     #[must_use]
     pub fn depends_on_default(&self, others: &ServiceName) -> bool {
         let lacks_rule = |peer: &str| authz::deciding(self.intentions(peer), others).is_none();
-        self.intentions.values().flatten().any(|one| one.grant.is_none() && matches!(one.rule, Rule::Permissions(_)))
+        self.intentions
+            .values()
+            .flatten()
+            .any(|intention| intention.grant.is_none() && matches!(intention.rule, Rule::Permissions(_)))
             || once("").chain(self.peers.iter().map(String::as_str)).any(lacks_rule)
     }
 }
 
 fn by_peer(grants: Vec<Intention>, stored: &[Intention]) -> BTreeMap<String, Vec<Intention>> {
-    let named = stored.iter().map(|one| one.source_peer.as_str()).filter(|peer| !peer.is_empty());
+    let named = stored.iter().map(|intention| intention.source_peer.as_str()).filter(|peer| !peer.is_empty());
     let peers: BTreeSet<_> = named.chain([OTHER_PEERS]).collect();
-    let own = grants.into_iter().chain(stored.iter().filter(|one| one.source_peer.is_empty()).cloned()).collect();
+    let local =
+        grants.into_iter().chain(stored.iter().filter(|intention| intention.source_peer.is_empty()).cloned()).collect();
     let of_peers = peers.into_iter().map(|peer| (peer.to_owned(), authz::intentions_of_peer(stored, peer)));
-    of_peers.chain([(String::new(), own)]).collect()
+    of_peers.chain([(String::new(), local)]).collect()
 }

@@ -48,7 +48,9 @@ impl Ports {
         }
         if ports.protocols.is_empty() {
             ports.add("", configured);
-            defaults.port_protocols.iter().for_each(|(name, protocol)| ports.add(name, Protocol::parse(protocol)));
+            for (name, protocol) in &defaults.port_protocols {
+                ports.add(name, Protocol::parse(protocol));
+            }
         }
         ports
     }
@@ -66,15 +68,15 @@ impl Ports {
     /// The protocol of each sidecar on a port. A port without settings of its own has those of the default port.
     #[must_use]
     pub fn of_sidecars(&self, port: &str) -> &[Protocol] {
-        let own = self.protocols.get(&port.to_ascii_lowercase());
-        own.or_else(|| self.protocols.get("")).map_or(&[], Vec::as_slice)
+        let of_port = self.protocols.get(&port.to_ascii_lowercase());
+        of_port.or_else(|| self.protocols.get("")).map_or(&[], Vec::as_slice)
     }
 
     /// The different protocols on a port; one unless the registrations of sidecars disagree.
     #[must_use]
     pub fn protocols(&self, port: &str) -> BTreeSet<Protocol> {
-        let own = self.distinct.get(&port.to_ascii_lowercase());
-        own.or_else(|| self.distinct.get("")).cloned().unwrap_or_default()
+        let of_port = self.distinct.get(&port.to_ascii_lowercase());
+        of_port.or_else(|| self.distinct.get("")).cloned().unwrap_or_default()
     }
 
     /// The protocol of a port. If the sidecars have different ones, TCP counts: it refuses all that HTTP refuses.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use weft_model::catalog::{ConfigKey, DestinationType, Proxy, Service, Upstream};
-use weft_model::config_entry::{Kind, Protocol, ServiceDefaults, ServiceResolver, VirtualPort};
+use weft_model::config_entry::{Kind, Protocol, ServiceDefaults, ServiceResolver};
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
@@ -65,15 +65,21 @@ impl<'a> Router<'a> {
             let names = |table: &&Rc<Table>| port.is_empty() && table.services().any(|service| service == to);
             return Ok(self.of_gateway(&from.service).iter().filter(names).cloned().collect());
         }
+
         let mut tables = if from.peer.is_empty() { self.of_sidecar(call)? } else { self.of_peer(call)? };
         for table in &mut tables {
             if !port.is_empty() {
                 table.routing = Arc::new(table.routing.at_port(port));
             }
         }
-        if let Some(own) = tables.first_mut().filter(|_| from.peer.is_empty() && call.upstream.is_some()) {
-            let routing = Arc::clone(&own.routing);
-            own.routing = peers::with_imported_routes(&self.mesh, self.view, routing, own.is_http, &mut Vec::new());
+
+        // The table of an upstream continues with the routes that peers have sent.
+        if from.peer.is_empty()
+            && call.upstream.is_some()
+            && let Some(table) = tables.first_mut()
+        {
+            let routing = Arc::clone(&table.routing);
+            table.routing = peers::with_imported_routes(&self.mesh, self.view, routing, table.is_http, &mut Vec::new());
         }
         Ok(tables.into_iter().map(Rc::new).collect())
     }
@@ -86,6 +92,7 @@ impl<'a> Router<'a> {
         let local = &self.mesh.scope().datacenter;
         let is_http = self.protocol(call).is_http();
         let upstream = upstream(call);
+
         let routing = match call.upstream.as_ref().map(|settings| &settings.lookup) {
             Some(Lookup::Peer(_)) => peers::chain(view, local, &upstream).requests?,
             Some(Lookup::Query(_)) => {
@@ -95,15 +102,21 @@ impl<'a> Router<'a> {
             Some(Lookup::Chain(datacenter)) if !datacenter.is_empty() => self.routing_in(datacenter, to, is_http)?,
             Some(Lookup::Chain(_)) | None => self.routing(to, is_http)?,
         };
+        let mut tables = vec![Table::of_sidecar(is_http, routing)];
+
         let is_local = call.uses_chain() && (upstream.datacenter.is_empty() || upstream.datacenter == *local);
-        let resolver = view.document::<ServiceResolver>(to.as_str()).filter(|_| call.port.is_empty() && is_local);
-        let of_port = |port: &VirtualPort| {
-            let protocol = Protocol::parse(&port.protocol);
-            let routing = self.mesh.port_chain(view, to, port.port, protocol).value.requests.clone().ok()?;
-            Some(Table::of_sidecar(protocol.is_http(), routing))
-        };
-        let of_ports = resolver.into_iter().flat_map(|resolver| &resolver.ports).filter_map(of_port);
-        Ok(once(Table::of_sidecar(is_http, routing)).chain(of_ports).collect())
+        if let Some(resolver) = view.document::<ServiceResolver>(to.as_str())
+            && call.port.is_empty()
+            && is_local
+        {
+            for port in &resolver.ports {
+                let protocol = Protocol::parse(&port.protocol);
+                if let Ok(routing) = &self.mesh.port_chain(view, to, port.port, protocol).value.requests {
+                    tables.push(Table::of_sidecar(protocol.is_http(), Arc::clone(routing)));
+                }
+            }
+        }
+        Ok(tables)
     }
 
     /// The protocol with which a sidecar makes a call. A caller at a peer uses the one that this cluster has exported.
@@ -126,18 +139,22 @@ impl<'a> Router<'a> {
             let routing = peers::exported_routing(view, local, &from.peer, to, is_http)?;
             Some(Table::of_sidecar(is_http, Arc::new(routing)))
         };
+
+        // The upstream is known, and so is its protocol.
         if call.upstream.is_some() {
             let is_http = self.protocol(call).is_http();
             if let Some(exported) = table(is_http) {
                 return Ok(vec![exported]);
             }
-            // The call is followed to the service, whose sidecars refuse it.
+            // The service is not exported. Follow the call to the service anyway, whose sidecars refuse it.
             let upstream =
                 Upstream { destination_name: to.clone(), destination_peer: from.peer.clone(), ..Upstream::default() };
             let routing = peers::chain(view, local, &upstream).requests?;
             let routing = routing.with_targets(|_| peers::exported_target(view, local, to, ""));
             return Ok(vec![Table::of_sidecar(is_http, Arc::new(routing))]);
         }
+
+        // Otherwise use the protocol of the service, and also the other kind if that leads to another service.
         let Some(usual) = table(Protocol::parse(&protocol(view, to.as_str())).is_http()) else {
             return Ok(Vec::new());
         };
@@ -175,14 +192,19 @@ impl<'a> Router<'a> {
     /// ingress gateway have no patterns, so each of them serves any host.
     #[must_use]
     pub fn serves(&self, gateway: &ServiceName, table: &Table, host: &str) -> bool {
-        let Some(own) = &table.listener else { return true };
+        let Some(listener) = &table.listener else { return true };
         // Clients send the host as the server name too.
-        let rank = |it: &Listener| [&it.server_name, &it.host].map(|pattern| (pattern == host, pattern.len()));
-        let fits = |it: &&Listener| hosts::matches(&it.server_name, host) && hosts::matches(&it.host, host);
+        let rank = |candidate: &Listener| {
+            [&candidate.server_name, &candidate.host].map(|pattern| (pattern == host, pattern.len()))
+        };
+        let fits = |candidate: &&Listener| {
+            hosts::matches(&candidate.server_name, host) && hosts::matches(&candidate.host, host)
+        };
         let tables = self.of_gateway(gateway);
-        let others = tables.iter().filter_map(|other| other.listener.as_ref()).filter(|other| other.port == own.port);
+        let others =
+            tables.iter().filter_map(|other| other.listener.as_ref()).filter(|other| other.port == listener.port);
         let best = others.filter(fits).map(rank).max();
-        fits(&own) && best == Some(rank(own))
+        fits(&listener) && best == Some(rank(listener))
     }
 
     #[must_use]
@@ -240,7 +262,7 @@ impl<'a> Router<'a> {
         let entries = self.view.config_entries(Kind::ServiceDefaults);
         let chooses = |defaults: &&ServiceDefaults| {
             let mut settings =
-                defaults.upstream_config.iter().flat_map(|all| all.overrides.iter().chain(&all.defaults));
+                defaults.upstream_config.iter().flat_map(|config| config.overrides.iter().chain(&config.defaults));
             settings.any(|upstream| !upstream.protocol.is_empty())
         };
         let choosing = entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>()).filter(chooses);
@@ -280,14 +302,14 @@ impl<'a> Router<'a> {
 
 /// The upstream of a call, without its `Config`.
 pub(super) fn upstream(call: &Call) -> Upstream {
-    let own =
+    let plain =
         Upstream { destination_name: call.to.clone(), destination_port: call.port.clone(), ..Upstream::default() };
     match call.upstream.as_ref().map(|settings| settings.lookup.clone()) {
-        None => own,
-        Some(Lookup::Chain(datacenter)) => Upstream { datacenter, ..own },
-        Some(Lookup::Peer(destination_peer)) => Upstream { destination_peer, ..own },
+        None => plain,
+        Some(Lookup::Chain(datacenter)) => Upstream { datacenter, ..plain },
+        Some(Lookup::Peer(destination_peer)) => Upstream { destination_peer, ..plain },
         Some(Lookup::Query(destination_name)) => {
-            Upstream { destination_type: DestinationType::PreparedQuery, destination_name, ..own }
+            Upstream { destination_type: DestinationType::PreparedQuery, destination_name, ..plain }
         }
     }
 }

@@ -67,7 +67,9 @@ impl Table {
     /// Whether the requests of a route are calls for `to`. All routes of a sidecar's table are.
     #[must_use]
     pub fn is_for(&self, position: usize, to: &ServiceName) -> bool {
-        self.listener.as_ref().is_none_or(|own| own.rules.get(position).is_some_and(|rule| rule.services.contains(to)))
+        self.listener
+            .as_ref()
+            .is_none_or(|listener| listener.rules.get(position).is_some_and(|rule| rule.services.contains(to)))
     }
 
     /// The target of a leg, and then its failover targets.
@@ -103,8 +105,14 @@ impl Table {
         };
         let abort = forward.fault.and_then(|fault| fault.abort).filter(|(_, share)| *share > 0);
         let mut choices = Vec::from_iter(abort.map(|(status, _)| Choice::Answer(status)));
-        let is_end = |to: &Target| self.listener.as_ref().is_none_or(|own| !own.tls_backends.contains(&to.service));
-        for (at, leg) in forward.legs.iter().enumerate().filter(|_| abort.is_none_or(|(_, share)| share < MILLION)) {
+        if abort.is_some_and(|(_, share)| share >= MILLION) {
+            // The injected fault answers all requests.
+            return choices;
+        }
+
+        let is_end =
+            |to: &Target| self.listener.as_ref().is_none_or(|listener| !listener.tls_backends.contains(&to.service));
+        for (at, leg) in forward.legs.iter().enumerate() {
             let targets = self.targets_of(leg).enumerate().filter(|(_, target)| is_end(target));
             choices.extend(targets.map(|(rank, _)| Choice::Target(at, rank)));
         }

@@ -127,13 +127,18 @@ impl<'a> CallView<'a> {
     fn calls_of(&self, from: &ServiceName) -> BTreeSet<Call> {
         let view = self.router.view;
         if self.router.is_gateway(from) {
-            return self.router.gateway_calls().into_iter().filter(|it| it.from.service == *from).collect();
+            return self.router.gateway_calls().into_iter().filter(|call| call.from.service == *from).collect();
         }
         let mut calls = BTreeSet::new();
         let mut last = None::<&Proxy>;
-        for (_, sidecar) in view.mesh_registrations(from).filter(|(_, own)| own.kind == ServiceKind::ConnectProxy) {
+        for (_, sidecar) in
+            view.mesh_registrations(from).filter(|(_, sidecar)| sidecar.kind == ServiceKind::ConnectProxy)
+        {
             let Some(proxy) = sidecar.proxy.as_deref() else { continue };
-            if last.replace(proxy).is_some_and(|it| it.mode == proxy.mode && replicas::has_same_upstreams(it, proxy)) {
+            if last
+                .replace(proxy)
+                .is_some_and(|previous| previous.mode == proxy.mode && replicas::has_same_upstreams(previous, proxy))
+            {
                 continue;
             }
             if effective::is_transparent(view, sidecar) {

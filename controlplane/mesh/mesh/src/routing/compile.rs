@@ -22,24 +22,27 @@ pub(crate) const LEGS_MAX: usize = 20_000;
 pub(crate) fn compile(chain: &CompiledChain, defaults: Defaults, notices: &mut Vec<Notice>) -> Routing {
     let mut compiler = Compiler { chain, defaults, targets: BTreeMap::new(), ignored: Vec::new() };
     let Some(start) = chain.nodes.get(&chain.start_node) else { return Routing::default() };
-    let (mut routes, mut policies): (Vec<Route>, Vec<_>) = match start.routes.as_slice() {
-        [] => {
-            let forward = Box::new(compiler.forward(start, &Criteria::any(), None));
-            let criteria = Criteria::any();
-            let route = Route { name: String::new(), criteria, callers: Vec::new(), action: Action::Forward(forward) };
-            (sticky::apply(route, start.sticky.as_ref()), Vec::new())
+
+    // `policies` has the CORS policy of each route of a router.
+    let mut routes = Vec::new();
+    let mut policies = Vec::new();
+    if start.routes.is_empty() {
+        // Without a router, one route takes all requests.
+        let action = Action::Forward(Box::new(compiler.forward(start, &Criteria::any(), None)));
+        let route = Route { name: String::new(), criteria: Criteria::any(), callers: Vec::new(), action };
+        routes = sticky::apply(route, start.sticky.as_ref());
+    }
+    for (position, route) in start.routes.iter().enumerate() {
+        let is_last = position + 1 == start.routes.len();
+        let place = if is_last { "default".to_owned() } else { position.to_string() };
+        for compiled in compiler.route(&place, route) {
+            routes.push(compiled);
+            policies.push(route.definition.cors.as_ref());
         }
-        routes => {
-            let last = routes.len() - 1;
-            let place = |position: usize| if position == last { "default".to_owned() } else { position.to_string() };
-            let compiled = routes.iter().enumerate().flat_map(|(position, route)| {
-                compiler.route(&place(position), route).into_iter().map(|one| (one, route.definition.cors.as_ref()))
-            });
-            compiled.unzip()
-        }
-    };
+    }
     limit_legs(&mut routes, &mut compiler.ignored);
     add_earlier_shares(&mut routes);
+
     // The default route has no CORS policy, and may have taken the place of a removed route.
     policies.truncate(routes.len().saturating_sub(1));
     if policies.iter().any(Option::is_some) {
@@ -47,6 +50,7 @@ pub(crate) fn compile(chain: &CompiledChain, defaults: Defaults, notices: &mut V
         routes = routes.into_iter().zip(policies).flat_map(|(route, policy)| cors::apply(route, policy)).collect();
         limit_legs(&mut routes, &mut compiler.ignored);
     }
+
     let about = format!("discovery chain of {}", chain.service_name);
     notices.extend(compiler.ignored.into_iter().map(|reason| Notice::new(&about, reason)));
     Routing { routes, targets: compiler.targets }
@@ -115,6 +119,8 @@ impl Compiler<'_> {
         routes
     }
 
+    /// Compiles the criteria and the action of one route. A splitter with a sticky cookie turns it into several routes,
+    /// and an unsupported route gives none.
     fn compile_route(&mut self, place: &str, route: &CompiledRoute) -> Vec<Route> {
         let definition = &route.definition;
         let http = definition.criteria.as_ref().and_then(|criteria| criteria.http.clone()).unwrap_or_default();
@@ -125,6 +131,7 @@ impl Compiler<'_> {
                 return Vec::new();
             }
         };
+
         let next = self.chain.nodes.get(&route.next_node);
         let action = if let Some(redirect) = &definition.redirect {
             Action::Redirect(Redirect::of(redirect, &criteria))
@@ -137,9 +144,10 @@ impl Compiler<'_> {
             forward.mirrors = mirrors.filter_map(|(mirror, node)| self.mirror(mirror, node)).collect();
             Action::Forward(Box::new(forward))
         };
-        let own = format!("{}[{place}]", self.chain.service_name);
+
+        let default_name = format!("{}[{place}]", self.chain.service_name);
         let route = Route {
-            name: if definition.name.is_empty() { own } else { definition.name.clone() },
+            name: if definition.name.is_empty() { default_name } else { definition.name.clone() },
             criteria,
             callers: http.callers.iter().map(|caller| caller.as_str().into()).collect(),
             action,
@@ -156,20 +164,26 @@ impl Compiler<'_> {
     /// Compiles the splitter or resolver `next` as the destination of a route. `to` is the destination in the router.
     fn forward(&mut self, next: &Node, criteria: &Criteria, to: Option<&RouteDestination>) -> Forward {
         let chain = self.chain;
-        let parts: Vec<(&Node, Option<&CompiledSplit>)> = match next.splits.as_slice() {
+
+        // Find the resolvers that get the requests: `next` itself, or one for each of its splits.
+        let resolvers: Vec<(&Node, Option<&CompiledSplit>)> = match next.splits.as_slice() {
             [] => vec![(next, None)],
             splits => {
                 let node = |split: &CompiledSplit| chain.nodes.get(&split.next_node);
                 splits.iter().filter_map(|split| Some((node(split)?, Some(split)))).collect()
             }
         };
-        let weights: Vec<f64> = parts.iter().map(|(_, split)| split.map_or(100.0, |split| split.weight)).collect();
-        let balancers = parts.iter().filter_map(|(node, _)| node.load_balancer.as_ref());
+        let weights: Vec<f64> = resolvers.iter().map(|(_, split)| split.map_or(100.0, |split| split.weight)).collect();
+
+        // A route has one hash policy and one timeout for all its legs: the first policy, and the shortest timeout.
+        let balancers = resolvers.iter().filter_map(|(node, _)| node.load_balancer.as_ref());
         let hash = balancers.map(|balancer| &balancer.hash_policies).find(|policies| !policies.is_empty());
-        let called = parts.iter().filter(|(_, split)| split.is_none_or(|split| split.weight > 0.0));
+        let called = resolvers.iter().filter(|(_, split)| split.is_none_or(|split| split.weight > 0.0));
         let timeout = shortest_timeout(called.filter_map(|(node, _)| node.resolver.as_ref()));
+
+        // A target without a share gets no leg, but is still added, so that its cluster stays ready.
         let mut legs = Vec::new();
-        for ((node, split), share) in parts.iter().zip(shares(&weights)) {
+        for ((node, split), share) in resolvers.iter().zip(shares(&weights)) {
             let Some(target) = self.target(node) else { continue };
             if share > 0 {
                 let definition = split.map(|split| &split.definition);
@@ -178,6 +192,7 @@ impl Compiler<'_> {
                 legs.push(Leg { target, share, request_headers, response_headers });
             }
         }
+
         let forward = Forward {
             legs,
             rewrite: to.and_then(|to| self.rewrite(to, criteria)),
@@ -250,7 +265,7 @@ pub(crate) fn shares(weights: &[f64]) -> Vec<u32> {
     let exact: Vec<f64> = weights.iter().map(|weight| weight / total * f64::from(SHARES)).collect();
     let mut shares: Vec<u32> = exact.iter().map(|share| share.floor() as u32).collect();
     let mut order: Vec<usize> = (0..weights.len()).collect();
-    order.sort_by(|one, other| exact[*other].fract().total_cmp(&exact[*one].fract()));
+    order.sort_by(|left, right| exact[*right].fract().total_cmp(&exact[*left].fract()));
     let missing = SHARES.saturating_sub(shares.iter().sum()) as usize;
     for position in order.into_iter().take(missing) {
         shares[position] += 1;

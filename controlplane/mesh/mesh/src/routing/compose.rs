@@ -17,40 +17,52 @@ struct Inexpressible;
 /// Continues the routes of `outer` with the `inner` routings of their targets. Also returns the targets of which some
 /// requests get only the last route.
 pub(crate) fn compose(outer: &Routing, inner: &BTreeMap<Target, Routing>) -> (Routing, BTreeSet<Target>) {
-    let mut all = Routing { routes: Vec::new(), targets: outer.targets.clone() };
+    let mut composed = Routing { routes: Vec::new(), targets: outer.targets.clone() };
     let mut partial = BTreeSet::new();
     for (target, destination) in &outer.targets {
         let further = inner.get(target).into_iter().flat_map(|routing| routing.targets.keys());
-        all.targets.extend(further.map(|target| (target.clone(), destination.clone())));
+        composed.targets.extend(further.map(|target| (target.clone(), destination.clone())));
     }
+
     for route in &outer.routes {
         let Action::Forward(forward) = &route.action else {
-            all.routes.push(route.clone());
+            composed.routes.push(route.clone());
             continue;
         };
-        if all.routes.len() < ROUTES_MAX
+        if composed.routes.len() < ROUTES_MAX
             && let Ok(routes) = with_all_routes(route, forward, inner)
         {
-            all.routes.extend(routes);
+            composed.routes.extend(routes);
             continue;
         }
+
+        // The routes cannot be combined, or there are too many: only the inner default routes apply.
         let has_more = |target: &&Target| inner.get(target).is_some_and(|routing| routing.routes.len() > 1);
         partial.extend(forward.legs.iter().map(|leg| &leg.target).filter(has_more).cloned());
-        all.routes.push(Route { action: Action::Forward(Box::new(with_last_routes(forward, inner))), ..route.clone() });
+        composed
+            .routes
+            .push(Route { action: Action::Forward(Box::new(with_last_routes(forward, inner))), ..route.clone() });
     }
-    (all, partial)
+    (composed, partial)
 }
 
+/// Combines an outer route, whose action is `forward`, with each inner route of its only target that a request can also
+/// match. Fails if a single route cannot have the effect of both.
 fn with_all_routes(
     outer: &Route,
     forward: &Forward,
     inner: &BTreeMap<Target, Routing>,
 ) -> Result<Vec<Route>, Inexpressible> {
     let [leg] = forward.legs.as_slice() else { return Err(Inexpressible) };
-    let inner = inner.get(&leg.target).filter(|_| forward.rewrite.is_none()).ok_or(Inexpressible)?;
+    let inner = inner.get(&leg.target).ok_or(Inexpressible)?;
+    // The inner routes would have to match the rewritten path.
+    if forward.rewrite.is_some() {
+        return Err(Inexpressible);
+    }
     let edits_headers =
         !(forward.host.is_empty() && forward.request_headers.is_empty() && leg.request_headers.is_empty());
     let edits_responses = !(forward.response_headers.is_empty() && leg.response_headers.is_empty());
+
     let mut routes = Vec::new();
     for route in &inner.routes {
         let Some(criteria) = both(&outer.criteria, &route.criteria)? else { continue };
@@ -63,15 +75,19 @@ fn with_all_routes(
             Action::Redirect(redirect) => (route.action.clone(), redirect.path.is_some()),
             Action::Respond(_) => (route.action.clone(), false),
         };
+
+        // An inner rewrite replaces the path that its own route has matched, and inner conditions would have to see the
+        // changed headers.
         let reads_headers = !(route.criteria.headers.is_empty() && route.criteria.cookies.is_empty());
         if (replaces_match && criteria.path != route.criteria.path) || (edits_headers && reads_headers) {
             return Err(Inexpressible);
         }
+
         // API gateways find the default routes by the name of the last route.
         let name = match outer.name.as_str() {
             "" => route.name.clone(),
-            own if inner.routes.last().is_some_and(|last| last.name == route.name) => own.to_owned(),
-            own => format!("{own}/{}", route.name),
+            outer_name if inner.routes.last().is_some_and(|last| last.name == route.name) => outer_name.to_owned(),
+            outer_name => format!("{outer_name}/{}", route.name),
         };
         routes.push(Route { name, criteria, callers: outer.callers.clone(), action });
     }
@@ -102,7 +118,7 @@ fn both(outer: &Criteria, inner: &Criteria) -> Result<Option<Criteria>, Inexpres
 fn narrower_path<'a>(outer: &'a Criteria, inner: &'a Criteria) -> Result<Option<&'a Criteria>, Inexpressible> {
     let start = |criteria: &'a Criteria| match &criteria.path {
         PathCriterion::Prefix(text) | PathCriterion::Segments(text) | PathCriterion::Exact(text) => {
-            Some(text.as_str()).filter(|_| !criteria.ignore_case)
+            if criteria.ignore_case { None } else { Some(text.as_str()) }
         }
         PathCriterion::Regex(_) => None,
     };
@@ -113,14 +129,16 @@ fn narrower_path<'a>(outer: &'a Criteria, inner: &'a Criteria) -> Result<Option<
             return Ok(Some(narrow));
         }
     }
-    let (one, other) = start(outer).zip(start(inner)).ok_or(Inexpressible)?;
-    if one.starts_with(other) || other.starts_with(one) { Err(Inexpressible) } else { Ok(None) }
+    let (outer_start, inner_start) = start(outer).zip(start(inner)).ok_or(Inexpressible)?;
+    if outer_start.starts_with(inner_start) || inner_start.starts_with(outer_start) {
+        Err(Inexpressible)
+    } else {
+        Ok(None)
+    }
 }
 
 /// The time limits and retries of the outer route take precedence.
 fn followed_by(outer: &Forward, leg: &Leg, inner: &Forward) -> Forward {
-    let own = outer.timeouts;
-    let other = inner.timeouts;
     Forward {
         legs: continued(outer, leg, inner).collect(),
         rewrite: inner.rewrite.clone(),
@@ -128,9 +146,9 @@ fn followed_by(outer: &Forward, leg: &Leg, inner: &Forward) -> Forward {
         request_headers: HeaderEdits::default(),
         response_headers: HeaderEdits::default(),
         timeouts: Timeouts {
-            request_ms: own.request_ms.or(other.request_ms),
-            try_ms: own.try_ms.or(other.try_ms),
-            idle_ms: own.idle_ms.or(other.idle_ms),
+            request_ms: outer.timeouts.request_ms.or(inner.timeouts.request_ms),
+            try_ms: outer.timeouts.try_ms.or(inner.timeouts.try_ms),
+            idle_ms: outer.timeouts.idle_ms.or(inner.timeouts.idle_ms),
         },
         retries: outer.retries.clone().or_else(|| inner.retries.clone()),
         hash: [&inner.hash[..], &outer.hash].concat(),
@@ -142,7 +160,8 @@ fn followed_by(outer: &Forward, leg: &Leg, inner: &Forward) -> Forward {
 
 /// The legs of `inner` with all changes of headers. A request passes the outer route first, and a response last.
 fn continued<'a>(outer: &'a Forward, leg: &'a Leg, inner: &'a Forward) -> impl Iterator<Item = Leg> + 'a {
-    let in_order = |all: [&HeaderEdits; 4]| all.into_iter().fold(HeaderEdits::default(), |sum, next| sum.with(next));
+    let in_order =
+        |edits: [&HeaderEdits; 4]| edits.into_iter().fold(HeaderEdits::default(), |sum, next| sum.with(next));
     inner.legs.iter().map(move |next| {
         let requests = [&outer.request_headers, &leg.request_headers, &inner.request_headers, &next.request_headers];
         let responses =
@@ -159,7 +178,7 @@ fn with_last_routes(outer: &Forward, inner: &BTreeMap<Target, Routing>) -> Forwa
     let mut legs = Vec::new();
     for leg in &outer.legs {
         if let Some(Route { action: Action::Forward(last), .. }) =
-            inner.get(&leg.target).and_then(|it| it.routes.last())
+            inner.get(&leg.target).and_then(|routing| routing.routes.last())
         {
             legs.extend(continued(&bare, leg, last).map(|next| Leg { share: leg.share * next.share, ..next }));
         } else {

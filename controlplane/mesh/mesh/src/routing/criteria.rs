@@ -83,9 +83,11 @@ impl Criteria {
         }
     }
 
+    /// Compiles the match of a `service-router` route.
+    ///
     /// # Errors
     /// Proxies do not support a regular expression, which the error names.
-    pub(super) fn of(http: &RouteHttpMatch) -> Result<Self, String> {
+    pub(super) fn of(http: &RouteHttpMatch) -> Result<Self, UnsupportedRegex> {
         // `path` reads the fields for the path, and the callers belong to the route.
         let RouteHttpMatch {
             path_exact: _,
@@ -102,12 +104,16 @@ impl Criteria {
             grpc,
             percent,
         } = http;
+
         let path = path(http)?;
+        let mut headers = header.iter().map(HeaderCriterion::of).collect::<Result<Vec<_>, _>>()?;
+        headers.extend(host(hosts));
+
         Ok(Self {
             ignore_case: *case_insensitive && !matches!(path, PathCriterion::Regex(_)),
             path,
             methods: methods.clone(),
-            headers: header.iter().map(HeaderCriterion::of).chain(host(hosts).map(Ok)).collect::<Result<_, _>>()?,
+            headers,
             query: query_param.iter().map(ValueCriterion::of_parameter).collect::<Result<_, _>>()?,
             cookies: cookie.iter().map(ValueCriterion::of_cookie).collect::<Result<_, _>>()?,
             is_grpc: grpc.is_some(),
@@ -159,7 +165,7 @@ impl PathCriterion {
 }
 
 impl HeaderCriterion {
-    fn of(header: &RouteHeader) -> Result<Self, String> {
+    fn of(header: &RouteHeader) -> Result<Self, UnsupportedRegex> {
         let forms = [
             (Form::Exact, &header.exact),
             (Form::Prefix, &header.prefix),
@@ -185,13 +191,13 @@ impl HeaderCriterion {
 }
 
 impl ValueCriterion {
-    fn of_parameter(parameter: &RouteQueryParam) -> Result<Self, String> {
+    fn of_parameter(parameter: &RouteQueryParam) -> Result<Self, UnsupportedRegex> {
         let forms = [(Form::Exact, &parameter.exact), (Form::Regex, &parameter.regex)];
         let matcher = Matcher::of(forms, &format!("the query parameter {}", parameter.name))?;
         Ok(Self { name: parameter.name.clone(), matcher })
     }
 
-    fn of_cookie(cookie: &RouteCookie) -> Result<Self, String> {
+    fn of_cookie(cookie: &RouteCookie) -> Result<Self, UnsupportedRegex> {
         let forms = [(Form::Exact, &cookie.exact), (Form::Regex, &cookie.regex)];
         Ok(Self { name: cookie.name.clone(), matcher: Matcher::of(forms, &format!("the cookie {}", cookie.name))? })
     }
@@ -201,7 +207,7 @@ impl ValueCriterion {
     }
 }
 
-fn path(http: &RouteHttpMatch) -> Result<PathCriterion, String> {
+fn path(http: &RouteHttpMatch) -> Result<PathCriterion, UnsupportedRegex> {
     if let Some(grpc) = &http.grpc {
         return Ok(match grpc.method.as_str() {
             "" => PathCriterion::Prefix(format!("/{}/", grpc.service)),
@@ -226,11 +232,11 @@ fn path(http: &RouteHttpMatch) -> Result<PathCriterion, String> {
 
 /// The condition that the host is one of these, with any port.
 pub(crate) fn host(hosts: &[String]) -> Option<HeaderCriterion> {
-    let one = |host: &String| match host.strip_prefix("*.") {
+    let pattern = |host: &String| match host.strip_prefix("*.") {
         Some(domain) => format!("[^:]+\\.{}", patterns::literal(domain)),
         None => patterns::literal(host),
     };
-    let any = hosts.iter().map(one).collect::<Vec<_>>().join("|");
+    let any = hosts.iter().map(pattern).collect::<Vec<_>>().join("|");
     let text = Text::regex(format!("(?i:{any})(?::[0-9]+)?"));
     (!hosts.is_empty()).then(|| HeaderCriterion {
         name: ":authority".to_owned(),
@@ -252,7 +258,7 @@ impl Matcher {
     }
 
     /// The first form with a text.
-    fn of<'a>(forms: impl IntoIterator<Item = (Form, &'a String)>, what: &str) -> Result<Self, String> {
+    fn of<'a>(forms: impl IntoIterator<Item = (Form, &'a String)>, what: &str) -> Result<Self, UnsupportedRegex> {
         let Some((form, value)) = forms.into_iter().find(|(_, value)| !value.is_empty()) else {
             return Ok(Self::Present);
         };
@@ -263,6 +269,14 @@ impl Matcher {
     }
 }
 
-fn unsupported(what: &str, pattern: &str) -> String {
-    format!("proxies do not support the regular expression {pattern:?} of {what}")
+/// A regular expression in a route's match that cannot be translated to RE2.
+#[derive(Debug, thiserror::Error)]
+#[error("proxies do not support the regular expression {pattern:?} of {field}")]
+pub(super) struct UnsupportedRegex {
+    field: String,
+    pattern: String,
+}
+
+fn unsupported(field: &str, pattern: &str) -> UnsupportedRegex {
+    UnsupportedRegex { field: field.to_owned(), pattern: pattern.to_owned() }
 }

@@ -9,12 +9,12 @@ use crate::request::Request;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision<'a> {
     pub route: &'a Route,
-    pub outcome: Outcome<'a>,
+    pub outcome: Handling<'a>,
 }
 
 /// What happens to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome<'a> {
+pub enum Handling<'a> {
     /// The request is sent to the target of a leg. `path` is the path with its query that the target receives. `leg` is
     /// `None` if all legs have the share 0.
     Forwarded { leg: Option<&'a Leg>, path: String },
@@ -28,7 +28,7 @@ pub enum Outcome<'a> {
 pub fn decide<'a>(routing: &'a Routing, request: &Request, random: u64) -> Option<Decision<'a>> {
     let takes = |criteria: &Criteria| criteria.matches(request) && random % u64::from(MILLION) < criteria.share.into();
     let route = routing.routes.iter().find(|route| takes(&route.criteria))?;
-    let Action::Forward(forward) = &route.action else { return Some(Decision { route, outcome: Outcome::Answered }) };
+    let Action::Forward(forward) = &route.action else { return Some(Decision { route, outcome: Handling::Answered }) };
     let mut rest = random % u64::from(SHARES);
     let leg = forward.legs.iter().find(|leg| {
         let is_chosen = rest < leg.share.into();
@@ -36,7 +36,7 @@ pub fn decide<'a>(routing: &'a Routing, request: &Request, random: u64) -> Optio
         is_chosen
     });
     let path = rewritten(forward.rewrite.as_ref(), &route.criteria.path, request);
-    Some(Decision { route, outcome: Outcome::Forwarded { leg, path } })
+    Some(Decision { route, outcome: Handling::Forwarded { leg, path } })
 }
 
 /// The request as the target of a leg receives it. Envoy's commands in header values, such as `%REQ(x-user)%`, are not

@@ -131,7 +131,8 @@ impl HeaderEdits {
         let set = pairs(&modifiers.set);
         let mut remove: Vec<_> = modifiers.remove.iter().filter(|name| is_valid(name, "")).cloned().collect();
         // A value that cannot be set must not leave that of the caller in its place.
-        let is_skipped = |name: &&String| header_fault(name, "").is_none() && !set.iter().any(|(own, _)| own == *name);
+        let is_skipped =
+            |name: &&String| header_fault(name, "").is_none() && !set.iter().any(|(header, _)| header == *name);
         remove.extend(modifiers.set.keys().filter(is_skipped).cloned());
         Self { add, set, remove }
     }
@@ -147,8 +148,9 @@ impl HeaderEdits {
 
     /// These changes with those of a leg, which win.
     pub fn with(&self, leg: &Self) -> Self {
-        let stays = |(name, _): &&(String, String)| !leg.remove.iter().any(|own| own.eq_ignore_ascii_case(name));
-        let is_kept = |(name, _): &&(String, String)| !leg.set.iter().any(|(own, _)| own.eq_ignore_ascii_case(name));
+        let stays = |(name, _): &&(String, String)| !leg.remove.iter().any(|header| header.eq_ignore_ascii_case(name));
+        let is_kept =
+            |(name, _): &&(String, String)| !leg.set.iter().any(|(header, _)| header.eq_ignore_ascii_case(name));
         Self {
             add: self.add.iter().filter(stays).filter(is_kept).chain(&leg.add).cloned().collect(),
             set: self.set.iter().filter(stays).filter(is_kept).chain(&leg.set).cloned().collect(),
@@ -169,11 +171,15 @@ impl Forward {
     pub(super) fn with_merged_headers(mut self) -> Self {
         if self.legs.iter().any(|leg| !leg.request_headers.is_empty()) {
             let outer = std::mem::take(&mut self.request_headers);
-            self.legs.iter_mut().for_each(|leg| leg.request_headers = outer.with(&leg.request_headers));
+            for leg in &mut self.legs {
+                leg.request_headers = outer.with(&leg.request_headers);
+            }
         }
         if self.legs.iter().any(|leg| !leg.response_headers.is_empty()) {
             let outer = std::mem::take(&mut self.response_headers);
-            self.legs.iter_mut().for_each(|leg| leg.response_headers = outer.with(&leg.response_headers));
+            for leg in &mut self.legs {
+                leg.response_headers = outer.with(&leg.response_headers);
+            }
         }
         self
     }
@@ -229,6 +235,7 @@ impl Retries {
         ["connect-failure", "refused-stream"].into_iter().filter(covers).collect()
     }
 
+    /// The retry policy of a route's destination; `None` if its requests are neither retried nor hedged.
     pub(super) fn of(to: &RouteDestination, is_grpc: bool, defaults: Defaults) -> Option<Self> {
         let mut on = to.retry_on.clone();
         if to.retry_on_connect_failure && !on.iter().any(|reason| reason == "connect-failure") {
@@ -237,6 +244,8 @@ impl Retries {
         if !to.retry_on_status_codes.is_empty() {
             on.push("retriable-status-codes".to_owned());
         }
+
+        // Without explicit conditions, hedging turns on the default ones. So does `NumRetries`, unlike in Consul.
         if on.is_empty() {
             if (to.num_retries == 0 || defaults.are_consuls()) && to.hedge_after.is_zero() {
                 return None;
@@ -245,6 +254,8 @@ impl Retries {
             let on_default = if is_grpc { &RETRY_ON[..2] } else { &RETRY_ON };
             on = on_default.iter().map(|reason| (*reason).to_owned()).collect();
         }
+
+        // Consul retries requests of all methods.
         let repeats_all = defaults.are_consuls() && to.retry_methods.is_empty() && to.hedge_after.is_zero();
         Some(Self {
             on,

@@ -20,21 +20,22 @@ use crate::text::{Form, Text};
 /// The rank of a match among all of a host; the lowest applies first. As in the Gateway API: exact paths, then regular
 /// expressions, then the longest prefix, then a method, then the most headers, then the most query parameters. Consul ranks
 /// paths of all kinds by their length.
-pub(crate) fn precedence(found: &HttpRouteMatch, defaults: Defaults) -> impl Ord + use<> {
-    let (kind, length) = match found.path.kind.as_str() {
-        _ if defaults.are_consuls() => (0, found.path.value.len()),
+pub(crate) fn precedence(route_match: &HttpRouteMatch, defaults: Defaults) -> impl Ord + Copy + use<> {
+    let (kind, length) = match route_match.path.kind.as_str() {
+        _ if defaults.are_consuls() => (0, route_match.path.value.len()),
         "exact" => (0, 0),
         "regex" => (1, 0),
-        _ => (2, found.path.value.len()),
+        _ => (2, route_match.path.value.len()),
     };
-    (kind, Reverse((length, !found.method.is_empty(), found.headers.len(), found.query.len())))
+    (kind, Reverse((length, !route_match.method.is_empty(), route_match.headers.len(), route_match.query.len())))
 }
 
 /// The routes for one match of a rule. `services` are those of the rule that can be called, with their routing. `ignored`
 /// gets the reason for each setting without effect.
 pub(crate) fn routes(
     name: &str,
-    (rule, found): (&HttpRouteRule, &HttpRouteMatch),
+    rule: &HttpRouteRule,
+    route_match: &HttpRouteMatch,
     services: &[(&HttpRouteService, &Routing)],
     is_grpc: bool,
     defaults: Defaults,
@@ -42,12 +43,13 @@ pub(crate) fn routes(
 ) -> Vec<Route> {
     let route = |criteria, action| Route { name: name.to_owned(), criteria, callers: Vec::new(), action };
     let error = |body: &str| Action::Respond(Respond { status: 500, body: body.to_owned(), headers: Vec::new() });
-    let criteria = match criteria(found) {
+
+    let criteria = match criteria(route_match) {
         Ok(criteria) => criteria,
         // A later rule would forward the requests of this match without a JWT.
         Err(why) if has_jwt(rule) => {
             ignored.push(format!("{why}; all requests that the match could mean get status 500"));
-            let of_path = criteria(&HttpRouteMatch { path: found.path.clone(), ..HttpRouteMatch::default() });
+            let of_path = criteria(&HttpRouteMatch { path: route_match.path.clone(), ..HttpRouteMatch::default() });
             return vec![route(of_path.unwrap_or_else(|_| Criteria::any()), error("the route has an invalid match\n"))];
         }
         Err(why) => {
@@ -55,36 +57,44 @@ pub(crate) fn routes(
             return Vec::new();
         }
     };
-    let mut forward = |parts: &[(&HttpRouteService, &Forward)]| {
-        Action::Forward(Box::new(forward(rule, &criteria, parts, is_grpc, defaults, ignored)))
+
+    // Builds a route to `parts` for the requests that also meet the header and cookie conditions of a service's route.
+    let mut forwarding = |extra: &Criteria, parts: &[(&HttpRouteService, &Forward)]| {
+        let headers = [&criteria.headers[..], &extra.headers].concat();
+        let narrowed = Criteria { cookies: extra.cookies.clone(), headers, ..criteria.clone() };
+        route(narrowed, Action::Forward(Box::new(forward(rule, &criteria, parts, is_grpc, defaults, ignored))))
     };
-    let with = |own: &Criteria| {
-        let headers = [&criteria.headers[..], &own.headers].concat();
-        Criteria { cookies: own.cookies.clone(), headers, ..criteria.clone() }
-    };
-    match services {
-        [] => vec![route(criteria.clone(), error("the route has no service\n"))],
-        // A splitter with a cookie has a route for each value of the cookie.
-        [(service, routing)] => canary_routes(routing)
-            .chain(default_routes(routing))
-            .map(|(own, to)| route(with(own), forward(&[(service, to)])))
-            .collect(),
-        several => {
-            let parts =
-                several.iter().filter_map(|(service, routing)| Some((*service, default_routes(routing).last()?.1)));
-            let parts = Vec::from_iter(parts);
-            let mut routes = Vec::new();
-            for (service, routing) in several {
-                for (own, to) in canary_routes(routing).filter(|(own, _)| !own.headers.is_empty()) {
-                    let replaced =
-                        parts.iter().map(|part| if part.0.name == service.name { (part.0, to) } else { *part });
-                    routes.push(route(with(own), forward(&Vec::from_iter(replaced))));
-                }
-            }
-            routes.push(route(criteria.clone(), forward(&parts)));
-            routes
+
+    if services.is_empty() {
+        return vec![route(criteria, error("the route has no service\n"))];
+    }
+    if let [(service, routing)] = services {
+        // A splitter with a sticky cookie has a default route for each value of the cookie.
+        let service_routes = canary_routes(routing).chain(default_routes(routing));
+        return service_routes.map(|(extra, to)| forwarding(extra, &[(service, to)])).collect();
+    }
+
+    // Several services share the requests, each with its last default route.
+    let mut parts = Vec::new();
+    for &(service, routing) in services {
+        if let Some((_, to)) = default_routes(routing).last() {
+            parts.push((service, to));
         }
     }
+
+    // Requests with the header of a canary come first. For them, the canary replaces only its own service.
+    let mut routes = Vec::new();
+    for (service, routing) in services {
+        for (extra, canary) in canary_routes(routing).filter(|(extra, _)| !extra.headers.is_empty()) {
+            let with_canary: Vec<_> = parts
+                .iter()
+                .map(|&(other, to)| (other, if other.name == service.name { canary } else { to }))
+                .collect();
+            routes.push(forwarding(extra, &with_canary));
+        }
+    }
+    routes.push(forwarding(&Criteria::any(), &parts));
+    routes
 }
 
 /// Whether a rule or one of its services requires a JWT.
@@ -113,6 +123,8 @@ fn forwarded(route: &Route) -> Option<(&Criteria, &Forward)> {
     }
 }
 
+/// The action that divides the requests of a rule among its services, with the rule's filters. `parts` has each service
+/// with the action of its own discovery chain.
 fn forward(
     rule: &HttpRouteRule,
     criteria: &Criteria,
@@ -121,6 +133,7 @@ fn forward(
     defaults: Defaults,
     ignored: &mut Vec<String>,
 ) -> Forward {
+    // Express the filters as the destination of a `service-router`, so that the same defaults apply.
     let filters = filters(rule, parts, ignored);
     let retry = filters.retry_filter.unwrap_or_default();
     let timeout = filters.timeout_filter.unwrap_or_default();
@@ -133,11 +146,14 @@ fn forward(
         idle_timeout: timeout.idle_timeout,
         ..RouteDestination::default()
     };
+
+    // If the rule has no request timeout, the shortest one of the services' resolvers applies.
     let mut timeouts = Timeouts::of(Some(&to), Timeout::default());
     let of_resolvers = parts.iter().filter_map(|(_, forward)| forward.timeouts.request_ms);
     // 0 is no limit.
     let of_resolvers = of_resolvers.min_by_key(|limit| (*limit == 0, *limit));
     timeouts.request_ms = timeouts.request_ms.or(of_resolvers);
+
     let hashed = parts.iter().map(|(_, forward)| forward).find(|forward| !forward.hash.is_empty());
     let forward = Forward {
         legs: legs(parts, ignored),
@@ -166,23 +182,25 @@ fn filters(
 ) -> HttpRouteFilters {
     let mut filters = rule.filters.clone();
     for (service, _) in parts {
-        let own = service.filters.clone();
+        let of_service = service.filters.clone();
         if rule.services.len() == 1 {
-            filters.url_rewrite = own.url_rewrite.or(filters.url_rewrite);
-            filters.retry_filter = own.retry_filter.or(filters.retry_filter);
-            filters.timeout_filter = own.timeout_filter.or(filters.timeout_filter);
+            filters.url_rewrite = of_service.url_rewrite.or(filters.url_rewrite);
+            filters.retry_filter = of_service.retry_filter.or(filters.retry_filter);
+            filters.timeout_filter = of_service.timeout_filter.or(filters.timeout_filter);
             continue;
         }
-        if let Some(timeouts) = own.timeout_filter {
-            let shorter = |one: Timeout, other: Timeout| {
-                [one, other].into_iter().filter(|timeout| !timeout.is_zero()).min().unwrap_or_default()
+
+        if let Some(timeouts) = of_service.timeout_filter {
+            let shorter = |left: Timeout, right: Timeout| {
+                [left, right].into_iter().filter(|timeout| !timeout.is_zero()).min().unwrap_or_default()
             };
-            let all = filters.timeout_filter.get_or_insert_default();
-            all.request_timeout = shorter(all.request_timeout, timeouts.request_timeout);
-            all.idle_timeout = shorter(all.idle_timeout, timeouts.idle_timeout);
+            let of_rule = filters.timeout_filter.get_or_insert_default();
+            of_rule.request_timeout = shorter(of_rule.request_timeout, timeouts.request_timeout);
+            of_rule.idle_timeout = shorter(of_rule.idle_timeout, timeouts.idle_timeout);
             ignored.push(format!("the TimeoutFilter of the service {} limits all services of the rule", service.name));
         }
-        if own.url_rewrite.is_some() || own.retry_filter.is_some() {
+
+        if of_service.url_rewrite.is_some() || of_service.retry_filter.is_some() {
             ignored.push(format!(
                 "URLRewrite and RetryFilter of the service {} have no effect, because the rule has \
                  several services: move them to the Filters of the rule",
@@ -213,11 +231,20 @@ fn legs(parts: &[(&HttpRouteService, &Forward)], ignored: &mut Vec<String>) -> V
 
 /// The changes of several filters, of which later ones win.
 pub(crate) fn header_edits(modifiers: &[HeaderModifiers], ignored: &mut Vec<String>) -> HeaderEdits {
-    modifiers.iter().fold(HeaderEdits::default(), |all, next| all.with(&HeaderEdits::of(Some(next), ignored)))
+    modifiers.iter().fold(HeaderEdits::default(), |edits, next| edits.with(&HeaderEdits::of(Some(next), ignored)))
 }
 
-pub(crate) fn criteria(found: &HttpRouteMatch) -> Result<Criteria, String> {
-    let HttpRouteMatch { headers, method, path, query } = found;
+/// Why proxies cannot evaluate a match of an `http-route`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidMatch {
+    #[error("{0:?} is not a header name")]
+    HeaderName(String),
+    #[error("proxies do not support the regular expression {0:?}")]
+    Regex(String),
+}
+
+pub(crate) fn criteria(route_match: &HttpRouteMatch) -> Result<Criteria, InvalidMatch> {
+    let HttpRouteMatch { headers, method, path, query } = route_match;
     let value = path.value.clone();
     let path = match path.kind.as_str() {
         "exact" => PathCriterion::Exact(value),
@@ -226,7 +253,7 @@ pub(crate) fn criteria(found: &HttpRouteMatch) -> Result<Criteria, String> {
     };
     let header = |named: &NamedMatch| {
         if named.name.contains(char::is_control) {
-            return Err(format!("{:?} is not a header name", named.name));
+            return Err(InvalidMatch::HeaderName(named.name.clone()));
         }
         Ok(HeaderCriterion { name: header_name(&named.name), matcher: matcher(named)?, invert: false })
     };
@@ -234,13 +261,13 @@ pub(crate) fn criteria(found: &HttpRouteMatch) -> Result<Criteria, String> {
     Ok(Criteria {
         path,
         methods: Some(method.clone()).filter(|method| !method.is_empty()).into_iter().collect(),
-        headers: headers.iter().map(header).collect::<Result<_, String>>()?,
-        query: query.iter().map(parameter).collect::<Result<_, String>>()?,
+        headers: headers.iter().map(header).collect::<Result<_, InvalidMatch>>()?,
+        query: query.iter().map(parameter).collect::<Result<_, InvalidMatch>>()?,
         ..Criteria::any()
     })
 }
 
-fn matcher(named: &NamedMatch) -> Result<Matcher, String> {
+fn matcher(named: &NamedMatch) -> Result<Matcher, InvalidMatch> {
     let text = |form| Matcher::Text(Text::of(form, &named.value));
     // Envoy rejects empty prefixes, suffixes and regular expressions.
     Ok(match (named.kind.as_str(), named.value.is_empty()) {
@@ -252,7 +279,7 @@ fn matcher(named: &NamedMatch) -> Result<Matcher, String> {
     })
 }
 
-fn regex(pattern: &str) -> Result<String, String> {
+fn regex(pattern: &str) -> Result<String, InvalidMatch> {
     let translated = re2::translate(pattern).filter(|translated| !translated.is_empty());
-    translated.ok_or_else(|| format!("proxies do not support the regular expression {pattern:?}"))
+    translated.ok_or_else(|| InvalidMatch::Regex(pattern.to_owned()))
 }

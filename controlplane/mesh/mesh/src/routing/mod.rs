@@ -31,7 +31,7 @@ pub use condition::Condition;
 pub(crate) use criteria::host as host_criterion;
 pub use criteria::{Criteria, HeaderCriterion, Matcher, PathCriterion, ValueCriterion};
 pub use decide::received;
-pub use decide::{Decision, Outcome, decide};
+pub use decide::{Decision, Handling, decide};
 pub use default_timeout::DefaultTimeout;
 pub(crate) use forward::millis;
 pub use forward::{Fault, Forward, HeaderEdits, Leg, Mirror, Retries, Rewrite, SHARES, Timeouts};
@@ -110,7 +110,11 @@ impl Routing {
     /// The routing of the calls to the port with this name: of the same targets, whose other ports are not called.
     #[must_use]
     pub(crate) fn at_port(&self, port: &str) -> Self {
-        let by_name = self.with_selections(|it| it.backend.port = if port.is_empty() { it.backend.port } else { 0 });
+        let by_name = self.with_selections(|selection| {
+            if !port.is_empty() {
+                selection.backend.port = 0;
+            }
+        });
         by_name.with_targets(|target| Target { port: port.to_owned(), ..target.clone() })
     }
 
@@ -119,8 +123,12 @@ impl Routing {
         let mut routing = self.clone();
         for route in &mut routing.routes {
             let Action::Forward(forward) = &mut route.action else { continue };
-            forward.legs.iter_mut().for_each(|leg| leg.target = at(&leg.target));
-            forward.mirrors.iter_mut().for_each(|mirror| mirror.target = at(&mirror.target));
+            for leg in &mut forward.legs {
+                leg.target = at(&leg.target);
+            }
+            for mirror in &mut forward.mirrors {
+                mirror.target = at(&mirror.target);
+            }
         }
         let targets = self.targets.iter().map(|(target, destination)| {
             let failover = destination.failover.iter().map(|(target, policy)| (at(target), policy.clone())).collect();
@@ -152,7 +160,9 @@ impl Routing {
         let mut routes = self.routes.clone();
         for route in &mut routes {
             let Action::Forward(forward) = &mut route.action else { continue };
-            forward.legs.iter_mut().for_each(|leg| leg.target = target.clone());
+            for leg in &mut forward.legs {
+                leg.target = target.clone();
+            }
         }
         let only = self.targets.values().next().map(|Destination { policy, .. }| {
             let failover = failover.into_iter().map(|target| (target, policy.clone())).collect();

@@ -8,7 +8,10 @@ use crate::text::{Form, Text};
 
 /// Applies the stickiness of a splitter to a route that leads to it. Routes for callers with a cookie come first.
 pub(super) fn apply(mut route: Route, sticky: Option<&Sticky>) -> Vec<Route> {
-    let (Some(sticky), Action::Forward(forward)) = (sticky, &mut route.action) else { return vec![route] };
+    let Some(sticky) = sticky else { return vec![route] };
+    let Action::Forward(forward) = &mut route.action else { return vec![route] };
+
+    // Without a cookie, a hash of the request chooses the leg.
     let Some(cookie) = &sticky.cookie else {
         let hashed = if !sticky.header.is_empty() {
             Hashed::Header(sticky.header.to_ascii_lowercase())
@@ -22,16 +25,19 @@ pub(super) fn apply(mut route: Route, sticky: Option<&Sticky>) -> Vec<Route> {
         forward.is_sticky = true;
         return vec![route];
     };
+
+    // The response to a new caller sets a cookie that names the leg.
     let legs = forward.legs.clone();
     for (position, leg) in forward.legs.iter_mut().enumerate() {
         let value = set_cookie(cookie, &value(&legs[..position], leg));
         leg.response_headers.add.push(("set-cookie".to_owned(), value));
     }
-    let mut routes: Vec<Route> = legs
-        .iter()
-        .enumerate()
-        .filter_map(|(at, leg)| returning(&route, leg, cookie, &value(&legs[..at], leg)))
-        .collect();
+
+    // Each leg gets a route for the callers that return with its cookie.
+    let mut routes = Vec::new();
+    for (position, leg) in legs.iter().enumerate() {
+        routes.extend(returning(&route, leg, cookie, &value(&legs[..position], leg)));
+    }
     routes.push(route);
     routes
 }

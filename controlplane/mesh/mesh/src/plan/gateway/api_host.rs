@@ -26,7 +26,7 @@ pub(super) struct PlannedHost {
     pub(super) notices: Vec<Notice>,
 }
 
-/// The virtual host with the matches of these routes in the order of precedence.
+/// Plans the virtual host of a domain. Each match of each rule becomes a group of routes, in the order of precedence.
 pub(super) fn plan<'r>(
     edge: &mut Edge<'_>,
     domain: &str,
@@ -36,18 +36,22 @@ pub(super) fn plan<'r>(
     let mut notices = Vec::new();
     for (listener, route) in routes {
         for (position, rule) in route.rules.iter().enumerate() {
-            for found in rule.effective_matches() {
-                let routed = route.uses_service_routers().then(|| router_group(edge, listener, rule));
-                let own = || group(edge, listener, (&route.name, position), (rule, found), &mut notices);
-                let group = routed.flatten().unwrap_or_else(own);
-                // If two listeners of a port have the route, the one that requires a JWT applies.
-                groups.push(((http_route::precedence(found, Defaults::of(edge.view)), group.tokens.is_empty()), group));
+            for matcher in rule.effective_matches() {
+                let of_router = if route.uses_service_routers() { router_group(edge, listener, rule) } else { None };
+                let group = of_router
+                    .unwrap_or_else(|| group(edge, listener, &route.name, position, rule, matcher, &mut notices));
+
+                // If two listeners of a port have the route, the one that requires a JWT comes first.
+                let rank = (http_route::precedence(matcher, Defaults::of(edge.view)), group.tokens.is_empty());
+                groups.push((rank, group));
             }
         }
     }
+
     // The sort is stable, so that the older route and the earlier rule win among equal matches.
-    groups.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
+    groups.sort_by_key(|(rank, _)| *rank);
     let groups: Vec<_> = groups.into_iter().map(|(_, group)| group).collect();
+
     let choices = groups.iter().map(RouteGroup::providers).filter(|providers| !providers.is_empty()).collect();
     let host =
         VirtualHost { name: domain.to_owned(), domains: vec![domain.to_owned()], groups, ..VirtualHost::default() };
@@ -77,10 +81,13 @@ fn named_hosts(route: &Route) -> Vec<String> {
 fn group(
     edge: &mut Edge<'_>,
     listener: &ApiGatewayListener,
-    (route, position): (&str, usize),
-    (rule, found): (&HttpRouteRule, &HttpRouteMatch),
+    route: &str,
+    position: usize,
+    rule: &HttpRouteRule,
+    matcher: &HttpRouteMatch,
     notices: &mut Vec<Notice>,
 ) -> RouteGroup {
+    // Add the clusters of the rule's services. A service that cannot be called is left out with a notice.
     let mut upstreams = Vec::new();
     let mut ignored = Vec::new();
     for service in &rule.services {
@@ -92,15 +99,17 @@ fn group(
             ignored.push(format!("the service-router of {} has no effect on the gateway's requests", service.name));
         }
     }
+
     let is_grpc = upstreams.iter().all(|(_, upstream)| upstream.is_grpc());
     let routings =
         upstreams.iter().filter_map(|(service, upstream)| Some((*service, &*upstream.table.as_ref()?.routing)));
     let name = format!("{route}[{position}]");
     let routings = routings.collect::<Vec<_>>();
-    let routes = http_route::routes(&name, (rule, found), &routings, is_grpc, Defaults::of(edge.view), &mut ignored);
+    let routes = http_route::routes(&name, rule, matcher, &routings, is_grpc, Defaults::of(edge.view), &mut ignored);
     for why in ignored {
         notices.push(Notice::new(format!("http-route {route}"), format!("Rules[{position}]: {why}")));
     }
+
     RouteGroup {
         protocol: if is_grpc { Protocol::Grpc } else { Protocol::Http },
         routes,

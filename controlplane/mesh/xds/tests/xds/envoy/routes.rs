@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use serde_json::{Value, json};
 use weft_mesh::request::Request;
-use weft_mesh::routing::{Action, Decision, Leg, Outcome, decide};
+use weft_mesh::routing::{Action, Decision, Handling, Leg, decide};
 use weft_state::StateView;
 use weft_testkit::{Backend, SECOND, free_port, until_ok};
 use weft_xds::resources::ProxyCompiler;
@@ -85,7 +85,7 @@ fn check(decision: &Decision<'_>, answer: &Answer, context: &dyn Fn() -> String)
         lines.filter(|(known, _)| *known == name).map(|(_, value)| value.to_owned()).collect::<Vec<_>>().join(",")
     };
     let Action::Forward(forward) = &decision.route.action else { panic!("{}", context()) };
-    let Outcome::Forwarded { path, .. } = &decision.outcome else { panic!("{}", context()) };
+    let Handling::Forwarded { path, .. } = &decision.outcome else { panic!("{}", context()) };
     // The headers of a route are part of its legs if these have their own.
     let set = forward.legs.iter().flat_map(|leg| &leg.request_headers.set).chain(&forward.request_headers.set);
     let value = |name: &str| set.clone().find(|(known, _)| known == name).map_or("", |(_, value)| value.as_str());
