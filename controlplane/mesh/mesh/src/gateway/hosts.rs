@@ -5,11 +5,18 @@ use std::net::Ipv6Addr;
 /// The pattern that matches every host.
 pub(crate) const ANY: &str = "*";
 
+/// A text that is neither a host nor a pattern of hosts.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?} is not a host name")]
+pub struct InvalidHost {
+    text: String,
+}
+
 /// The host in lower case and without a port: a name, a name after `*.`, an IP address, or `*`.
 ///
 /// # Errors
 /// The text is none of these. The message is shown to users.
-pub fn parse(text: &str) -> Result<String, String> {
+pub fn parse(text: &str) -> Result<String, InvalidHost> {
     let is_port = |port: &str| port.parse::<u16>().is_ok();
     let host = text.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(text, |(host, _)| host);
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
@@ -17,7 +24,7 @@ pub fn parse(text: &str) -> Result<String, String> {
     if host == ANY || is_ipv6 || is_name(host.strip_prefix("*.").unwrap_or(host)) {
         Ok(host.to_ascii_lowercase())
     } else {
-        Err(format!("{text:?} is not a host name"))
+        Err(InvalidHost { text: text.to_owned() })
     }
 }
 

@@ -56,22 +56,22 @@ pub fn conditions(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Vec
 pub fn notices(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> {
     let faults = conditions(mesh, view, entry).into_iter().filter(Condition::is_fault);
     let mut reasons: Vec<String> = faults.map(|condition| condition.message).collect();
+
+    // An ingress gateway skips services with the wrong protocol, and invalid hosts.
     for listener in entry.document::<IngressGateway>().into_iter().flat_map(|gateway| &gateway.listeners) {
         for service in listener.services.iter().filter(|service| !namespace::is_wildcard(&service.name)) {
             let protocol = binding::check_protocol(view, &service.name.as_str().into(), listener.protocol != "tcp");
             let hosts = service.hosts.iter().flatten().filter_map(|host| hosts::parse(host).err());
-            reasons.extend(
-                protocol
-                    .err()
-                    .into_iter()
-                    .chain(hosts)
-                    .map(|why| format!("not exposed on port {}: {why}", listener.port)),
-            );
+            for why in protocol.err().into_iter().chain(hosts.map(|error| error.to_string())) {
+                reasons.push(format!("not exposed on port {}: {why}", listener.port));
+            }
         }
     }
+
     let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
     let without_tls = linked.filter(|linked| linked.ca_file.is_empty() && !linked.sni.is_empty());
     reasons.extend(without_tls.map(|linked| format!("SNI of {} has no effect: TLS needs a CAFile", linked.name)));
+
     reasons.dedup();
     reasons
         .into_iter()
@@ -117,9 +117,13 @@ fn conflict(gateway: &ApiGateway, bound: &BoundListener<'_>) -> Condition {
 fn of_route(mesh: &Mesh, view: &StateView<'_>, route: &ConfigEntry) -> Vec<Condition> {
     let refusal = binding::accept(mesh, view, route).err().map(|refusal| (refusal.reason, refusal.message));
     let bound = |parent: &ResourceReference| {
-        let fault = bind_to(mesh, view, route, parent).err();
-        let unbinding = refusal.as_ref().filter(|_| !binding::stays_bound(route));
-        let fault = fault.or_else(|| unbinding.map(|(_, message)| ("FailedToBind", message.clone())));
+        let mut fault = bind_to(mesh, view, route, parent).err();
+        if fault.is_none()
+            && let Some((_, message)) = &refusal
+            && !binding::stays_bound(route)
+        {
+            fault = Some(("FailedToBind", message.clone()));
+        }
         Condition::unless("Bound", "the route is bound", fault).about(parent)
     };
     let parents: Vec<_> = binding::parents(route).iter().map(bound).collect();
@@ -128,7 +132,8 @@ fn of_route(mesh: &Mesh, view: &StateView<'_>, route: &ConfigEntry) -> Vec<Condi
     std::iter::once(Condition::unless("Accepted", "the route is valid", fault)).chain(parents).collect()
 }
 
-/// Checks that the parent of a route has a listener for it.
+/// Checks that the gateway which a route names as its parent has a listener for the route. The error has the reason and
+/// the message of the condition `Bound`.
 fn bind_to(
     mesh: &Mesh,
     view: &StateView<'_>,
@@ -139,6 +144,8 @@ fn bind_to(
     let entry = view.config_entry(Kind::ApiGateway, &parent.name);
     let gateway = entry.as_ref().and_then(|entry| entry.value.document::<ApiGateway>());
     let gateway = gateway.ok_or_else(|| ("GatewayNotFound", format!("the api-gateway {name} does not exist")))?;
+
+    // A listener must fit the route, and a TCP listener takes only its oldest route.
     let is_tcp = route.kind() == Kind::TcpRoute;
     let rivals = if is_tcp { binding::accepted(mesh, view, gateway, Kind::TcpRoute) } else { Vec::new() };
     let check = |listener: &ApiGatewayListener| {
@@ -148,11 +155,14 @@ fn bind_to(
             None => Ok(()),
         }
     };
+
+    // One listener that takes the route is enough.
     let mut refusals = Vec::new();
     for listener in gateway.listeners.iter().filter(|listener| binding::selects(parent, listener)) {
         let Err(why) = check(listener) else { return Ok(()) };
         refusals.push(why);
     }
+
     if refusals.is_empty() {
         refusals.push(format!("no listener has the name {:?} of SectionName", parent.section_name));
     }

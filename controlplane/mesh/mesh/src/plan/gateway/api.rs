@@ -28,48 +28,29 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     plan.http_routes = Some(cached);
 }
 
+/// The listeners of one port by their server name. Those with the same name have the same protocol and host name.
+type ByServerName<'a> = BTreeMap<&'a str, Vec<BoundListener<'a>>>;
+
+/// Plans the gateway. `routes` is the cached index of its HTTP routes, which this function brings up to date.
 fn add_with(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>, routes: &mut HttpRoutes) {
     let entry = gateway.entry::<ApiGateway>(plan, mesh, view);
-    // Listeners with the same port and server name have the same protocol and host name.
-    let mut by_port = BTreeMap::<u16, BTreeMap<&str, Vec<BoundListener<'_>>>>::new();
+    let mut by_port = BTreeMap::<u16, ByServerName<'_>>::new();
     for bound in gateway::bind_tcp(mesh, view, &entry) {
         let (port, server_name) = bound.listener.connections();
         by_port.entry(port).or_default().entry(server_name).or_default().push(bound);
     }
+
     let mut edge = Edge::new(plan, mesh, view, gateway);
     let mut choices = Choices::new();
     edge.tls_backends = &entry.tls_backends;
     routes.update(&edge, &entry);
     for (port, by_name) in &by_port {
         let about = format!("listener on port {port} of {}", gateway.service.id);
-        let is_shared = by_name.values().flatten().any(|bound| !bound.listener.tls.server_name.is_empty());
-        let mut prefix = "http".to_owned();
-        let mut chains = Vec::new();
-        for (name, listeners) in by_name {
-            let server_names = Vec::from_iter((*name != hosts::ANY).then(|| (*name).to_owned()));
-            // The name of a route table is a part of the names of statistics, which dots would divide.
-            let table = if server_names.is_empty() { port.to_string() } else { format!("{port}_{}", digest(name)) };
-            match chain(&mut edge, &about, (table, listeners), routes, &mut choices) {
-                Ok((tls, traffic)) => chains.push(EdgeChain { server_names, tls, traffic }),
-                // A listener with a wider server name must not get these connections.
-                Err(why) if is_shared => {
-                    edge.plan.notice(&about, format!("{why}; the connections for {name} are closed"));
-                    chains.push(EdgeChain { server_names, tls: None, traffic: EdgeTraffic::Split(Vec::new()) });
-                }
-                Err(why) => edge.plan.notice(&about, format!("{why}; the port is closed")),
-            }
-            // Envoy keeps the socket of a listener only while its name stays.
-            match tcp_services(listeners) {
-                [only] if !is_shared && only.weight == 0 => prefix.clone_from(&only.name),
-                [_, ..] if !is_shared => "tcp".clone_into(&mut prefix),
-                _ => {}
-            }
-        }
-        if !chains.is_empty() {
-            edge.listen(&prefix, *port, &chains);
-        }
+        add_port(&mut edge, &about, *port, by_name, routes, &mut choices);
     }
     edge.finish(&by_port.keys().copied().collect());
+
+    // HTTP listeners verify the JWTs of the providers that their routes name.
     if entry.listeners.iter().any(|listener| listener.protocol == "http") {
         let names: BTreeSet<&str> = choices.iter().flatten().map(String::as_str).collect();
         let providers = Tokens::named(view, names, &mut plan.of_entries);
@@ -77,38 +58,95 @@ fn add_with(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gatewa
     }
 }
 
-/// The filter chain of listeners that have the same connections. `table` is the name of its route table.
+/// Listens on one port, with a filter chain for each server name. A port without any chain stays closed.
+fn add_port(
+    edge: &mut Edge<'_>,
+    about: &str,
+    port: u16,
+    by_name: &ByServerName<'_>,
+    routes: &mut HttpRoutes,
+    choices: &mut Choices,
+) {
+    let has_server_names = by_name.values().flatten().any(|bound| !bound.listener.tls.server_name.is_empty());
+    let mut name_prefix = "http";
+    let mut chains = Vec::new();
+
+    for (&name, listeners) in by_name {
+        let server_names = if name == hosts::ANY { Vec::new() } else { vec![name.to_owned()] };
+        // The name of a route table appears in the names of statistics, where dots are separators.
+        let table = if server_names.is_empty() { port.to_string() } else { format!("{port}_{}", digest(name)) };
+        match chain(edge, about, table, listeners, routes, choices) {
+            Ok((tls, traffic)) => chains.push(EdgeChain { server_names, tls, traffic }),
+            // Add a chain without upstreams, so that a listener with a wider name does not get these connections.
+            Err(why) if has_server_names => {
+                edge.plan.notice(about, format!("{why}; the connections for {name} are closed"));
+                chains.push(EdgeChain { server_names, tls: None, traffic: EdgeTraffic::Split(Vec::new()) });
+            }
+            Err(why) => edge.plan.notice(about, format!("{why}; the port is closed")),
+        }
+
+        // Envoy keeps the socket of a listener only while its name stays the same.
+        if !has_server_names {
+            match tcp_services(listeners) {
+                [] => {}
+                [only] if only.weight == 0 => name_prefix = &only.name,
+                _ => name_prefix = "tcp",
+            }
+        }
+    }
+
+    if !chains.is_empty() {
+        edge.listen(name_prefix, port, &chains);
+    }
+}
+
+/// Plans the TLS and the traffic of the filter chain that listeners with the same port and server name share. `table`
+/// is the name of its route table.
 fn chain(
     edge: &mut Edge<'_>,
     about: &str,
-    (table, listeners): (String, &[BoundListener<'_>]),
+    table: String,
+    listeners: &[BoundListener<'_>],
     routes: &mut HttpRoutes,
     choices: &mut Choices,
 ) -> Result<(Option<EdgeTls>, EdgeTraffic), String> {
     let has_tls = listeners.iter().any(|bound| !bound.listener.tls.certificates.is_empty());
-    if has_tls && listeners.iter().all(|bound| bound.certificates.is_empty()) {
+    if !has_tls {
+        for bound in listeners {
+            restrictions::check_plain_text(&bound.listener.tls)?;
+        }
+    } else if listeners.iter().all(|bound| bound.certificates.is_empty()) {
         return Err("none of the certificates can be used".to_owned());
     }
-    listeners.iter().filter(|_| !has_tls).try_for_each(|bound| restrictions::check_plain_text(&bound.listener.tls))?;
-    let (names, traffic) = if let Some(first) = listeners.iter().find(|bound| bound.listener.protocol == "http") {
-        let (names, mut traffic) = routes.add_table(edge, (table, first.listener), choices);
-        if let EdgeTraffic::Http(http) = &mut traffic {
-            let general = http.limits.request_headers_kb;
-            http.limits =
-                http.limits.with_lowest(listeners.iter().map(|it| it.listener.max_request_headers_kb.or(general)));
-        }
-        (names, traffic)
-    } else {
-        if listeners
-            .iter()
-            .any(|bound| bound.listener.overrides.iter().chain(&bound.listener.default).any(requires_token))
-        {
-            return Err("a JWT policy needs the protocol http".to_owned());
-        }
-        let services = Some(tcp_services(listeners)).filter(|all| !all.is_empty()).ok_or("no tcp-route is bound")?;
-        (Vec::new(), edge.tcp(services)?)
+
+    let Some(first) = listeners.iter().find(|bound| bound.listener.protocol == "http") else {
+        let traffic = tcp_traffic(edge, listeners)?;
+        return Ok((tls(edge, about, listeners, Vec::new()), traffic));
     };
-    Ok((tls(edge, about, listeners, names), traffic))
+
+    let (host_names, mut traffic) = routes.add_table(edge, table, first.listener, choices);
+    if let EdgeTraffic::Http(http) = &mut traffic {
+        // The listeners share one chain, so the lowest of their header limits applies.
+        let gateway_limit = http.limits.request_headers_kb;
+        let limits = listeners.iter().map(|bound| bound.listener.max_request_headers_kb.or(gateway_limit));
+        http.limits = http.limits.with_lowest(limits);
+    }
+    Ok((tls(edge, about, listeners, host_names), traffic))
+}
+
+/// Forwards the connections of TCP listeners to the services of their `tcp-route`.
+fn tcp_traffic(edge: &mut Edge<'_>, listeners: &[BoundListener<'_>]) -> Result<EdgeTraffic, String> {
+    let mut policies =
+        listeners.iter().flat_map(|bound| bound.listener.overrides.iter().chain(&bound.listener.default));
+    if policies.any(requires_token) {
+        return Err("a JWT policy needs the protocol http".to_owned());
+    }
+
+    let services = tcp_services(listeners);
+    if services.is_empty() {
+        return Err("no tcp-route is bound".to_owned());
+    }
+    edge.tcp(services)
 }
 
 fn tcp_services<'a>(listeners: &'a [BoundListener<'_>]) -> &'a [TcpRouteService] {
@@ -131,6 +169,7 @@ fn tls(edge: &mut Edge<'_>, about: &str, listeners: &[BoundListener<'_>], mut na
             certificates.push(certificate);
         }
     }
+
     let of_listener = |bound: &BoundListener<'_>| {
         let versions = TlsDirection {
             tls_min_version: bound.listener.tls.min_version.clone(),

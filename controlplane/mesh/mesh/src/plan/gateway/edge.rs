@@ -60,6 +60,7 @@ pub(super) struct Upstream {
 }
 
 impl<'a> Edge<'a> {
+    /// Begins the plan of a gateway by reading the settings that all its listeners share.
     pub(super) fn new(plan: &'a mut Plan, mesh: &'a Mesh, view: &'a StateView<'a>, gateway: &'a Gateway<'a>) -> Self {
         let config = Opaque::new(&gateway.about, [&gateway.config]);
         let trusted_hops = config
@@ -67,6 +68,7 @@ impl<'a> Edge<'a> {
             .unwrap_or_else(|| Defaults::of(view).are_consuls().into());
         let has_proxy_protocol = config.flag("proxy_protocol", &mut plan.notices).unwrap_or_default();
         let proxy_header = if has_proxy_protocol { ProxyHeader::Required } else { ProxyHeader::Absent };
+
         let tracing = telemetry::add_tracing(plan, &config);
         let extensions = Extensions { outbound: gateway.filters.clone(), ..Extensions::default() };
         let listeners = Listeners {
@@ -77,6 +79,7 @@ impl<'a> Edge<'a> {
             is_sidecar: false,
             detects_protocols: false,
         };
+
         Self {
             plan,
             mesh,
@@ -115,6 +118,8 @@ impl<'a> Edge<'a> {
         upstream
     }
 
+    /// Plans a service like the upstream of a sidecar, and adds its clusters to the plan. Fails if the service does not
+    /// have the expected kind of protocol.
     fn add_upstream(
         &mut self,
         about: &str,
@@ -128,19 +133,24 @@ impl<'a> Edge<'a> {
         let bind = Bind::Tcp { ip: Ipv4Addr::UNSPECIFIED.into(), port: 1 };
         let (outbound, parts) =
             outbound::prepare(self.plan, self.mesh, self.view, about, &self.listeners, &upstream, bind)?;
+
         if outbound.protocol.is_http() != is_http {
             return Err(format!(
                 "UpstreamConfig of the gateway gives {service} the protocol {}",
                 outbound.protocol.as_str()
             ));
         }
+
+        // The route table is returned instead of added, because it becomes a part of the gateway's own tables. The
+        // cluster of a backend that expects TLS needs further parts.
         let mut table = None;
         for part in parts {
             if let Part::Routes(routes) = part {
                 table = Some(routes);
             } else if is_http
                 && let Some(cluster) = part.cluster()
-                && let Some(backend) = self.tls_backends.iter().find(|it| it.name == cluster.id.target.service.as_str())
+                && let Some(backend) =
+                    self.tls_backends.iter().find(|backend| backend.name == cluster.id.target.service.as_str())
             {
                 self.add_tls_backend(about, backend, cluster);
             } else {
@@ -202,7 +212,7 @@ impl<'a> Edge<'a> {
     /// Whether the service of one of these targets needs the case of header names.
     pub(super) fn keeps_header_case<'t>(&self, targets: impl Iterator<Item = &'t Target>) -> bool {
         let mut called = targets.filter_map(|target| self.upstreams.get(&target.service));
-        called.any(|(_, upstream)| upstream.as_ref().is_ok_and(|it| it.outbound.keeps_header_case))
+        called.any(|(_, upstream)| upstream.as_ref().is_ok_and(|upstream| upstream.outbound.keeps_header_case))
     }
 
     /// Adds a route table, and returns the traffic of the filter chain that uses it.
@@ -254,21 +264,27 @@ impl<'a> Edge<'a> {
     /// of the config entry, a listener there answers `/ready`.
     pub(super) fn finish(mut self, ports: &BTreeSet<u16>) {
         self.plan.leaves.extend(self.certified.take().map(LeafRequest::Hosts));
+
         // The health checks of a load balancer have its header, and those of agents and kubelets have none.
         let is_optional = self.proxy_header == ProxyHeader::Required && self.listeners.form.has_optional_proxy_header();
         self.proxy_header = if is_optional { ProxyHeader::Optional } else { ProxyHeader::Absent };
         // A health check calls no service.
         self.listeners.extensions = Extensions::default();
+
         let of_bootstrap = Opaque::new("", [&self.gateway.config]).text("envoy_ready_bind_addr", &mut Vec::new());
         let of_bootstrap = of_bootstrap.and_then(|text| text.parse::<SocketAddr>().ok()).map(|address| address.port());
         let gateway = self.gateway;
-        let free = gateway.addresses.iter().filter(|it| !ports.contains(&it.port) && Some(it.port) != of_bootstrap);
+        let free = gateway
+            .addresses
+            .iter()
+            .filter(|address| !ports.contains(&address.port) && Some(address.port) != of_bootstrap);
         for bind in free.filter_map(|address| address.bind().ok()) {
             let ready = respond(PathCriterion::Exact("/ready".to_owned()), 200, "LIVE\n", Vec::new());
             let traffic = self.http("ready".to_owned(), vec![any_host("ready", ready)]);
             let chain = EdgeChain { server_names: Vec::new(), tls: None, traffic };
             self.add_listener("ready", bind, &[chain]);
         }
+
         for (name, hosts) in self.tables {
             self.plan.add_gateway_part(GatewayPart::Routes(EdgeRoutes { name, hosts }));
         }

@@ -107,6 +107,8 @@ impl HttpRoutes {
         if self.settings != settings {
             *self = Self { settings, ..Self::default() };
         }
+
+        // Both lists are sorted by name, so one pass finds the removed, changed and new entries.
         let entries = edge.view.config_entries(Kind::HttpRoute);
         let mut former = std::mem::take(&mut self.entries).into_iter().peekable();
         for new in &entries {
@@ -119,7 +121,9 @@ impl HttpRoutes {
                 self.at_each_host(gateway, new, Table::insert);
             }
         }
-        former.for_each(|old| self.at_each_host(gateway, &old, Table::remove));
+        for old in former {
+            self.at_each_host(gateway, &old, Table::remove);
+        }
         self.entries = entries;
     }
 
@@ -145,14 +149,17 @@ impl HttpRoutes {
     pub(super) fn add_table(
         &mut self,
         edge: &mut Edge<'_>,
-        (name, listener): (String, &ApiGatewayListener),
+        name: String,
+        listener: &ApiGatewayListener,
         choices: &mut Choices,
     ) -> (Vec<String>, EdgeTraffic) {
         let listeners = self.settings.as_ref().map_or(&[][..], |(listeners, ..)| listeners);
         let table = table(&mut self.tables, listener);
         table.add_backends(edge);
+
+        // Plan only the hosts without a cached plan. Their routes count only if they are bound.
         let is_bound =
-            |route: &ConfigEntry| table.calls.get(&Services::of(route)).is_some_and(|it| it.backends.is_some());
+            |route: &ConfigEntry| table.calls.get(&Services::of(route)).is_some_and(|calls| calls.backends.is_some());
         let mut hosts = Vec::new();
         for (domain, host) in &mut table.hosts {
             let bound = host.routes.iter().filter(|(_, route)| is_bound(route));
@@ -162,6 +169,7 @@ impl HttpRoutes {
             edge.plan.of_entries.extend(planned.notices.iter().cloned());
             hosts.extend(planned.host.clone());
         }
+
         let backends = table.calls.values().flat_map(|calls| calls.backends.iter().flatten());
         let tables = backends.flat_map(|backend| backend.table.iter().flatten());
         let keeps_header_case = edge.keeps_header_case(tables.flat_map(|table| table.routing.targets.keys()));

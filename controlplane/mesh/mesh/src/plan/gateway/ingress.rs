@@ -75,6 +75,8 @@ impl Listener<'_> {
         }
     }
 
+    /// Adds an HTTP listener with a virtual host for each service. A service with its own certificate gets its own
+    /// filter chain, which clients select by server name. All other services share the default chain.
     fn add_http(&mut self, edge: &mut Edge<'_>) {
         let spec = self.spec;
         let mut chains = Vec::new();
@@ -84,8 +86,12 @@ impl Listener<'_> {
                 continue;
             }
             let Some(service) = spec.service(name.as_str()) else { continue };
-            match self.own_tls(edge, service).and_then(|tls| Ok((self.host(edge, &name, service, tls.is_some())?, tls)))
-            {
+
+            let planned = self.own_tls(edge, service).and_then(|tls| {
+                let host = self.host(edge, &name, service, tls.is_some())?;
+                Ok((host, tls))
+            });
+            match planned {
                 Ok((host, None)) => hosts.push(host),
                 Ok((host, tls)) => {
                     let server_names = host.domains.clone();
@@ -95,6 +101,7 @@ impl Listener<'_> {
                 Err(why) => edge.plan.notice(&self.about, format!("{why}; {name} is not exposed")),
             }
         }
+
         let tls = self.tls(edge);
         // A listener whose services all have their own certificates accepts no connections without TLS.
         if chains.is_empty() || !hosts.is_empty() {
@@ -104,6 +111,7 @@ impl Listener<'_> {
             let traffic = edge.http(spec.port.to_string(), hosts);
             chains.push(EdgeChain { server_names: Vec::new(), tls, traffic });
         }
+
         edge.listen(&spec.protocol, spec.port, &chains);
     }
 
@@ -121,6 +129,8 @@ impl Listener<'_> {
         if has_own_tls && (written.is_empty() || domains.iter().any(|domain| domain == hosts::ANY)) {
             return Err("a service with its own TLS.SDS needs Hosts other than \"*\"".to_owned());
         }
+
+        // Without `Hosts`, the service gets default ones. A host belongs to the first service that claims it.
         let is_alone = self.spec.services.len() == 1 && !namespace::is_wildcard(&service.name);
         if written.is_empty() && is_alone && !Defaults::of(edge.view).are_consuls() {
             // There is nothing to choose from, so clients need no particular Host header.
@@ -129,18 +139,24 @@ impl Listener<'_> {
             domains.extend(self.names.hosts(name.as_str()));
         }
         domains.retain(|domain| self.taken.insert(domain.clone()));
+
         let request_headers = header_edits(service.request_headers.as_slice(), &mut ignored);
         let response_headers = header_edits(service.response_headers.as_slice(), &mut ignored);
-        ignored.into_iter().for_each(|why| edge.plan.notice(&self.about, why));
+        for why in ignored {
+            edge.plan.notice(&self.about, why);
+        }
         if domains.is_empty() {
             return Err("the service has no valid host that no other service has: set Hosts".to_owned());
         }
+
         let mut groups = vec![edge.upstream(name, true, self.limits(name.as_str(), service))?.routes()];
-        // An upgraded cluster keeps its hosts until it uses namespaces.
+        // Requests whose host names another namespace get status 404. An upgraded cluster keeps its hosts until it uses
+        // namespaces.
         if written.is_empty() && name.is_in_default() && edge.view.any_caller() == ALL {
             let unknown = Route { criteria: self.names.outside_default(), ..self.not_found() };
             groups.insert(0, RouteGroup::without_clusters(vec![unknown]));
         }
+
         Ok(VirtualHost {
             name: name.to_string(),
             domains,
@@ -219,8 +235,8 @@ impl Listener<'_> {
         let alike =
             self.entry.listeners.iter().filter(|other| (other.protocol == "tcp") == (self.spec.protocol == "tcp"));
         let items = alike.filter_map(|listener| listener.service(name));
-        let lowest = |own: fn(&IngressService) -> u32, default: u32| {
-            items.clone().map(|item| if own(item) > 0 { own(item) } else { default }).filter(|max| *max > 0).min()
+        let lowest = |limit: fn(&IngressService) -> u32, default: u32| {
+            items.clone().map(|item| if limit(item) > 0 { limit(item) } else { default }).filter(|max| *max > 0).min()
         };
         let limits = [
             ("max_connections", lowest(|item| item.max_connections, max_connections)),

@@ -29,22 +29,22 @@ impl DnsNames {
 
     /// The hosts that reach a service.
     pub(super) fn hosts(&self, service: &str) -> Vec<String> {
-        let (own, local) = namespace::split(service);
+        let (namespace, local) = namespace::split(service);
         let mut ends = Vec::new();
-        if own == DEFAULT {
+        if namespace == DEFAULT {
             ends.push("*".to_owned());
         } else {
             let dc = &self.datacenter;
             let partition = "default.ap.";
             let before =
                 ["", &format!("{dc}.dc."), partition, &format!("{partition}{dc}.dc."), &format!("{dc}.dc.{partition}")];
-            ends.extend(before.map(|before| format!("{before}{own}.ns.*")));
+            ends.extend(before.map(|before| format!("{before}{namespace}.ns.*")));
             // A namespace with the name of a datacenter or domain must not take the hosts of `default`.
-            let begins_domain = self.domains.iter().any(|domain| domain.split('.').next() == Some(own));
-            if begins_domain || self.datacenters.contains(own) {
-                ends.extend(self.domains.iter().map(|domain| format!("{own}.{dc}.{domain}")))
+            let begins_domain = self.domains.iter().any(|domain| domain.split('.').next() == Some(namespace));
+            if begins_domain || self.datacenters.contains(namespace) {
+                ends.extend(self.domains.iter().map(|domain| format!("{namespace}.{dc}.{domain}")))
             } else {
-                ends.push(format!("{own}.*"))
+                ends.push(format!("{namespace}.*"))
             }
         }
         ends.iter().map(|end| format!("{}.ingress.{end}", local.to_ascii_lowercase())).collect()
@@ -53,7 +53,7 @@ impl DnsNames {
     /// The requests whose host names another namespace than `default`, whether that exists or not. A wildcard cannot leave
     /// them out, because it stands for any number of labels.
     pub(super) fn outside_default(&self) -> Criteria {
-        let any = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(|it| patterns::literal(it))).join("|");
+        let any = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(|name| patterns::literal(name))).join("|");
         let datacenters = any(&self.datacenters);
         let domains = any(&self.domains);
         let in_domain = format!(r"\.(?:{domains})\.?(?::.*)?");
@@ -72,13 +72,13 @@ impl DnsNames {
     pub(super) fn certified(&self, namespaces: &BTreeSet<&str>) -> Vec<String> {
         let dc = &self.datacenter;
         let mut places = vec![String::new(), format!("{dc}.")];
-        for own in namespaces.iter().filter(|own| **own != DEFAULT) {
+        for namespace in namespaces.iter().filter(|namespace| **namespace != DEFAULT) {
             places.extend([
-                format!("{own}."),
-                format!("{own}.{dc}."),
-                format!("{own}.ns."),
-                format!("{own}.ns.{dc}.dc."),
-                format!("{own}.ns.default.ap.{dc}.dc."),
+                format!("{namespace}."),
+                format!("{namespace}.{dc}."),
+                format!("{namespace}.ns."),
+                format!("{namespace}.ns.{dc}.dc."),
+                format!("{namespace}.ns.default.ap.{dc}.dc."),
             ]);
         }
         let names = |domain| places.iter().map(move |place| format!("*.ingress.{place}{domain}"));

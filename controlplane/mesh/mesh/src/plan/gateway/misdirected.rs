@@ -25,33 +25,51 @@ struct Site<'a> {
     routed: BTreeSet<&'a str>,
 }
 
-/// Adds the answers for the hosts of other chains to the route tables of a port.
+/// Makes the route table of each TLS filter chain of a port answer the hosts of the other chains with status 421.
 pub(super) fn add(chains: &[EdgeChain], tables: &mut Tables) {
     if chains.len() < 2 {
         return;
     }
+
     let sites = sites(chains, tables);
-    let owners: BTreeMap<&str, &Site<'_>> =
-        sites.values().flat_map(|site| site.server_names.iter().map(move |name| (*name, site))).collect();
-    let mut claims = Vec::new();
+    let claims = claims(&sites);
+    let mut additions = Vec::new();
     for (table, site) in &sites {
-        // The chain for all other names has only the hosts of its routes, unless it passes connections on.
-        let names = site.server_names.iter().filter(|name| **name != ANY || table.is_none());
-        let is_own = |host: &&&str| best(&owners, host).is_some_and(|owner| std::ptr::eq(*owner, site));
-        claims.extend(names.chain(&site.routed).filter(is_own).map(|host| (*host, site)));
+        if site.has_tls
+            && let Some(table) = *table
+        {
+            additions.push((table.to_owned(), site.added(&claims)));
+        }
     }
-    // A pattern comes before the hosts that it covers.
-    claims.sort_by_key(|(host, _)| (!host.starts_with('*'), host.len()));
-    let secured = sites.iter().filter(|(_, site)| site.has_tls);
-    let added: Vec<_> = secured.filter_map(|(table, site)| Some(((*table)?.to_owned(), site.added(&claims)))).collect();
-    for (table, added) in added {
+
+    for (table, added) in additions {
         let hosts = tables.entry(table).or_default();
-        // The routes for all hosts have moved to the chain's own server names.
+        // A table has only one host `*`. The routes of the previous one have moved to the chain's own server names.
         if added.iter().any(has_any) {
             hosts.retain(|host| !has_any(host));
         }
         hosts.extend(added.into_iter().map(|host| SharedHost(host.into())));
     }
+}
+
+/// Each host with the site that owns it. A pattern comes before the hosts that it covers.
+fn claims<'s, 'a>(sites: &'s BTreeMap<Option<&'a str>, Site<'a>>) -> Vec<(&'a str, &'s Site<'a>)> {
+    let owners: BTreeMap<&str, &Site<'_>> =
+        sites.values().flat_map(|site| site.server_names.iter().map(move |name| (*name, site))).collect();
+
+    let mut claims = Vec::new();
+    for (table, site) in sites {
+        // The chain for all other names has only the hosts of its routes, unless it passes connections on.
+        let names = site.server_names.iter().filter(|name| **name != ANY || table.is_none());
+        for &host in names.chain(&site.routed) {
+            if best(&owners, host).is_some_and(|owner| std::ptr::eq(*owner, site)) {
+                claims.push((host, site));
+            }
+        }
+    }
+
+    claims.sort_by_key(|(host, _)| (!host.starts_with('*'), host.len()));
+    claims
 }
 
 fn has_any(host: &VirtualHost) -> bool {
@@ -92,10 +110,12 @@ impl<'a> Site<'a> {
             domains.insert(host, is_foreign);
             if !is_foreign {
                 let original = best(&self.domains, host).copied();
-                copy_for(host, copies.entry(original.map(|it| &it.name)).or_insert_with(|| copy(original)));
+                copy_for(host, copies.entry(original.map(|host| &host.name)).or_insert_with(|| copy(original)));
             }
         }
-        let foreign: Vec<_> = domains.iter().filter(|(_, is)| **is).map(|(domain, _)| (*domain).to_owned()).collect();
+
+        let foreign: Vec<_> =
+            domains.iter().filter(|(_, is_foreign)| **is_foreign).map(|(domain, _)| (*domain).to_owned()).collect();
         let misdirected = (!foreign.is_empty()).then(|| VirtualHost {
             name: "misdirected".to_owned(),
             domains: foreign,

@@ -70,15 +70,20 @@ pub(super) fn add(
     if let Some(registered) = &service.proxy {
         no_effect::gateway(&about, registered, &mut plan.notices);
     }
+
     let config = effective::proxy(view, service).config;
     let addresses = addresses::read(service, &Opaque::new(&about, [&config]), &about, &mut plan.notices);
+
+    // An invalid limit must not be ignored, so it makes the gateway refuse calls.
     let mut filters = filters::of_gateway(plan, mesh, view, service, form);
     // Mesh gateways read no requests.
     let protocol = if service.kind == ServiceKind::MeshGateway { Protocol::Tcp } else { Protocol::Http };
-    let own = service.proxy.as_deref().map_or(Ok(()), |own| limits::GATEWAY.check(&own.config, protocol));
-    if let Err(reason) = own.and_then(|()| limits::GATEWAY_HEADERS.check(&config, protocol)) {
+    let registered_limits =
+        service.proxy.as_deref().map_or(Ok(()), |proxy| limits::GATEWAY.check(&proxy.config, protocol));
+    if let Err(reason) = registered_limits.and_then(|()| limits::GATEWAY_HEADERS.check(&config, protocol)) {
         filters.refuse(reason);
     }
+
     let limits = ListenerLimits::of_gateway(&Opaque::new(&about, [&config]), &mut plan.notices);
     let gateway = Gateway { service, about, config, addresses, form, limits, filters };
     match service.kind {

@@ -36,10 +36,10 @@ impl TokenRequirement {
     /// Claims on different paths all hold. On the same path, `overrides` takes precedence over `of_route`, and that over
     /// `default`.
     fn merged(overrides: Option<Self>, of_route: Vec<Self>, default: Option<Self>) -> Vec<Self> {
-        let with_defaults = |all: Vec<Self>| match &default {
-            Some(default) if all.is_empty() => vec![default.clone()],
-            Some(default) => all.iter().map(|own| own.with_defaults(default, &all)).collect(),
-            None => all,
+        let with_defaults = |required: Vec<Self>| match &default {
+            Some(default) if required.is_empty() => vec![default.clone()],
+            Some(default) => required.iter().map(|token| token.with_defaults(default, &required)).collect(),
+            None => required,
         };
         let lower = with_defaults(of_route);
         match overrides {

@@ -6,98 +6,132 @@ use weft_model::discovery_chain::Target;
 use weft_model::replication::Origin;
 use weft_state::StateView;
 
-use super::{EdgeListener, EdgeTraffic, GatewayPart, NextHop};
+use super::{EdgeHttp, EdgeListener, EdgeTraffic, GatewayPart, NextHop};
 use crate::Mesh;
 use crate::address::Bind;
 use crate::call::{Outcome, Router};
-use crate::plan::{Outbound, Part, Plan, PlannedUpstream};
+use crate::plan::{ClusterId, Outbound, Part, Plan, PlannedUpstream};
 
 impl Plan {
     /// The upstreams of a gateway, once for each listener that leads to them. Empty for a sidecar.
     #[must_use]
     pub fn gateway_upstreams(&self, mesh: &Mesh, view: &StateView<'_>, trust_domain: &str) -> Vec<PlannedUpstream> {
-        let mut found = Vec::new();
+        let mut upstreams = Vec::new();
+
+        // Ingress, API and terminating gateways.
         let router = Router::in_datacenter(view, mesh.scope().datacenter.clone());
         for part in self.gateway_parts() {
             if let GatewayPart::Listener(listener) = part {
-                found.extend(self.of_edge(&router, listener, trust_domain));
+                upstreams.extend(self.of_edge(&router, listener, trust_domain));
             } else if let GatewayPart::Terminating(listener) = part {
-                found.extend(self.gateway_parts().filter_map(|part| {
-                    let GatewayPart::LinkedCluster(cluster) = part else { return None };
-                    Some(forwarded(name_of(&cluster.id.target), &listener.name, cluster.id.name(trust_domain)))
-                }));
+                for part in self.gateway_parts() {
+                    let GatewayPart::LinkedCluster(cluster) = part else { continue };
+                    upstreams.push(forwarded(
+                        name_of(&cluster.id.target),
+                        &listener.name,
+                        cluster.id.name(trust_domain),
+                    ));
+                }
             }
         }
+
+        // Each listener of a mesh gateway leads to all its hops. Servers do not count as upstreams.
         for part in &self.parts {
             let Part::MeshGateway(listener) = part.inner() else { continue };
-            found.extend(self.parts.iter().filter_map(|part| {
-                let Part::Hop(hop) = part.inner() else { return None };
+            for part in &self.parts {
+                let Part::Hop(hop) = part.inner() else { continue };
                 let name = match &hop.to {
                     NextHop::Target(target) => name_of(target),
                     NextHop::Gateways(Origin::Datacenter(name)) => format!("*?dc={name}"),
                     NextHop::Gateways(Origin::Peer(name)) => format!("*?peer={name}"),
-                    NextHop::ServerGateways(_) | NextHop::Servers(_) => return None,
+                    NextHop::ServerGateways(_) | NextHop::Servers(_) => continue,
                 };
-                Some(forwarded(name, &listener.name, hop.name.clone()))
-            }));
+                upstreams.push(forwarded(name, &listener.name, hop.name.clone()));
+            }
         }
-        found
+        upstreams
     }
 
     fn gateway_parts(&self) -> impl Iterator<Item = &GatewayPart> {
         self.parts.iter().filter_map(|part| if let Part::Gateway(part) = part.inner() { Some(&**part) } else { None })
     }
 
+    /// The upstreams behind one listener of an ingress or API gateway.
     fn of_edge(&self, router: &Router<'_>, listener: &EdgeListener, trust_domain: &str) -> Vec<PlannedUpstream> {
-        let mut found = Vec::new();
-        let Bind::Tcp { port, .. } = listener.bind else { return found };
+        let Bind::Tcp { port, .. } = listener.bind else { return Vec::new() };
         let of_connections = |outbound: &Outbound| {
             Some(forwarded(outbound.name.clone(), &listener.name, outbound.cluster.as_ref()?.name(trust_domain)))
         };
+
+        let mut upstreams = Vec::new();
         for chain in &listener.chains {
-            let http = match &chain.traffic {
-                EdgeTraffic::Http(http) => http,
-                EdgeTraffic::Tcp(outbound) => {
-                    found.extend(of_connections(outbound));
-                    continue;
-                }
+            match &chain.traffic {
+                EdgeTraffic::Tcp(outbound) => upstreams.extend(of_connections(outbound)),
                 EdgeTraffic::Split(legs) => {
-                    found.extend(legs.iter().filter_map(|(outbound, _)| of_connections(outbound)));
-                    continue;
+                    upstreams.extend(legs.iter().filter_map(|(outbound, _)| of_connections(outbound)))
                 }
-            };
-            let tables = self.gateway_parts().filter_map(|part| {
-                if let GatewayPart::Routes(routes) = part {
-                    (routes.name == http.routes).then_some(routes)
-                } else {
-                    None
+                EdgeTraffic::Http(http) => {
+                    upstreams.extend(self.of_routes(router, &listener.name, port, http, trust_domain))
                 }
-            });
-            let groups = tables.flat_map(|routes| &routes.hosts).flat_map(|host| &host.groups);
-            let planned: BTreeSet<_> = groups.flat_map(|group| &group.clusters).collect();
-            for call in router.gateway_calls().into_iter().filter(|call| call.from.service == self.service) {
-                let mut tables = router.tables(&call).unwrap_or_default();
-                tables.retain(|table| table.listener.as_ref().is_some_and(|own| own.port == port));
-                let ends: Vec<_> = tables.iter().flat_map(|table| table.outcomes(&self.service, &call.to)).collect();
-                let is_called = |target: &Target| {
-                    // The routes of a peer divide its service into further targets.
-                    let subset = if target.peer.is_empty() { target.subset.clone() } else { String::new() };
-                    let target = Target { subset, ..target.clone() };
-                    ends.iter().any(|one| matches!(one, Outcome::Target { leg, .. } if leg.target == target))
-                };
-                let called = planned.iter().filter(|(target, _)| is_called(target));
-                let clusters: Vec<_> = called.map(|(_, cluster)| cluster.name(trust_domain)).collect();
-                found.extend((!clusters.is_empty()).then(|| PlannedUpstream {
+            }
+        }
+        upstreams
+    }
+
+    /// One upstream for each service that the gateway calls from an HTTP filter chain, with those clusters of the
+    /// chain's route table at which the service's requests can end.
+    fn of_routes(
+        &self,
+        router: &Router<'_>,
+        listener: &str,
+        port: u16,
+        http: &EdgeHttp,
+        trust_domain: &str,
+    ) -> Vec<PlannedUpstream> {
+        let planned = self.clusters_of_table(&http.routes);
+
+        let mut upstreams = Vec::new();
+        for call in router.gateway_calls().into_iter().filter(|call| call.from.service == self.service) {
+            let mut tables = router.tables(&call).unwrap_or_default();
+            tables.retain(|table| table.listener.as_ref().is_some_and(|listener| listener.port == port));
+            let ends: Vec<_> = tables.iter().flat_map(|table| table.outcomes(&self.service, &call.to)).collect();
+
+            let called = planned.iter().filter(|(target, _)| is_called(target, &ends));
+            let clusters: Vec<_> = called.map(|(_, cluster)| cluster.name(trust_domain)).collect();
+            if !clusters.is_empty() {
+                upstreams.push(PlannedUpstream {
                     name: call.to.to_string(),
-                    listener: listener.name.clone(),
+                    listener: listener.to_owned(),
                     routes: Some(http.routes.clone()),
                     clusters,
                     ..PlannedUpstream::default()
-                }));
+                });
             }
         }
-        found
+        upstreams
     }
+
+    /// The targets of the gateway's route table with this name, each with its cluster.
+    fn clusters_of_table(&self, name: &str) -> BTreeSet<(&Target, &ClusterId)> {
+        let mut clusters = BTreeSet::new();
+        for part in self.gateway_parts() {
+            if let GatewayPart::Routes(table) = part
+                && table.name == name
+            {
+                let groups = table.hosts.iter().flat_map(|host| &host.groups);
+                clusters.extend(groups.flat_map(|group| &group.clusters));
+            }
+        }
+        clusters
+    }
+}
+
+/// Whether one of the ends of a call is at this target.
+fn is_called(target: &Target, ends: &[Outcome<'_>]) -> bool {
+    // The routes of a peer divide its service into further targets.
+    let subset = if target.peer.is_empty() { target.subset.clone() } else { String::new() };
+    let target = Target { subset, ..target.clone() };
+    ends.iter().any(|end| matches!(end, Outcome::Target { leg, .. } if leg.target == target))
 }
 
 fn forwarded(name: String, listener: &str, cluster: String) -> PlannedUpstream {
