@@ -12,16 +12,37 @@ pub enum Bind {
     Pipe { path: String, mode: u32 },
 }
 
+/// Why a proxy cannot listen on a configured address.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BindError {
+    #[error("no port is configured")]
+    NoPort,
+    /// The named address of a gateway lacks a port.
+    #[error("the address {0} has no port")]
+    NoGatewayPort(String),
+    #[error("the listener address {0:?} is not an IP address")]
+    NotAnIp(String),
+    #[error("a proxy on a Unix domain socket has one port only")]
+    PortOnPipe,
+}
+
+/// Plans report their errors as the text of a notice.
+impl From<BindError> for String {
+    fn from(error: BindError) -> Self {
+        error.to_string()
+    }
+}
+
 impl Bind {
     /// Parses the address on which a proxy's listener accepts connections.
     ///
     /// # Errors
     /// The port is 0 or the address is not an IP address. The message is shown to users.
-    pub fn tcp(address: &str, port: u16) -> Result<Self, String> {
+    pub fn tcp(address: &str, port: u16) -> Result<Self, BindError> {
         if port == 0 {
-            return Err("no port is configured".into());
+            return Err(BindError::NoPort);
         }
-        let ip = address.parse().map_err(|_| format!("the listener address {address:?} is not an IP address"))?;
+        let ip = address.parse().map_err(|_| BindError::NotAnIp(address.to_owned()))?;
         Ok(Self::Tcp { ip, port })
     }
 
@@ -29,11 +50,11 @@ impl Bind {
     ///
     /// # Errors
     /// There is no port, or the address is a Unix domain socket. The message is shown to users.
-    pub fn at(&self, port: Option<u16>) -> Result<Self, String> {
+    pub fn at(&self, port: Option<u16>) -> Result<Self, BindError> {
         match (self, port) {
             (Self::Tcp { ip, .. }, Some(port)) => Ok(Self::Tcp { ip: *ip, port }),
-            (Self::Tcp { .. }, None) => Err("no port is configured".into()),
-            (Self::Pipe { .. }, _) => Err("a proxy on a Unix domain socket has one port only".into()),
+            (Self::Tcp { .. }, None) => Err(BindError::NoPort),
+            (Self::Pipe { .. }, _) => Err(BindError::PortOnPipe),
         }
     }
 }

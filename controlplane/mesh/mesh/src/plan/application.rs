@@ -68,13 +68,15 @@ impl LocalApp {
         }
     }
 
-    /// The same with the source that a sidecar's settings choose, as far as its proxy can use it. `is_listener_ours` is
-    /// false for a listener of the user, which does not tell Envoy the caller's address.
+    /// Completes the application with the source address that the sidecar's settings ask for, as far as its proxy can
+    /// use it. `is_listener_ours` is false for a user-defined listener, which does not tell Envoy the caller's address.
     pub(super) fn of_sidecar(
         self,
         view: &StateView<'_>,
-        (sidecar, proxy): (&Service, &Proxy),
-        (form, is_listener_ours): (ListenerForm, bool),
+        sidecar: &Service,
+        proxy: &Proxy,
+        form: ListenerForm,
+        is_listener_ours: bool,
     ) -> Self {
         let config = Opaque::new("", [&proxy.config]);
         let is_for_built_in_proxy = form == ListenerForm::BuiltInProxy;
@@ -86,11 +88,14 @@ impl LocalApp {
             CallerAddress::Auto | CallerAddress::Proxy => Source::Proxy,
             CallerAddress::Localhost => Source::Localhost,
         };
+
         let host = match &self.local {
             Local::Tcp { host, .. } if host == "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
             Local::Tcp { host, .. } => host.parse::<IpAddr>().ok(),
             Local::Pipe { .. } => None,
         };
+
+        // Fall back to the next best source if the proxy cannot reach the application from the wanted one.
         let is_default = host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || sidecar.address.parse() == Ok(ip));
         let source = match wanted {
             Source::Caller if host.is_some() && (is_for_built_in_proxy || (is_default && is_listener_ours)) => {
@@ -99,20 +104,29 @@ impl LocalApp {
             Source::Caller | Source::Proxy if host.is_some_and(|ip| ip.is_ipv4() && ip.is_loopback()) => Source::Proxy,
             Source::Caller | Source::Proxy | Source::Localhost => Source::Localhost,
         };
-        // A source of IPv4 cannot reach the other address of `localhost`.
-        let local = match (self.local, host.filter(|_| source != Source::Localhost)) {
-            (Local::Tcp { port, .. }, Some(ip)) => Local::Tcp { host: ip.to_string(), port },
+
+        // An IPv4 source cannot reach the IPv6 address of `localhost`, so replace the name by the IP address.
+        let local = match (self.local, host) {
+            (Local::Tcp { port, .. }, Some(ip)) if source != Source::Localhost => {
+                Local::Tcp { host: ip.to_string(), port }
+            }
             (local, _) => local,
         };
-        // A sidecar listens on its address, so that is one of its machine, unless its owner has chosen another one.
+
+        // A sidecar listens on its registered address, so that address belongs to its machine, unless the user has
+        // configured another bind address.
         let has_own_bind =
             ConfigKey::BindAddress.get(&proxy.config).is_some() && !transparent::has_default(sidecar, BIND_ADDRESS);
-        let own_address = sidecar.address.parse().ok().filter(|own: &IpAddr| {
-            source == Source::Caller
-                && !is_for_built_in_proxy
-                && !own.is_loopback()
-                && (!has_own_bind || host == Some(*own))
-        });
+        let mut own_address = None;
+        if source == Source::Caller
+            && !is_for_built_in_proxy
+            && let Ok(registered) = sidecar.address.parse::<IpAddr>()
+            && !registered.is_loopback()
+            && (!has_own_bind || host == Some(registered))
+        {
+            own_address = Some(registered);
+        }
+
         let proxy_header = ProxyProtocol::read(&config, &mut Vec::new());
         Self { local, source, own_address, is_for_built_in_proxy, proxy_header, ..self }
     }

@@ -8,7 +8,7 @@ use weft_model::{GoDuration, re2};
 use weft_names::patterns;
 use weft_state::StateView;
 
-use super::outbound::{self, OwnProtocol};
+use super::callout::{self, CalloutProtocol, CalloutRequest};
 use super::{Part, Plan};
 use crate::Mesh;
 use crate::routing::millis;
@@ -94,12 +94,20 @@ impl AuthorizationService {
         plan: &mut Plan,
         mesh: &Mesh,
         view: &StateView<'_>,
-        (proxy, about): (&Service, &str),
+        proxy: &Service,
+        about: &str,
         settings: &ExternalAuthorization,
     ) -> Self {
         let effect = effect(settings.fail_open, ERROR_STATUS);
-        let call =
-            outbound::call_or_failure(plan, mesh, view, (about, &effect), (proxy, &settings.service, OwnProtocol::Any));
+        let request = CalloutRequest {
+            proxy,
+            service: &settings.service,
+            protocol: CalloutProtocol::Any,
+            about,
+            effect: &effect,
+        };
+        let call = callout::add(plan, mesh, view, &request);
+
         let replacing = settings.headers.iter().map(|name| Text::of(Form::Exact, &name.to_ascii_lowercase()));
         Self {
             cluster: call.cluster_name(view),
@@ -119,12 +127,16 @@ impl AuthorizationService {
         plan: &mut Plan,
         mesh: &Mesh,
         view: &StateView<'_>,
-        (proxy, about): (&Service, &str),
-        (config, is_required): (ExtAuthzConfig, bool),
+        proxy: &Service,
+        about: &str,
+        config: ExtAuthzConfig,
+        is_required: bool,
     ) -> Self {
         let target = config.target().cloned().unwrap_or_default();
         let is_grpc = config.grpc_service.is_some();
         let error_status = config.status_on_error.unwrap_or(EXTENSION_ERROR_STATUS);
+
+        // The authorization service either listens on a loopback address, or is a service of the mesh.
         let (cluster, host) = if let Some(address) = target.loopback() {
             let local = LocalAuthorizer { address, is_grpc };
             plan.parts.insert(Part::LocalAuthorizer(local));
@@ -132,13 +144,19 @@ impl AuthorizationService {
         } else {
             let effect = effect(!is_required, error_status);
             let name = &target.service.name;
-            let protocol = if is_grpc { OwnProtocol::Grpc } else { OwnProtocol::Any };
-            let call = outbound::call_or_failure(plan, mesh, view, (about, &effect), (proxy, name, protocol));
+            let protocol = if is_grpc { CalloutProtocol::Grpc } else { CalloutProtocol::Any };
+            let call = callout::add(
+                plan,
+                mesh,
+                view,
+                &CalloutRequest { proxy, service: name, protocol, about, effect: &effect },
+            );
             if is_grpc && call.is_planned && !call.is_grpc {
                 plan.notice(about, format!("{name} must have the protocol grpc; all requests are {effect}"));
             }
             (call.cluster_name(view), if is_grpc { String::new() } else { name.clone() })
         };
+
         let grpc = config.grpc_service.unwrap_or_default();
         let http = config.http_service.unwrap_or_default();
         let request = http.authorization_request;
@@ -191,16 +209,16 @@ fn or_default(timeout: GoDuration, default_ms: u64) -> u64 {
 
 /// The matches for the names of headers, which proxies compare in lower case.
 fn names(matches: &[NameMatch]) -> Vec<Text> {
-    let text = |one: &NameMatch| {
+    let text = |matcher: &NameMatch| {
         let forms = [
-            (Form::Exact, &one.exact),
-            (Form::Prefix, &one.prefix),
-            (Form::Suffix, &one.suffix),
-            (Form::Contains, &one.contains),
+            (Form::Exact, &matcher.exact),
+            (Form::Prefix, &matcher.prefix),
+            (Form::Suffix, &matcher.suffix),
+            (Form::Contains, &matcher.contains),
         ];
         match forms.into_iter().find(|(_, text)| !text.is_empty()) {
             Some((form, text)) => Text::of(form, &text.to_ascii_lowercase()),
-            None => Text::regex(re2::translate(&one.safe_regex).unwrap_or_else(patterns::nothing)),
+            None => Text::regex(re2::translate(&matcher.safe_regex).unwrap_or_else(patterns::nothing)),
         }
     };
     matches.iter().map(text).collect()

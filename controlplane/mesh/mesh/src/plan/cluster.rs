@@ -14,7 +14,7 @@ use super::{HealthCheck, Part, PeerService, Pings, Plan, ProxyId, TrustBundle, e
 use crate::Notice;
 use crate::mesh_gateways::GatewayMode;
 use crate::opaque::Opaque;
-use crate::routing::{Balance, Routing, TargetPolicy, hundredths};
+use crate::routing::{Balance, Destination, Routing, TargetPolicy, hundredths};
 
 /// Identifies a cluster in the configuration of a proxy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -187,14 +187,14 @@ impl ClusterId {
 
 /// The place of a proxy: its own, else that of its node.
 fn locality(view: &StateView<'_>, proxy: &ProxyId) -> Option<Locality> {
-    let own = view.own_service(&proxy.node, &proxy.id).and_then(|service| Locality::read(&service.value.meta));
-    own.or_else(|| Locality::read(&view.node(&proxy.node)?.value.meta))
+    let of_service = view.own_service(&proxy.node, &proxy.id).and_then(|service| Locality::read(&service.value.meta));
+    of_service.or_else(|| Locality::read(&view.node(&proxy.node)?.value.meta))
 }
 
 impl UpstreamPolicy {
-    /// The clusters of an upstream, and the customization in their ids. The first upstream of a target gets the plain
-    /// names; if a later one has other settings, all its clusters are customized. Their names do not depend on the settings,
-    /// so that a change of these closes no TCP connection.
+    /// Returns the customization in the ids of an upstream's clusters, and the clusters. The first upstream of a target
+    /// gets the plain cluster names. If a later one has other settings, all its clusters are customized with a digest
+    /// of its name. The names do not depend on the settings, so changing a setting closes no TCP connection.
     pub(super) fn clusters(
         &self,
         upstream: &str,
@@ -204,89 +204,36 @@ impl UpstreamPolicy {
     ) -> (String, Vec<Part>) {
         let is_local_first = routing.targets.values().any(|destination| destination.policy.is_local_first);
         let locality = if is_local_first { locality(view, &plan.proxy) } else { None };
-        let parts = self.parts(routing, locality.as_ref(), "");
-        let clashes = |part: &Part| {
-            let Some(cluster) = part.cluster() else { return false };
-            let has_name = |known: &Arc<Cluster>| {
-                known.id.target == cluster.id.target && known.id.without_place() == cluster.id.without_place()
-            };
-            // Clusters are sorted by their names first, and patched parts come last.
-            let before = plan.parts.range(..part.inner()).rev().take(1);
-            let after = plan.parts.range(part.inner()..).take(2);
-            let patched = plan.parts.iter().rev().take_while(|known| matches!(known, Part::Patched(_)));
-            before.chain(after).chain(patched).any(|known| known != part && known.cluster().is_some_and(has_name))
-        };
-        if !self.is_customized && !parts.iter().any(clashes) {
-            return (String::new(), parts);
+
+        let plain = self.parts(routing, locality.as_ref(), "");
+        if !self.is_customized && !plain.iter().any(|part| is_name_taken(plan, part)) {
+            return (String::new(), plain);
         }
+
         let customization = digest(upstream);
         let parts = self.parts(routing, locality.as_ref(), &customization);
         (customization, parts)
     }
 
+    /// Plans a cluster with its endpoints for each target of a routing. A target with failover becomes an aggregate
+    /// cluster, whose members are the target itself and its failover targets.
     fn parts(&self, routing: &Routing, locality: Option<&Locality>, customization: &str) -> Vec<Part> {
-        let id = |target: &Target, policy: &TargetPolicy, is_member| ClusterId {
-            target: target.clone(),
-            customization: customization.to_owned(),
-            is_member,
-            source: self.source.clone().or_else(|| {
-                let selection = target.selection.as_ref().filter(|it| it.backend.client_affinity)?;
-                Some(Arc::clone(&selection.client.as_ref()?.address))
-            }),
-            near: locality.filter(|_| policy.is_local_first).cloned(),
-            gateway: self.remote.get(target).map(|remote| remote.gateway).unwrap_or_default(),
-        };
+        // Endpoints without a sidecar may not speak HTTP/2.
         let is_upgraded =
             self.uses_http2 && self.protocol == Protocol::Http && !routing.all_targets().any(Target::is_plain);
         let protocol = if is_upgraded { Protocol::Http2 } else { self.protocol };
-        let mut clusters = BTreeMap::new();
-        let mut add = |id: ClusterId, policy: &TargetPolicy, has_failover: bool| {
-            let remote = self.remote.get(&id.target);
-            let of_target =
-                remote.map_or(policy.connect_timeout_ms, |remote| remote.connect_timeout_ms(policy.connect_timeout_ms));
-            let panic_percent =
-                if has_failover { PANIC_PERCENT_WITH_FAILOVER } else { policy.panic_percent.unwrap_or(PANIC_PERCENT) };
-            let key = id.without_place();
-            let new = || Cluster {
-                id,
-                protocol,
-                connect_timeout_ms: self.connect_timeout_ms.unwrap_or(of_target),
-                balance: policy.balance,
-                panic_percent,
-                limits: self.limits,
-                retry_budget: self.retry_budget,
-                outliers: self.outliers,
-                health_check: self.health_check.clone(),
-                pool: self.pool,
-                pings: None,
-                peer: remote.and_then(|remote| remote.peer.clone()),
-                keeps_header_case: self.keeps_header_case,
-            };
-            let (cluster, has_any_failover) = clusters.entry(key).or_insert_with(|| (new(), false));
-            // Several targets can have the same failover target.
-            cluster.panic_percent = cluster.panic_percent.max(panic_percent);
-            *has_any_failover |= has_failover;
-        };
+        let mut clusters = ClusterSet { upstream: self, protocol, locality, customization, by_name: BTreeMap::new() };
+
         let mut parts = Vec::new();
         for (target, destination) in &routing.targets {
-            let Some((last, before)) = destination.failover.split_last() else {
-                let policy = &destination.policy;
-                add(id(target, policy, false), policy, false);
-                continue;
-            };
-            let mut members = Vec::new();
-            let before = before.iter().map(|(target, policy)| (target, policy));
-            for (target, policy) in std::iter::once((target, &destination.policy)).chain(before) {
-                add(id(target, policy, true), policy, true);
-                members.push(id(target, policy, true));
+            if destination.failover.is_empty() {
+                clusters.add(clusters.id(target, &destination.policy), &destination.policy, false);
+            } else {
+                parts.push(Part::Aggregate(Arc::new(clusters.add_members(target, destination))));
             }
-            add(id(&last.0, &last.1, true), &last.1, false);
-            members.push(id(&last.0, &last.1, true));
-            let id = id(target, &destination.policy, false).without_place();
-            let aggregate = AggregateCluster { id, members, retry_budget: self.retry_budget };
-            parts.push(Part::Aggregate(Arc::new(aggregate)));
         }
-        for (mut cluster, has_failover) in clusters.into_values() {
+
+        for PlannedCluster { mut cluster, has_failover } in clusters.by_name.into_values() {
             if self.remote.contains_key(&cluster.id.target) {
                 remote_targets::detect_failures(&mut cluster, has_failover);
             }
@@ -297,6 +244,110 @@ impl UpstreamPolicy {
             parts.push(extensions::replaced(Part::Cluster(Arc::new(cluster)), self.cluster_json.as_deref()));
         }
         parts
+    }
+}
+
+/// Whether `part` is a cluster, and the plan already has a different cluster with the same name.
+fn is_name_taken(plan: &Plan, part: &Part) -> bool {
+    let Some(cluster) = part.cluster() else { return false };
+    let has_name = |known: &Arc<Cluster>| {
+        known.id.target == cluster.id.target && known.id.without_place() == cluster.id.without_place()
+    };
+
+    // Clusters are sorted by name first, so only the neighbours can have the same one. Patched parts come last.
+    let before = plan.parts.range(..part.inner()).rev().take(1);
+    let after = plan.parts.range(part.inner()..).take(2);
+    let patched = plan.parts.iter().rev().take_while(|known| matches!(known, Part::Patched(_)));
+    before.chain(after).chain(patched).any(|known| known != part && known.cluster().is_some_and(has_name))
+}
+
+/// Collects the clusters of one upstream without duplicates.
+struct ClusterSet<'a> {
+    upstream: &'a UpstreamPolicy,
+    protocol: Protocol,
+    /// The locality of the calling proxy.
+    locality: Option<&'a Locality>,
+    customization: &'a str,
+    by_name: BTreeMap<ClusterId, PlannedCluster>,
+}
+
+struct PlannedCluster {
+    cluster: Cluster,
+    /// Whether another member follows this one in any aggregate cluster.
+    has_failover: bool,
+}
+
+impl ClusterSet<'_> {
+    /// The id of a target's cluster outside an aggregate.
+    fn id(&self, target: &Target, policy: &TargetPolicy) -> ClusterId {
+        let mut source = self.upstream.source.clone();
+        if source.is_none()
+            && let Some(selection) = &target.selection
+            && selection.backend.client_affinity
+        {
+            source = selection.client.as_ref().map(|client| Arc::clone(&client.address));
+        }
+
+        ClusterId {
+            target: target.clone(),
+            customization: self.customization.to_owned(),
+            is_member: false,
+            source,
+            near: if policy.is_local_first { self.locality.cloned() } else { None },
+            gateway: self.upstream.remote.get(target).map(|remote| remote.gateway).unwrap_or_default(),
+        }
+    }
+
+    /// Adds the clusters of a target and of its failover targets, and returns their aggregate.
+    fn add_members(&mut self, target: &Target, destination: &Destination) -> AggregateCluster {
+        let standbys = destination.failover.iter().map(|(target, policy)| (target, policy));
+        let mut members = Vec::new();
+        for (member, policy) in std::iter::once((target, &destination.policy)).chain(standbys) {
+            let id = ClusterId { is_member: true, ..self.id(member, policy) };
+            let has_failover = members.len() < destination.failover.len();
+            self.add(id.clone(), policy, has_failover);
+            members.push(id);
+        }
+
+        let id = self.id(target, &destination.policy).without_place();
+        AggregateCluster { id, members, retry_budget: self.upstream.retry_budget }
+    }
+
+    /// Adds a cluster with the settings of the upstream and of its target, unless the set already has its name.
+    fn add(&mut self, id: ClusterId, policy: &TargetPolicy, has_failover: bool) {
+        let panic_percent =
+            if has_failover { PANIC_PERCENT_WITH_FAILOVER } else { policy.panic_percent.unwrap_or(PANIC_PERCENT) };
+
+        // Several targets can share a failover target. It gets the highest of their panic thresholds.
+        let name = id.without_place();
+        if let Some(known) = self.by_name.get_mut(&name) {
+            known.cluster.panic_percent = known.cluster.panic_percent.max(panic_percent);
+            known.has_failover |= has_failover;
+            return;
+        }
+
+        let upstream = self.upstream;
+        let remote = upstream.remote.get(&id.target);
+        let target_timeout_ms = match remote {
+            Some(remote) => remote.connect_timeout_ms(policy.connect_timeout_ms),
+            None => policy.connect_timeout_ms,
+        };
+        let cluster = Cluster {
+            id,
+            protocol: self.protocol,
+            connect_timeout_ms: upstream.connect_timeout_ms.unwrap_or(target_timeout_ms),
+            balance: policy.balance,
+            panic_percent,
+            limits: upstream.limits,
+            retry_budget: upstream.retry_budget,
+            outliers: upstream.outliers,
+            health_check: upstream.health_check.clone(),
+            pool: upstream.pool,
+            pings: None,
+            peer: remote.and_then(|remote| remote.peer.clone()),
+            keeps_header_case: upstream.keeps_header_case,
+        };
+        self.by_name.insert(name, PlannedCluster { cluster, has_failover });
     }
 }
 
@@ -346,7 +397,7 @@ impl ConnectionPool {
             keepalive_probes: keepalive
                 .small("probes", notices)
                 .filter(is_above_0)
-                .map(|all| all.min(KEEPALIVE_PROBES_MAX)),
+                .map(|probes| probes.min(KEEPALIVE_PROBES_MAX)),
         }
     }
 }

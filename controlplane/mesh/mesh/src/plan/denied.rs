@@ -20,35 +20,33 @@ impl TransparentListener {
         let view = access.view;
         let name = destination.name.as_str();
         let of_port = |port: &str| {
-            let own =
+            let declared =
                 view.service_defaults(name).and_then(|defaults| defaults.port_protocol(port).map(Protocol::parse));
-            own.unwrap_or_else(|| Protocol::parse(&protocol(view, name)))
+            declared.unwrap_or_else(|| Protocol::parse(&protocol(view, name)))
         };
         let named = destination.ports.iter().map(|(number, port)| (Some(*number), port.as_str()));
         for (number, port) in named.chain([(None, "")]) {
             for address in destination.virtual_ip.iter().chain(&destination.chosen_ips) {
-                self.deny(access, (*address, number), || of_port(port));
+                self.deny(access, *address, number, || of_port(port));
             }
         }
     }
 
     /// Refuses the calls to a port of an address, or to all its other ports.
-    pub(super) fn deny(
-        &mut self,
-        access: &Access<'_>,
-        (ip, port): (IpAddr, Option<u16>),
-        protocol: impl Fn() -> Protocol,
-    ) {
+    pub(super) fn deny(&mut self, access: &Access<'_>, ip: IpAddr, port: Option<u16>, protocol: impl Fn() -> Protocol) {
         let Access { mesh, view, .. } = *access;
         let address = SocketAddr::new(ip, port.unwrap_or_default());
+
         // With all destinations, replies would cost a chain for each service of the mesh.
         let replies = !access.is_for_all && self.form.reports() && protocol().is_http();
-        let service = replies.then(|| called_service(mesh, view, address)).flatten();
+        let service = if replies { called_service(mesh, view, address) } else { None };
+
         // A connection ends with its chain, so that it is not refused any more when its service is allowed.
         let (name, chain) = match service.and_then(|service| denying_rule(mesh, view, &access.caller, &service)) {
             Some(rule) => (format!("{DENIED_CHAIN}{address}"), TransparentChain::DeniedRequests(rule)),
             None => (format!("{DENIED_CHAIN}connections"), TransparentChain::DeniedConnections),
         };
+
         let called = self.addresses.entry(ip).or_default();
         match port {
             Some(port) => drop(called.by_port.entry(port).or_insert_with(|| name.clone())),
@@ -66,13 +64,19 @@ pub fn called_service(mesh: &Mesh, view: &StateView<'_>, address: SocketAddr) ->
         let mut instances = view.sidecars_at(address.ip()).into_iter();
         return instances.find(|(_, sidecar)| sidecar.ports.contains_key(&address.port())).map(|(service, _)| service);
     };
+
     let mut ports = view.document::<ServiceResolver>(name.as_str()).into_iter().flat_map(|resolver| &resolver.ports);
     let chain = match ports.find(|port| port.port == address.port()) {
         Some(port) => mesh.port_chain(view, name, port.port, Protocol::parse(&port.protocol)),
         None => mesh.chain(view, name),
     };
+    if origin.is_some() {
+        return Some(name.clone());
+    }
+
+    // Prefer the owner of the address if it is among the targets.
     let targets = chain.value.requests.iter().flat_map(|routing| routing.targets.keys()).map(|target| &target.service);
-    Some(targets.filter(|_| origin.is_none()).min_by_key(|service| *service != name).unwrap_or(name).clone())
+    Some(targets.min_by_key(|service| *service != name).unwrap_or(name).clone())
 }
 
 /// The name of the rule that denies the connections between two services of this mesh.

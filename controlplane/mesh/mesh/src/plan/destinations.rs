@@ -7,19 +7,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::Service;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol};
 use weft_names::Network;
 use weft_names::outside::{Pattern, Rule};
 use weft_state::StateView;
 
+use super::outbound::NamedChain;
+use super::transparent::SidecarContext;
 use super::{
-    ListenerForm, Listeners, Outbound, Part, Passthrough, Plan, RouteTable, TransparentChain, TransparentListener,
-    outbound,
+    ListenerForm, Outbound, Part, Passthrough, Plan, RouteTable, TransparentChain, TransparentListener, outbound,
 };
 use crate::gateway::hosts;
-use crate::routing::{Route, host_criterion};
+use crate::routing::host_criterion;
 use crate::{Mesh, authz, destinations, effective};
 
 /// The filter chains for the host names of one port.
@@ -34,73 +34,45 @@ pub struct CalledHosts {
 
 /// The IP addresses of all destinations that are not direct.
 pub(super) fn ips(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<IpAddr> {
-    let all = mesh.outside(view);
-    let behind_gateways = all.value.iter().filter(|(_, to)| !to.direct);
-    behind_gateways.flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect()
+    let outside = mesh.outside(view);
+    let behind_gateways = outside.value.iter().filter(|(_, to)| !to.direct);
+    behind_gateways.flat_map(|(_, to)| &to.addresses).filter_map(|address| address.parse().ok()).collect()
 }
 
+/// The chain that Envoy selects for one port of a network outside the mesh.
+#[derive(Debug)]
+pub struct NetworkChain {
+    /// `None`: all addresses.
+    pub network: Option<Network>,
+    pub port: u16,
+    /// The name of the filter chain.
+    pub name: String,
+    pub is_allowed: bool,
+}
+
+/// One address and port of a `Destination`.
+struct Socket {
+    service: ServiceName,
+    /// An IP address or a host name.
+    address: String,
+    port: u16,
+    /// The subset that tells the terminating gateway which address was called.
+    subset: String,
+}
+
+/// For each port, the filter chain and route table that its HTTP hosts share; `None` if all of them are refused.
+type HttpPorts = BTreeMap<u16, Option<(Outbound, RouteTable)>>;
+
 /// Adds the filter chains of all destinations. The addresses of the mesh's services keep their chains.
-pub(super) fn add(
-    listener: &mut TransparentListener,
-    plan: &mut Plan,
-    mesh: &Mesh,
-    view: &StateView<'_>,
-    (sidecar, listeners): (&Service, &Listeners),
-) {
-    let mut by_host = BTreeMap::new();
-    let (intercepted, direct) = addresses(mesh, view, &plan.service);
-    for (service, address, port, subset) in intercepted {
-        let about = format!("calls of {} to {address}:{port}", plan.proxy.id);
-        let ip = address.parse::<IpAddr>().ok();
-        let host = destinations::host(&address);
-        let known = ip.and_then(|ip| listener.addresses.get(&ip));
-        if known.is_some_and(|known| known.others.is_some() || known.by_port.contains_key(&port)) {
-            plan.notice(about, format!("Destination of {service} has no effect: another service has this address"));
-            continue;
-        }
-        // The chain of a single port keeps its name, and thus its connections.
-        let is_single =
-            view.service_defaults(service.as_str()).and_then(|it| it.destination).is_none_or(|it| it.ports.is_empty());
-        let suffix = if is_single { String::new() } else { format!("&port={port}") };
-        let datacenter = mesh.scope().datacenter.clone();
-        let target = Target { service: service.clone(), subset, datacenter, ..Target::default() };
-        let name = format!("{service}?address={address}{suffix}");
-        let chain = mesh.chain(view, &service).value.to(target, Vec::new());
-        let upstream = effective::unregistered_upstream(view, sidecar, &service, "");
-        let called = (&upstream, name.clone(), &chain);
-        let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, called, listener.bind.clone());
-        let prepared = prepared.map_err(|why| plan.notice(&about, format!("{why}; the calls are refused"))).ok();
-        let of_service = || Protocol::parse(&protocol(view, service.as_str()));
-        let is_http = prepared.as_ref().map_or_else(of_service, |(outbound, _)| outbound.protocol).is_http();
-        match (ip, host) {
-            (Some(ip), _) => drop(listener.addresses.entry(ip).or_default().by_port.insert(port, name.clone())),
-            (None, Some(host)) if is_http => {
-                add_host(by_host.entry(port).or_default(), plan, host, prepared);
-                continue;
-            }
-            (None, Some(host)) => {
-                let hosts = listener.hosts.entry(port).or_default();
-                if listener.form == ListenerForm::BuiltInProxy && !hosts.by_server_name.contains_key(&host) {
-                    let outbound = prepared.as_ref().map(|(outbound, _)| outbound);
-                    let via = outbound.and_then(|outbound| gateway_cluster(plan, mesh, view, &service, outbound));
-                    // The proxy would reject the whole listener for a name that it cannot parse.
-                    if let Ok(pattern) = host.parse() {
-                        hosts.by_resolved_address.push(Rule {
-                            pattern,
-                            port,
-                            is_allowed: via.is_some(),
-                            until: None,
-                            via,
-                        });
-                    }
-                }
-                hosts.by_server_name.entry(host).or_insert_with(|| name.clone());
-            }
-            (None, None) => continue,
-        }
-        listener.add_chain(plan, name, prepared);
+pub(super) fn add(listener: &mut TransparentListener, plan: &mut Plan, context: SidecarContext<'_>) {
+    let Sockets { intercepted, direct } = sockets(context.mesh, context.view, &plan.service);
+    let mut http_ports = HttpPorts::new();
+    for socket in intercepted {
+        add_intercepted(listener, plan, context, socket, &mut http_ports);
     }
-    for (port, shared) in by_host {
+
+    // All HTTP hosts of a port share one chain, which routes requests by their host.
+    for (port, shared) in http_ports {
         let name = format!("destinations?port={port}");
         listener.hosts.entry(port).or_default().http = Some(name.clone());
         let prepared = shared.map(|(outbound, table)| {
@@ -109,15 +81,77 @@ pub(super) fn add(
         });
         listener.add_chain(plan, name, prepared);
     }
-    listener.add_gateways(plan, mesh, view, (sidecar, listeners));
+
+    listener.add_gateways(plan, context);
     listener.add_outside(plan);
-    // A deny replaces these chains, which closes their connections.
-    for (service, address, port, _) in direct {
-        let is_free = |ip: &IpAddr| listener.addresses.get(ip).is_none_or(|known| known.others.is_none());
-        if let Some(ip) = address.parse().ok().filter(is_free).filter(|_| !listener.hosts.contains_key(&port)) {
-            listener.select((ip, port), &format!("{service}?direct"), listener.unlisted());
+
+    // Directly called IP addresses get chains of their own, so that a later deny rule closes their connections by
+    // replacing the chain.
+    for Socket { service, address, port, .. } in direct {
+        let Ok(ip) = address.parse::<IpAddr>() else { continue };
+        let is_free = listener.addresses.get(&ip).is_none_or(|known| known.others.is_none());
+        if is_free && !listener.hosts.contains_key(&port) {
+            listener.select(ip, port, &format!("{service}?direct"), listener.unlisted());
         }
     }
+}
+
+/// Sends the calls for one address and port to a terminating gateway, or closes them if that is impossible.
+fn add_intercepted(
+    listener: &mut TransparentListener,
+    plan: &mut Plan,
+    context: SidecarContext<'_>,
+    socket: Socket,
+    http_ports: &mut HttpPorts,
+) {
+    let SidecarContext { mesh, view, .. } = context;
+    let Socket { service, address, port, subset } = socket;
+    let about = format!("calls of {} to {address}:{port}", plan.proxy.id);
+
+    let ip = address.parse::<IpAddr>().ok();
+    let known = ip.and_then(|ip| listener.addresses.get(&ip));
+    if known.is_some_and(|known| known.others.is_some() || known.by_port.contains_key(&port)) {
+        plan.notice(about, format!("Destination of {service} has no effect: another service has this address"));
+        return;
+    }
+
+    // The chain of a destination with a single port keeps its name, and thus its connections.
+    let destination = view.service_defaults(service.as_str()).and_then(|defaults| defaults.destination);
+    let has_single_port = destination.is_none_or(|destination| destination.ports.is_empty());
+    let suffix = if has_single_port { String::new() } else { format!("&port={port}") };
+    let name = format!("{service}?address={address}{suffix}");
+
+    let prepared = listener.prepare_subset(plan, context, &about, &service, subset, name.clone());
+    let prepared = plan.ok_or_refuse(&about, prepared);
+    let outbound = prepared.as_ref().map(|(outbound, _)| outbound);
+    let protocol = match outbound {
+        Some(outbound) => outbound.protocol,
+        None => Protocol::parse(&protocol(view, service.as_str())),
+    };
+
+    // An IP address selects its chain together with the port.
+    if let Some(ip) = ip {
+        listener.addresses.entry(ip).or_default().by_port.insert(port, name.clone());
+        listener.add_chain(plan, name, prepared);
+        return;
+    }
+
+    // A host name is recognized as the host of HTTP requests, or else as the TLS server name.
+    let Some(host) = destinations::host(&address) else { return };
+    if protocol.is_http() {
+        add_host(http_ports.entry(port).or_default(), plan, host, prepared);
+        return;
+    }
+    let hosts = listener.hosts.entry(port).or_default();
+    if listener.form == ListenerForm::BuiltInProxy && !hosts.by_server_name.contains_key(&host) {
+        let via = outbound.and_then(|outbound| gateway_cluster(plan, mesh, view, &service, outbound));
+        // The proxy would reject the whole listener for a name that it cannot parse.
+        if let Ok(pattern) = host.parse() {
+            hosts.by_resolved_address.push(Rule { pattern, port, is_allowed: via.is_some(), until: None, via });
+        }
+    }
+    hosts.by_server_name.entry(host).or_insert_with(|| name.clone());
+    listener.add_chain(plan, name, prepared);
 }
 
 /// The cluster for the connections to a host that have no server name; `None` if they are refused. The gateway enforces the
@@ -142,19 +176,25 @@ fn gateway_cluster(
     Some(outbound.cluster.as_ref()?.name(&trust.value.as_ref()?.domain))
 }
 
-/// Addresses, each with its service, port and subset.
-type Addresses = Vec<(ServiceName, String, u16, String)>;
+/// The addresses of the destinations without `Direct`, by how one caller reaches them.
+#[derive(Default)]
+struct Sockets {
+    /// A terminating gateway serves these, or their intentions refuse the caller.
+    intercepted: Vec<Socket>,
+    /// The caller may connect to these itself.
+    direct: Vec<Socket>,
+}
 
-/// The addresses for which a terminating gateway stands or whose intentions refuse calls, and those that may be called directly.
-fn addresses(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName) -> (Addresses, Addresses) {
-    let mut found = (Vec::new(), Vec::new());
+fn sockets(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName) -> Sockets {
+    let mut sockets = Sockets::default();
     for (service, outside) in mesh.outside(view).value.iter().filter(|(_, to)| !to.direct) {
         let is_direct = !view.is_linked(service) && authz::check(view, caller, service, mesh.default_policy(view));
-        let list = if is_direct { &mut found.1 } else { &mut found.0 };
-        let all = destinations::subsets(outside);
-        list.extend(all.map(|(address, port, subset)| (service.clone(), address.to_owned(), port, subset)));
+        let list = if is_direct { &mut sockets.direct } else { &mut sockets.intercepted };
+        for (address, port, subset) in destinations::subsets(outside) {
+            list.push(Socket { service: service.clone(), address: address.to_owned(), port, subset });
+        }
     }
-    found
+    sockets
 }
 
 /// Adds the routes of a host to the listener that all HTTP hosts of its port share.
@@ -167,23 +207,28 @@ fn add_host(
     let Some((outbound, parts)) = prepared else { return };
     let criterion = host_criterion(&[host]);
     for part in parts {
-        let Part::Routes(own) = part else {
+        let Part::Routes(host_table) = part else {
             plan.parts.insert(part);
             continue;
         };
-        let empty = || (outbound.clone(), RouteTable { routing: Arc::default(), ..RouteTable::clone(&own) });
+
+        // The first host of the port provides the settings of the shared chain and table.
+        let empty = || (outbound.clone(), RouteTable { routing: Arc::default(), ..RouteTable::clone(&host_table) });
         let (listener, table) = shared.get_or_insert_with(empty);
         listener.raised = listener.raised.max_with(outbound.raised);
         // The default timeout of HTTP would end gRPC streams.
-        if own.protocol == Protocol::Grpc {
-            (listener.protocol, table.protocol) = (own.protocol, own.protocol);
+        if host_table.protocol == Protocol::Grpc {
+            listener.protocol = Protocol::Grpc;
+            table.protocol = Protocol::Grpc;
         }
+
+        // Append the host's routes, restricted to requests for this host.
         let routing = Arc::make_mut(&mut table.routing);
-        routing.targets.extend(own.routing.targets.clone());
-        routing.routes.extend(own.routing.routes.iter().cloned().map(|mut route: Route| {
+        routing.targets.extend(host_table.routing.targets.clone());
+        for mut route in host_table.routing.routes.iter().cloned() {
             route.criteria.headers.extend(criterion.clone());
-            route
-        }));
+            routing.routes.push(route);
+        }
     }
 }
 
@@ -196,70 +241,111 @@ impl TransparentListener {
     /// The rules that Envoy applies to all other addresses, in their order, each with the name of its chain. It cannot enforce
     /// a rule about a name, so a denied name closes its port.
     #[must_use]
-    pub fn networks(&self) -> Vec<(Option<Network>, u16, String, bool)> {
-        let rules = self.outside.list.iter().filter(|_| self.form != ListenerForm::BuiltInProxy);
-        let all: BTreeSet<_> = rules
-            .filter_map(|Rule { pattern, port, is_allowed, .. }| match pattern {
-                Pattern::Network(network) => Some((Some(network.bits()), !is_allowed, Some(*network), *port)),
-                Pattern::Host(_) | Pattern::Suffix(_) => (!is_allowed).then_some((None, true, None, *port)),
-            })
-            .collect();
-        let named = all.into_iter().rev().map(|(_, is_denied, network, port): (_, bool, Option<Network>, _)| {
-            let name = network
-                .filter(|_| !is_denied)
-                .map_or_else(|| "outside?denied".to_owned(), |it| format!("outside?network={it}&port={port}"));
-            (network, port, name, !is_denied)
-        });
-        named.collect()
+    pub fn networks(&self) -> Vec<NetworkChain> {
+        if self.form == ListenerForm::BuiltInProxy {
+            return Vec::new();
+        }
+
+        // Read backwards, this set begins with the longest prefix, and has deny rules before allow rules.
+        let mut sorted = BTreeSet::new();
+        for Rule { pattern, port, is_allowed, .. } in &self.outside.list {
+            let network = match pattern {
+                Pattern::Network(network) => Some(*network),
+                Pattern::Host(_) | Pattern::Suffix(_) if *is_allowed => continue,
+                Pattern::Host(_) | Pattern::Suffix(_) => None,
+            };
+            let prefix_length = network.map(|network| network.bits());
+            sorted.insert((prefix_length, !is_allowed, network, *port));
+        }
+
+        let mut chains = Vec::new();
+        for (_, is_denied, network, port) in sorted.into_iter().rev() {
+            let name = match network {
+                Some(network) if !is_denied => format!("outside?network={network}&port={port}"),
+                Some(_) | None => "outside?denied".to_owned(),
+            };
+            chains.push(NetworkChain { network, port, name, is_allowed: !is_denied });
+        }
+        chains
     }
 
-    /// Gives each rule that leads to a terminating gateway the name of its cluster, or makes the rule a deny.
-    fn add_gateways(
-        &mut self,
+    /// Prepares an upstream with this name for one subset of a destination.
+    fn prepare_subset(
+        &self,
         plan: &mut Plan,
-        mesh: &Mesh,
-        view: &StateView<'_>,
-        (sidecar, listeners): (&Service, &Listeners),
-    ) {
+        context: SidecarContext<'_>,
+        about: &str,
+        service: &ServiceName,
+        subset: String,
+        name: String,
+    ) -> Result<(Outbound, Vec<Part>), String> {
+        let SidecarContext { mesh, view, sidecar, listeners, .. } = context;
+        let datacenter = mesh.scope().datacenter.clone();
+        let target = Target { service: service.clone(), subset, datacenter, ..Target::default() };
+        let chain = mesh.chain(view, service).value.to(target, Vec::new());
+
+        let upstream = effective::unregistered_upstream(view, sidecar, service, "");
+        let called = NamedChain { upstream: &upstream, name, chain: &chain };
+        outbound::prepare_chain(plan, mesh, view, about, listeners, called, self.bind.clone())
+    }
+
+    /// In each rule that leads to a terminating gateway, replaces the name of the service by that of its cluster. If
+    /// the proxy cannot call the gateway, the rule becomes a deny rule.
+    fn add_gateways(&mut self, plan: &mut Plan, context: SidecarContext<'_>) {
         let services: BTreeSet<_> = self.outside.list.iter().filter_map(|rule| rule.via.clone()).collect();
         for name in services {
             let service = ServiceName::from(&name);
-            let datacenter = mesh.scope().datacenter.clone();
             let about = format!("calls of {} to the wildcards and networks of {service}", plan.proxy.id);
-            let subset = destinations::RANGES.to_owned();
-            let target = Target { service: service.clone(), subset, datacenter, ..Target::default() };
-            let chain = mesh.chain(view, &service).value.to(target, Vec::new());
-            let upstream = effective::unregistered_upstream(view, sidecar, &service, "");
-            let called = (&upstream, format!("{service}?ranges"), &chain);
-            let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, called, self.bind.clone());
-            let cluster = prepared.and_then(|(outbound, parts)| {
-                let (Some(cluster), Some(trust)) = (outbound.cluster, &mesh.trust(view).value) else {
-                    return Err("they need the protocol tcp".to_owned());
-                };
-                if !outbound.connection_filters.is_empty() {
-                    return Err("the sidecar cannot apply its outbound extensions to them".to_owned());
+            let cluster = self.add_ranges_cluster(plan, context, &about, &service);
+            let cluster = plan.ok_or_refuse(&about, cluster);
+            let via = if self.form == ListenerForm::BuiltInProxy { cluster } else { None };
+
+            for rule in &mut Arc::make_mut(&mut self.outside).list {
+                if rule.via.as_ref() == Some(&name) {
+                    rule.is_allowed = via.is_some();
+                    rule.via.clone_from(&via);
                 }
-                if self.form.is_surely_envoy() {
-                    return Err("Envoy cannot tell the gateway the host".to_owned());
-                }
-                plan.parts.extend(parts);
-                Ok(cluster.name(&trust.domain))
-            });
-            let cluster = cluster.map_err(|why| plan.notice(about, format!("{why}; the calls are refused"))).ok();
-            let cluster = cluster.filter(|_| self.form == ListenerForm::BuiltInProxy);
-            for rule in Arc::make_mut(&mut self.outside).list.iter_mut().filter(|it| it.via.as_ref() == Some(&name)) {
-                (rule.is_allowed, rule.via) = (cluster.is_some(), cluster.clone());
             }
         }
     }
 
+    /// Adds the cluster that carries the calls for a service's wildcards and networks to its terminating gateway.
+    /// Returns the cluster's name, or the reason why the proxy cannot make these calls.
+    fn add_ranges_cluster(
+        &self,
+        plan: &mut Plan,
+        context: SidecarContext<'_>,
+        about: &str,
+        service: &ServiceName,
+    ) -> Result<String, String> {
+        let subset = destinations::RANGES.to_owned();
+        let name = format!("{service}?ranges");
+        let (outbound, parts) = self.prepare_subset(plan, context, about, service, subset, name)?;
+
+        // Only a TCP upstream has a single cluster.
+        let trust = context.mesh.trust(context.view);
+        let Some((cluster, trust)) = outbound.cluster.zip(trust.value.as_ref()) else {
+            return Err("they need the protocol tcp".to_owned());
+        };
+        if !outbound.connection_filters.is_empty() {
+            return Err("the sidecar cannot apply its outbound extensions to them".to_owned());
+        }
+        if self.form.is_surely_envoy() {
+            return Err("Envoy cannot tell the gateway the host".to_owned());
+        }
+
+        plan.parts.extend(parts);
+        Ok(cluster.name(&trust.domain))
+    }
+
     /// Adds the chains of [`Self::networks`], and says which rules cannot work.
     fn add_outside(&mut self, plan: &mut Plan) {
-        for (.., name, is_allowed) in self.networks() {
+        for NetworkChain { name, is_allowed, .. } in self.networks() {
             self.chains.insert(name, TransparentChain::Outside { is_allowed });
         }
+
         let rules = &self.outside;
-        let mut told = BTreeSet::new();
+        let mut reported_ports = BTreeSet::new();
         for Rule { pattern, port, is_allowed, .. } in &rules.list {
             let is_restricted = rules.denies_others || rules.denies_name(*port);
             let reason = if *is_allowed && self.hosts.get(port).is_some_and(|hosts| hosts.http.is_some()) {
@@ -269,7 +355,7 @@ impl TransparentListener {
             } else {
                 continue;
             };
-            if told.insert(port) {
+            if reported_ports.insert(port) {
                 plan.notice(format!("calls of {} to {pattern} at the port {port}", plan.proxy.id), reason.to_owned());
             }
         }

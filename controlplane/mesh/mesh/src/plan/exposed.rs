@@ -76,7 +76,8 @@ pub(super) fn add(
     plan: &mut Plan,
     mesh: &Mesh,
     view: &StateView<'_>,
-    (sidecar, proxy): (&Service, &Proxy),
+    sidecar: &Service,
+    proxy: &Proxy,
     form: ListenerForm,
 ) {
     // The listeners have the IP address of the public listener.
@@ -93,11 +94,12 @@ pub(super) fn add(
         Some(Bind::Pipe { .. }) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         None => return,
     };
+
     let mut paths: Vec<_> = proxy.expose.paths.iter().map(|path| (path.clone(), None)).collect();
     if proxy.expose.checks {
         paths.extend(of_checks(plan, mesh, view, sidecar));
     }
-    add_paths(plan, view, paths, proxy, (ip, form));
+    add_paths(plan, view, paths, proxy, ip, form);
 }
 
 /// Adds the listeners of the paths in a gateway's own registration, such as that of its metrics. Envoy has
@@ -108,24 +110,30 @@ pub(super) fn add_to_gateway(plan: &mut Plan, view: &StateView<'_>, gateway: &Ga
         plan.notice(&gateway.about, "Expose.Paths has no effect if Envoy runs the gateway");
     } else if let Some(address) = gateway.addresses.first() {
         let paths = proxy.expose.paths.iter().map(|path| (path.clone(), None)).collect();
-        add_paths(plan, view, paths, proxy, (address.ip, gateway.form));
+        add_paths(plan, view, paths, proxy, address.ip, gateway.form);
     }
 }
 
+/// Adds one listener for each port of the exposed paths. Each path comes with the addresses that may call it; `None`
+/// means all. An invalid path is left out with a notice.
 fn add_paths(
     plan: &mut Plan,
     view: &StateView<'_>,
     paths: Vec<(ExposePath, Option<BTreeSet<IpAddr>>)>,
     proxy: &Proxy,
-    (ip, form): (IpAddr, ListenerForm),
+    ip: IpAddr,
+    form: ListenerForm,
 ) {
     let mut ports = BTreeMap::<u16, ExposedPort>::new();
     let source = if plan.registration.kind.is_gateway() { Source::Localhost } else { Source::of_exposed(view, proxy) };
+
     for (path, sources) in paths {
         let added = exposed(&path, proxy).and_then(|first| {
             let bind = Bind::Tcp { ip, port: path.listener_port };
             let default_timeout = DefaultTimeout::of(view);
             plan.check_bind(&bind)?;
+
+            // Paths with the same port share a listener.
             let port = ExposedPort { bind, first, others: Vec::new(), form, default_timeout, sources, source };
             match ports.entry(path.listener_port) {
                 Entry::Occupied(mut known) => known.get_mut().merge(port)?,
@@ -137,6 +145,7 @@ fn add_paths(
             plan.notice(format!("exposed path {}", path.path), format!("{reason}; the path is not exposed"));
         }
     }
+
     plan.parts.extend(ports.into_values().map(|port| Part::Exposed(Arc::new(port))));
 }
 
@@ -151,7 +160,8 @@ fn of_checks(
     let addresses = node.iter().map(|node| &node.value.address).chain([&sidecar.address]);
     let sources: BTreeSet<IpAddr> = addresses.filter_map(|address| address.parse().ok()).collect();
     let mut paths = Vec::new();
-    for exposed in mesh.exposed_checks(view, &plan.proxy.node).value.iter().filter(|it| it.sidecar == sidecar.id) {
+    for exposed in mesh.exposed_checks(view, &plan.proxy.node).value.iter().filter(|check| check.sidecar == sidecar.id)
+    {
         match exposed.path.clone() {
             Ok(path) => paths.push((path, Some(sources.clone()))),
             Err(why) => plan.notice(format!("check {}", exposed.check), format!("{why}; the check is not exposed")),

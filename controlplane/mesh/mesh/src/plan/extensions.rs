@@ -90,9 +90,12 @@ pub(super) fn replaced(part: Part, replacement: Option<&str>) -> Part {
     }
 }
 
-/// The part with the patches that apply to it.
+/// Attaches to a part the user's patches that apply to it: those for one of its resource types, for its direction, and
+/// for its upstream service. Returns the part unchanged if there are none.
 pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
     use PatchedResource::{Cluster, Listener, Route};
+
+    // Find the resource types of the part, and the service that it calls. Inbound parts call none.
     let of_upstream = |name: &str| name.split('?').next().map(str::to_owned);
     let (resources, service): (&[_], Option<String>) = match part.inner() {
         Part::Inbound(_) => (&[Listener, Route], None),
@@ -123,24 +126,28 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         | Part::Proxyless(_)
         | Part::Endpoints(_) => return part,
     };
-    // The routes of a virtual port are those of its backends.
-    let has_backend = |name: &String| {
-        let Part::Routes(table) = part.inner() else { return false };
-        table.routing.targets.keys().any(|target| target.selection.is_some() && target.service.as_str() == name)
+
+    let is_selected = |patch: &PropertyPatch| match &service {
+        Some(service) => patch.is_outbound && selects_upstream(patch, &part, service),
+        None => !patch.is_outbound,
     };
-    let applies = |patch: &&PropertyPatch| {
-        let is_for = |service: &String| {
-            patch.services.is_empty() || patch.services.iter().any(|name| name == service || has_backend(name))
-        };
-        resources.contains(&patch.resource)
-            && patch.is_outbound == service.is_some()
-            && service.as_ref().is_none_or(is_for)
-    };
-    let patches: Vec<_> = patches.iter().filter(applies).cloned().collect();
+    let patches: Vec<_> =
+        patches.iter().filter(|patch| resources.contains(&patch.resource) && is_selected(patch)).cloned().collect();
     if patches.is_empty() {
         return part;
     }
+
     let replacement = if let Part::Patched(known) = &part { known.replacement.clone() } else { None };
     let part = part.inner().clone();
     Part::Patched(Arc::new(PatchedPart { part, replacement, patches }))
+}
+
+/// Whether a patch is meant for the upstream `service`, to which `part` belongs.
+fn selects_upstream(patch: &PropertyPatch, part: &Part, service: &str) -> bool {
+    // The routes of a virtual port are those of its backends.
+    let has_backend = |name: &str| {
+        let Part::Routes(table) = part.inner() else { return false };
+        table.routing.targets.keys().any(|target| target.selection.is_some() && target.service.as_str() == name)
+    };
+    patch.services.is_empty() || patch.services.iter().any(|name| name == service || has_backend(name))
 }

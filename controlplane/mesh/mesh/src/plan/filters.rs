@@ -7,10 +7,12 @@ use std::sync::Arc;
 use serde_json::Value;
 use weft_model::ServiceName;
 use weft_model::catalog::{Proxy, Service, ServiceKind};
-use weft_model::config_entry::{self, EnvoyExtension, ExternalProcessor, PropertyPatch, Protocol, ServiceDefaults};
+use weft_model::config_entry::{
+    self, EnvoyExtension, ExtAuthzConfig, ExternalProcessor, PropertyPatch, Protocol, ServiceDefaults,
+};
 use weft_state::StateView;
 
-use super::outbound::{self, OwnProtocol};
+use super::callout::{self, CalloutProtocol, CalloutRequest};
 use super::{
     AuthorizationService, Extension, ExtensionFilterRef, ExtensionSettings, HeaderProcessor, ListenerForm, OtlpLog,
     Part, Plan, RateLimits, SharedLimit, telemetry,
@@ -97,15 +99,16 @@ pub(super) fn of_sidecar(
     plan: &mut Plan,
     mesh: &Mesh,
     view: &StateView<'_>,
-    (sidecar, proxy): (&Service, &Proxy),
+    sidecar: &Service,
+    proxy: &Proxy,
     form: ListenerForm,
 ) -> Extensions {
     let service = plan.service.clone();
-    let found = Extensions::default();
-    let mut planner = Planner { plan, mesh, view, proxy: sidecar, form, service, suffix: String::new(), found };
+    let extensions = Extensions::default();
+    let mut planner = Planner { plan, mesh, view, proxy: sidecar, form, service, suffix: String::new(), extensions };
     planner.add_defaults();
     planner.add_items(&proxy.envoy_extensions);
-    planner.found
+    planner.extensions
 }
 
 /// The filters for all calls through a gateway: those of its registration and of the `service-defaults` with its name.
@@ -118,9 +121,11 @@ pub(super) fn of_gateway(
     form: ListenerForm,
 ) -> Filters {
     let service = plan.service.clone();
-    let found = Extensions::default();
-    let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix: String::new(), found };
+    let extensions = Extensions::default();
+    let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix: String::new(), extensions };
     let defaults = planner.add_defaults();
+
+    // Collect the extensions from the most general source to the most specific one, without duplicates.
     let registered = gateway.proxy.as_deref().cloned().unwrap_or_default();
     let mut items = view.proxy_defaults().map(|defaults| defaults.envoy_extensions).unwrap_or_default();
     items.retain(|item| gateway.kind == ServiceKind::ApiGateway && restrictions::names_api_gateways(item));
@@ -130,9 +135,11 @@ pub(super) fn of_gateway(
         }
     }
     planner.add_items(&items);
-    let own = Opaque::new("", [&registered.config]).small("max_inbound_connections", &mut Vec::new());
-    let limit = Some(own.unwrap_or(defaults.max_inbound_connections)).filter(|limit| *limit > 0);
-    let mut filters = planner.found.inbound;
+
+    // The connection limit comes first. That of the registration overrides that of the config entry.
+    let registered_limit = Opaque::new("", [&registered.config]).small("max_inbound_connections", &mut Vec::new());
+    let limit = Some(registered_limit.unwrap_or(defaults.max_inbound_connections)).filter(|limit| *limit > 0);
+    let mut filters = planner.extensions.inbound;
     filters.connections.splice(..0, limit.map(ConnectionFilter::Limit));
     filters
 }
@@ -143,16 +150,18 @@ pub(super) fn of_linked(
     plan: &mut Plan,
     mesh: &Mesh,
     view: &StateView<'_>,
-    (gateway, own): (&Service, &Filters),
+    gateway: &Service,
+    own: &Filters,
     service: &ServiceName,
     form: ListenerForm,
 ) -> Filters {
-    let (service, suffix) = (service.clone(), format!("~{service}"));
-    let found = Extensions { inbound: own.clone(), ..Extensions::default() };
-    let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix, found };
+    let suffix = format!("~{service}");
+    let service = service.clone();
+    let extensions = Extensions { inbound: own.clone(), ..Extensions::default() };
+    let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix, extensions };
     let items = planner.add_defaults().envoy_extensions;
     planner.add_items(&items);
-    planner.found.inbound
+    planner.extensions.inbound
 }
 
 /// The filters of one service while they are added to the plan of a proxy.
@@ -166,7 +175,7 @@ struct Planner<'a> {
     service: ServiceName,
     /// The end of the filters' names, which tells the linked services of a terminating gateway apart.
     suffix: String,
-    found: Extensions,
+    extensions: Extensions,
 }
 
 impl Planner<'_> {
@@ -177,25 +186,29 @@ impl Planner<'_> {
     /// Adds `RateLimits` and `ExtAuthz` of the service's `service-defaults`, and returns the entry.
     fn add_defaults(&mut self) -> ServiceDefaults {
         let defaults = self.view.service_defaults(self.service.as_str()).unwrap_or_default();
+
+        // TCP listeners limit new connections. A gateway also needs an HTTP filter, which a sidecar has anyway.
         if let Some(limits) = &defaults.rate_limits {
             match restrictions::connection_rate(limits) {
                 Ok(rate) => {
                     let filter = rate.map(|(per_second, burst)| ConnectionFilter::Rate { per_second, burst });
-                    self.found.inbound.connections.extend(filter);
+                    self.extensions.inbound.connections.extend(filter);
                 }
-                Err(reason) => self.found.inbound.refuse_tcp(reason),
+                Err(reason) => self.extensions.inbound.refuse_tcp(reason),
             }
             if !self.is_sidecar() {
                 let limits = RateLimits::of(self.view, limits, self.form);
                 self.add_http(false, "rate-limits", ExtensionSettings::RateLimits(limits), true);
             }
         }
+
         if let Some(settings) = &defaults.ext_authz {
             let about = format!("ExtAuthz of {}", self.service);
             let service =
-                AuthorizationService::of_defaults(self.plan, self.mesh, self.view, (self.proxy, &about), settings);
-            self.add_authorizer(false, ("ExtAuthz", "ext-authz"), service);
+                AuthorizationService::of_defaults(self.plan, self.mesh, self.view, self.proxy, &about, settings);
+            self.add_authorizer(false, "ExtAuthz", "ext-authz", service);
         }
+
         if !self.is_sidecar() && defaults.rate_limits.as_ref().is_some_and(|limits| limits.shared.is_some()) {
             let limit = SharedLimit::of(self.view, &self.service);
             self.add_http(false, "shared-limit", ExtensionSettings::SharedLimit(limit), true);
@@ -211,6 +224,7 @@ impl Planner<'_> {
             if is_outbound && !self.suffix.is_empty() {
                 continue;
             }
+
             let added = match EnvoyExtension::read(item) {
                 _ if self.is_sidecar() && restrictions::names_api_gateways(item) => Ok(()),
                 Ok(extension) if extension.is_for_other_versions => Ok(()),
@@ -225,44 +239,37 @@ impl Planner<'_> {
         }
     }
 
-    /// Adds an extension, or says why this proxy cannot run it.
+    /// Adds the extension at `position` in `EnvoyExtensions`, or says why this proxy cannot run it. `item` is its JSON.
     fn add_item(&mut self, position: usize, item: &Value, extension: EnvoyExtension) -> Result<(), String> {
         let tcp_fault = restrictions::needs_http(&extension);
         let EnvoyExtension { name, is_required, is_outbound, settings, .. } = extension;
         let filter = format!("{}-{position}", name.trim_start_matches("builtin/"));
         let about = format!("{name} of {}", self.service);
+
+        // Lua, Wasm and external processors become HTTP filters below. All other kinds are complete after this match.
         let settings = match settings.ok_or_else(|| format!("{name} is not supported"))? {
-            config_entry::ExtensionSettings::Override(patches)
-                if !self.suffix.is_empty() && patches.iter().all(|patch| patch.is_outbound) =>
-            {
-                return Ok(());
-            }
-            config_entry::ExtensionSettings::Override(_) if !self.is_sidecar() => {
-                self.plan.of_entries.push(Notice::no_effect(about, "this extension on a gateway"));
-                return Err(format!("gateways do not support {name}"));
-            }
-            config_entry::ExtensionSettings::Override(mut patches) => {
-                self.found.patches.append(&mut patches);
-                return Ok(());
+            config_entry::ExtensionSettings::Override(patches) => return self.add_patches(&name, about, patches),
+            config_entry::ExtensionSettings::ExtAuthz(config) if !is_outbound && self.asks_itself(&config) => {
+                // An authorization service of the whole mesh cannot ask itself. Its intentions protect it.
+                let is_mesh_wide =
+                    self.view.proxy_defaults().is_some_and(|defaults| defaults.envoy_extensions.contains(item));
+                return if is_mesh_wide { Ok(()) } else { Err(format!("{name} names the service itself")) };
             }
             config_entry::ExtensionSettings::ExtAuthz(config) => {
-                if !is_outbound && config.target().is_some_and(|target| self.service == target.service.name.as_str()) {
-                    // An authorization service of the whole mesh cannot ask itself. Its intentions protect it.
-                    let is_general = self.view.proxy_defaults().is_some_and(|all| all.envoy_extensions.contains(item));
-                    return if is_general { Ok(()) } else { Err(format!("{name} names the service itself")) };
-                }
-                let place = (self.proxy, about.as_str());
-                let settings = (*config, is_required);
-                let service = AuthorizationService::of_extension(self.plan, self.mesh, self.view, place, settings);
-                if let Some(argument) = service.needs_envoy().filter(|_| self.form == ListenerForm::BuiltInProxy) {
+                let Self { mesh, view, proxy, .. } = *self;
+                let service =
+                    AuthorizationService::of_extension(self.plan, mesh, view, proxy, &about, *config, is_required);
+                if self.form == ListenerForm::BuiltInProxy
+                    && let Some(argument) = service.needs_envoy()
+                {
                     return Err(format!("the built-in proxy does not support {argument} of {name}: use Envoy"));
                 }
-                self.add_authorizer(is_outbound, (&name, &filter), service);
+                self.add_authorizer(is_outbound, &name, &filter, service);
                 return Ok(());
             }
             config_entry::ExtensionSettings::AccessLog(log) => {
                 let direction = if is_outbound { "outbound" } else { "inbound" };
-                let log = telemetry::add_log(self.plan, self.mesh, self.view, self.proxy, (*log, direction));
+                let log = telemetry::add_log(self.plan, self.mesh, self.view, self.proxy, *log, direction);
                 // A log decides about no call, so its absence closes no listener.
                 self.filters(is_outbound).logs.extend(log);
                 return Ok(());
@@ -276,6 +283,8 @@ impl Planner<'_> {
             config_entry::ExtensionSettings::ExtProc(processor) => self.processor(&about, &processor),
         };
         self.add_http(is_outbound, &filter, settings, is_required);
+
+        // Listeners that cannot run a required filter are closed.
         if let Some(reason) = tcp_fault {
             self.filters(is_outbound).refuse_tcp(reason);
         }
@@ -286,11 +295,32 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Whether an authorization service is the very service that it should protect.
+    fn asks_itself(&self, config: &ExtAuthzConfig) -> bool {
+        config.target().is_some_and(|target| self.service == target.service.name.as_str())
+    }
+
+    /// Adds the patches of `builtin/property-override`, which only sidecars support.
+    fn add_patches(&mut self, name: &str, about: String, patches: Vec<PropertyPatch>) -> Result<(), String> {
+        // A linked service makes no calls through its gateway.
+        let is_linked_service = !self.suffix.is_empty();
+        if is_linked_service && patches.iter().all(|patch| patch.is_outbound) {
+            return Ok(());
+        }
+        if !self.is_sidecar() {
+            self.plan.of_entries.push(Notice::no_effect(about, "this extension on a gateway"));
+            return Err(format!("gateways do not support {name}"));
+        }
+
+        self.extensions.patches.extend(patches);
+        Ok(())
+    }
+
     fn processor(&mut self, about: &str, processor: &ExternalProcessor) -> ExtensionSettings {
         let effect = if processor.fails_open { "forwarded without it" } else { "answered with an error" };
         let service = processor.service.as_str();
-        let called = (self.proxy, service, OwnProtocol::Any);
-        let call = outbound::call_or_failure(self.plan, self.mesh, self.view, (about, effect), called);
+        let request = CalloutRequest { proxy: self.proxy, service, protocol: CalloutProtocol::Any, about, effect };
+        let call = callout::add(self.plan, self.mesh, self.view, &request);
         if call.is_planned && !call.is_grpc {
             self.plan.notice(about, format!("{service} must have the protocol grpc; all requests are {effect}"));
         }
@@ -303,15 +333,15 @@ impl Planner<'_> {
     }
 
     /// Adds an authorization service. `setting` is its name for users, and `name` that of its filter.
-    fn add_authorizer(&mut self, is_outbound: bool, (setting, name): (&str, &str), service: AuthorizationService) {
+    fn add_authorizer(&mut self, is_outbound: bool, setting: &str, name: &str, service: AuthorizationService) {
         if service.is_grpc {
             self.filters(is_outbound).connections.push(ConnectionFilter::Authorizer(service.clone().into()));
         } else {
             self.filters(is_outbound).refuse_tcp(restrictions::needs_grpc(setting));
         }
-        let is_first = self.found.authorizer.is_none() && self.found.inbound.http.is_empty();
+        let is_first = self.extensions.authorizer.is_none() && self.extensions.inbound.http.is_empty();
         if self.is_sidecar() && !is_outbound && is_first {
-            self.found.authorizer = Some(service);
+            self.extensions.authorizer = Some(service);
         } else {
             self.add_http(is_outbound, name, ExtensionSettings::Authorizer(service.into()), true);
         }
@@ -319,7 +349,7 @@ impl Planner<'_> {
 
     /// Adds a WebAssembly module to TCP listeners. A required one also gets the connections of HTTP listeners.
     fn add_tcp(&mut self, is_outbound: bool, name: &str, settings: ExtensionSettings, is_required: bool) {
-        const OWN: &str = "the built-in proxy does not support builtin/wasm: use Envoy";
+        const UNSUPPORTED: &str = "the built-in proxy does not support builtin/wasm: use Envoy";
         if self.form != ListenerForm::BuiltInProxy {
             let name = format!("tcp-{name}{}", self.suffix);
             let kind = settings.kind();
@@ -327,9 +357,9 @@ impl Planner<'_> {
             self.filters(is_outbound).connections.push(filter);
             self.plan.parts.insert(Part::Extension(Arc::new(Extension { name, settings })));
         } else if is_required {
-            self.filters(is_outbound).refuse(OWN.to_owned());
+            self.filters(is_outbound).refuse(UNSUPPORTED.to_owned());
         } else {
-            self.plan.of_entries.push(Notice::new(format!("EnvoyExtensions of {}", self.service), OWN));
+            self.plan.of_entries.push(Notice::new(format!("EnvoyExtensions of {}", self.service), UNSUPPORTED));
         }
     }
 
@@ -342,6 +372,6 @@ impl Planner<'_> {
 
     /// The filters of one direction. A gateway has one listener for both.
     fn filters(&mut self, is_outbound: bool) -> &mut Filters {
-        if is_outbound && self.is_sidecar() { &mut self.found.outbound } else { &mut self.found.inbound }
+        if is_outbound && self.is_sidecar() { &mut self.extensions.outbound } else { &mut self.extensions.inbound }
     }
 }

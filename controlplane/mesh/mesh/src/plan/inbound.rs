@@ -127,82 +127,102 @@ fn add_listener(
         port => format!("public listener of port {port} of {}", service.id),
     };
     let config = Opaque::new(&about, [&proxy.config]);
-    let mut notices = Vec::new();
-    let application = || view.own_service(&plan.proxy.node, &proxy.destination_service_id);
-    let listens = bind(service, &config, &mut notices).and_then(|default| match port {
-        "" => Ok((default, local(proxy)?)),
-        port => Ok((default.at(service.port_named(port))?, local_port(proxy, application(), port)?)),
-    });
-    let keeps_case = keeps_header_case(view, &plan.service);
-    let defaults = view.service_defaults(plan.service.as_str()).unwrap_or_default();
-    let default = service.ports.iter().find(|port| port.default).map_or("", |port| &port.name);
-    let own_protocol = defaults.port_protocol(if port.is_empty() { default } else { port }).map(Protocol::parse);
-    let parts = listens.map(|(bind, local)| {
-        let (inbound, app) = parts((plan.service.clone(), keeps_case), bind, local, &config, &mut notices);
-        let protocol = own_protocol.unwrap_or(inbound.protocol);
-        let port = cluster_port(service, port, default);
-        (Inbound { port: port.to_owned(), protocol, ..inbound }, LocalApp { port: port.to_owned(), protocol, ..app })
-    });
     let filters = &listeners.extensions.inbound;
-    let parts = parts.and_then(|(inbound, app)| {
+
+    let mut notices = Vec::new();
+    let parts = read_port(plan, view, service, proxy, port, &config, &mut notices).and_then(|(inbound, app)| {
         limits::SIDECAR.check(&proxy.config, inbound.protocol)?;
-        filters.check(inbound.protocol).map(|()| (inbound, app))
+        filters.check(inbound.protocol)?;
+        Ok((inbound, app))
     });
+    // All ports have the same settings, so only the default port reports them.
     if port.is_empty() {
-        // The other listeners have the same settings.
         plan.notices.append(&mut notices);
     }
-    match parts {
-        Ok((inbound, app)) => {
-            let inbound = with_filters(
-                plan,
-                view,
-                (&about, &listeners.extensions),
-                Inbound {
-                    form: listeners.form,
-                    extensions: filters.http.clone(),
-                    connection_filters: filters.of_connections(inbound.protocol),
-                    logs: filters.logs.clone(),
-                    tracing: listeners.tracing.clone(),
-                    cut: last_cut(view, &inbound.service, listeners.form),
-                    ..with_defaults(inbound, Defaults::of(view))
-                },
-            );
-            // The user's JSON replaces only the listener and the cluster of the default port, not those of named ports.
-            let mut custom = |key| if port.is_empty() { config.text(key, &mut plan.notices) } else { None };
-            let listener = custom("envoy_public_listener_json");
-            let cluster = custom("envoy_local_cluster_json");
-            // The name of a filter chain of the user would not change with a revocation.
-            let is_own = listener.is_none() && listeners.extensions.patches.is_empty();
-            let app = app.of_sidecar(view, (service, proxy), (inbound.form, listener.is_none()));
-            let inbound = Inbound {
-                has_separate_callers: is_own && inbound.form.separates_callers(inbound.protocol),
-                passes_caller: app.source == Source::Caller && !app.is_for_built_in_proxy,
-                ..inbound
-            };
-            plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), listener));
-            plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), cluster));
-        }
+    let (inbound, app) = match parts {
+        Ok(parts) => parts,
         Err(reason) => {
             plan.notice(&about, format!("{reason}; the proxy accepts no connections"));
             plan.closed = plan.notices.last().cloned();
+            return;
         }
-    }
+    };
+
+    let inbound = Inbound {
+        form: listeners.form,
+        extensions: filters.http.clone(),
+        connection_filters: filters.of_connections(inbound.protocol),
+        logs: filters.logs.clone(),
+        tracing: listeners.tracing.clone(),
+        cut: last_cut(view, &inbound.service, listeners.form),
+        ..with_defaults(inbound, Defaults::of(view))
+    };
+    let mut inbound = with_filters(plan, view, &about, &listeners.extensions, inbound);
+
+    // The user's JSON replaces only the listener and the cluster of the default port, not those of named ports.
+    let mut custom = |key| if port.is_empty() { config.text(key, &mut plan.notices) } else { None };
+    let custom_listener = custom("envoy_public_listener_json");
+    let custom_cluster = custom("envoy_local_cluster_json");
+
+    let app = app.of_sidecar(view, service, proxy, inbound.form, custom_listener.is_none());
+    inbound.passes_caller = app.source == Source::Caller && !app.is_for_built_in_proxy;
+    // The name of a user-defined filter chain would not change with a revocation.
+    let is_unmodified = custom_listener.is_none() && listeners.extensions.patches.is_empty();
+    inbound.has_separate_callers = is_unmodified && inbound.form.separates_callers(inbound.protocol);
+
+    plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), custom_listener));
+    plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), custom_cluster));
+}
+
+/// Reads the addresses, the protocol and the limits of one port of a sidecar. Returns its public listener without
+/// filters, and the application behind it. An empty `port` is the default port.
+fn read_port(
+    plan: &Plan,
+    view: &StateView<'_>,
+    service: &Service,
+    proxy: &Proxy,
+    port: &str,
+    config: &Opaque<'_>,
+    notices: &mut Vec<Notice>,
+) -> Result<(Inbound, LocalApp), String> {
+    let keeps_case = keeps_header_case(view, &plan.service);
+    let defaults = view.service_defaults(plan.service.as_str()).unwrap_or_default();
+
+    let mut bind = bind(service, config, notices)?;
+    let local = if port.is_empty() {
+        local(proxy)?
+    } else {
+        bind = bind.at(service.port_named(port))?;
+        let application = view.own_service(&plan.proxy.node, &proxy.destination_service_id);
+        local_port(proxy, application, port)?
+    };
+    let (inbound, app) = parts(plan.service.clone(), keeps_case, bind, local, config, notices);
+
+    // The protocol of the port overrides that of the service.
+    let default_port = service.ports.iter().find(|port| port.default).map_or("", |port| &port.name);
+    let port_protocol = defaults.port_protocol(if port.is_empty() { default_port } else { port });
+    let protocol = port_protocol.map_or(inbound.protocol, Protocol::parse);
+
+    let port = cluster_port(service, port, default_port);
+    Ok((Inbound { port: port.to_owned(), protocol, ..inbound }, LocalApp { port: port.to_owned(), protocol, ..app }))
 }
 
 /// The name of the cluster through which a sidecar reaches a port of its application; the empty name is the default port.
 #[must_use]
 pub fn application_cluster(sidecar: &Service, port: &str) -> String {
     let default = sidecar.ports.iter().find(|port| port.default).map_or("", |port| &port.name);
-    let named = sidecar.ports.iter().find(|own| !own.default && own.name.eq_ignore_ascii_case(port));
+    let named = sidecar.ports.iter().find(|named| !named.default && named.name.eq_ignore_ascii_case(port));
     names::local_app(cluster_port(sidecar, named.map_or("", |port| &port.name), default))
 }
 
 /// The name of a port in the name of its cluster. With stable ports, the first port has none instead of the default one:
 /// otherwise a new default would send calls to the wrong port until the listeners have followed the clusters.
 fn cluster_port<'a>(service: &Service, port: &'a str, default: &'a str) -> &'a str {
+    if !service.meta.contains_key(STABLE_PORTS_META) {
+        return port;
+    }
     let name = if port.is_empty() { default } else { port };
-    match service.ports.first().filter(|_| service.meta.contains_key(STABLE_PORTS_META)) {
+    match service.ports.first() {
         None => port,
         Some(first) if first.name == name => "",
         Some(_) => name,
@@ -220,7 +240,7 @@ pub(super) fn of_linked(
 ) -> Result<(Inbound, Option<u32>), String> {
     let proxy = effective::proxy(view, &Service { name: service.clone(), ..Service::default() });
     let config = Opaque::new(about, [&proxy.config]);
-    let inbound = listener((service.clone(), keeps_header_case(view, service)), bind, &config, notices);
+    let inbound = listener(service.clone(), keeps_header_case(view, service), bind, &config, notices);
     limits::LINKED.check(&proxy.config, inbound.protocol)?;
     let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
     let max_age_ms = Some(millis(defaults.max_connection_age)).filter(|ms| *ms > 0);
@@ -238,11 +258,13 @@ fn with_defaults(mut inbound: Inbound, defaults: Defaults) -> Inbound {
     inbound
 }
 
-/// Adds the settings of the filters to the plan, and returns the listener with these filters.
+/// Adds the settings of the HTTP filters (rate limits, JWTs, authorization service) to the plan, and returns the
+/// listener with these filters. Also decides whether the listener accepts plain text.
 fn with_filters(
     plan: &mut Plan,
     view: &StateView<'_>,
-    (about, extensions): (&str, &Extensions),
+    about: &str,
+    extensions: &Extensions,
     inbound: Inbound,
 ) -> Inbound {
     let mut notices = Vec::new();
@@ -251,21 +273,28 @@ fn with_filters(
     let tokens = Tokens::of(view, &plan.service, &mut notices);
     plan.of_entries.append(&mut notices);
     let defaults = view.service_defaults(plan.service.as_str()).unwrap_or_default();
+
+    // A TCP listener has none of these filters.
     if !inbound.protocol.is_http() {
         let for_http = [
             ("MaxConnectionAge", !defaults.max_connection_age.is_zero()),
-            ("EnvoyExtensions", inbound.extensions.iter().any(|it| !it.is_required) || !inbound.logs.is_empty()),
+            (
+                "EnvoyExtensions",
+                inbound.extensions.iter().any(|filter| !filter.is_required) || !inbound.logs.is_empty(),
+            ),
         ];
         for (field, _) in for_http.into_iter().filter(|(_, is_set)| *is_set) {
             plan.notice(about, format!("{field} has no effect: it needs an HTTP protocol"));
         }
+
         // Services and routes change the protocol of a pod. Without these settings, Envoy would answer the last requests
         // of its draining HTTP connections with status 500.
         if inbound.form.is_uniform() && plan.registration.meta.contains_key(REDIRECTED_PORTS_META) {
-            with_filters(plan, view, (about, extensions), Inbound { protocol: Protocol::Http, ..inbound.clone() });
+            with_filters(plan, view, about, extensions, Inbound { protocol: Protocol::Http, ..inbound.clone() });
         }
         return Inbound { is_permissive, extensions: Vec::new(), ..inbound };
     }
+
     // Filters with separate settings may be in the listener before they have anything to do.
     let has_all_filters = inbound.form.is_uniform();
     let has_rate_limits = has_all_filters || defaults.rate_limits.is_some();
@@ -276,14 +305,17 @@ fn with_filters(
         let limits = defaults.rate_limits.map(|limits| RateLimits::of(view, &limits, inbound.form)).unwrap_or_default();
         plan.parts.insert(Part::RateLimits(Arc::new(limits)));
     }
+
     let has_tokens = has_all_filters || !tokens.0.is_empty();
     if has_tokens {
         plan.parts.insert(Part::Tokens(Arc::new(tokens.for_form(inbound.form))));
     }
+
     let has_authorizer = has_all_filters || extensions.authorizer.is_some();
     if has_authorizer {
         plan.parts.insert(Part::Authorizer(Arc::new(Authorizer(extensions.authorizer.clone()))));
     }
+
     Inbound {
         is_permissive,
         has_tokens,
@@ -298,7 +330,7 @@ fn with_filters(
 #[must_use]
 pub fn is_permissive(view: &StateView<'_>, service: &ServiceName) -> bool {
     is_written_permissive(view, service, &mut Vec::new())
-        .unwrap_or_else(|| view.mesh_registrations(service).any(|(_, it)| asks_for_plain_text(it)))
+        .unwrap_or_else(|| view.mesh_registrations(service).any(|(_, sidecar)| asks_for_plain_text(sidecar)))
 }
 
 /// The same for one sidecar, whose plan must not depend on the others.
@@ -334,13 +366,14 @@ pub fn is_written_permissive(view: &StateView<'_>, service: &ServiceName, notice
 }
 
 fn parts(
-    (service, keeps_header_case): (ServiceName, bool),
+    service: ServiceName,
+    keeps_header_case: bool,
     bind: Bind,
     local: Local,
     config: &Opaque<'_>,
     notices: &mut Vec<Notice>,
 ) -> (Inbound, LocalApp) {
-    let inbound = listener((service, keeps_header_case), bind, config, notices);
+    let inbound = listener(service, keeps_header_case, bind, config, notices);
     let connect_timeout_ms = config.number("local_connect_timeout_ms", notices).filter(|ms| *ms > 0);
     let app = LocalApp {
         connect_timeout_ms: connect_timeout_ms.unwrap_or(CONNECT_TIMEOUT_MS),
@@ -348,6 +381,7 @@ fn parts(
         keeps_header_case,
         ..LocalApp::at(local, inbound.protocol)
     };
+
     super::application::check(config, notices);
     let is_wildcard = matches!(inbound.bind, Bind::Tcp { ip, .. } if ip == Ipv4Addr::UNSPECIFIED);
     let inbound = Inbound {
@@ -361,13 +395,16 @@ fn max_connections(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<u32
     config.number("max_inbound_connections", notices).and_then(|max| u32::try_from(max).ok()).filter(|max| *max > 0)
 }
 
+/// A listener with the protocol, timeouts and limits of a `Config` map. Callers add its filters and other features.
 fn listener(
-    (service, keeps_header_case): (ServiceName, bool),
+    service: ServiceName,
+    keeps_header_case: bool,
     bind: Bind,
     config: &Opaque<'_>,
     notices: &mut Vec<Notice>,
 ) -> Inbound {
     let protocol = config.text("protocol", notices).map_or(Protocol::Tcp, Protocol::parse);
+
     Inbound {
         port: String::new(),
         service,
@@ -405,7 +442,7 @@ fn bind(service: &Service, config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Re
     let registered = if service.address.parse::<IpAddr>().is_ok() { &service.address } else { "0.0.0.0" };
     let address = config.text("bind_address", notices).unwrap_or(registered);
     let port = config.port("bind_port", notices).filter(|port| *port > 0).unwrap_or(service.port);
-    Bind::tcp(address, port)
+    Ok(Bind::tcp(address, port)?)
 }
 
 /// The address of a named port of the application.

@@ -14,7 +14,8 @@ use weft_names::outside::Called;
 use weft_state::{MeshDestination, Sidecar, StateView};
 
 use super::inbound::admits_plain_text;
-use super::transparent::{Access, REFUSED, upstream};
+use super::outbound::NamedChain;
+use super::transparent::{Access, REFUSED, SidecarContext, upstream};
 use super::{
     Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, destinations, outbound,
 };
@@ -38,15 +39,18 @@ const EXCLUDED: &str = "excluded ports";
 
 /// Whether config entries let transparent proxies call all instances of a service by their own addresses.
 pub(super) fn is_dialed_directly(view: &StateView<'_>, service: &ServiceName) -> bool {
-    let own = view.service_defaults(service.as_str()).and_then(|defaults| defaults.transparent_proxy);
-    own.into_iter().chain(view.proxy_defaults().and_then(|all| all.transparent_proxy)).any(|it| it.dialed_directly)
+    let of_service = view.service_defaults(service.as_str()).and_then(|defaults| defaults.transparent_proxy);
+    of_service
+        .into_iter()
+        .chain(view.proxy_defaults().and_then(|defaults| defaults.transparent_proxy))
+        .any(|settings| settings.dialed_directly)
 }
 
 /// Whether a setting lets transparent proxies reach this sidecar at the own address of its instance.
 #[must_use]
 pub fn is_called_by_address(view: &StateView<'_>, sidecar: &Service) -> bool {
     let is_dialed = |proxy: &Proxy| {
-        proxy.transparent_proxy.as_ref().is_some_and(|it| it.dialed_directly)
+        proxy.transparent_proxy.as_ref().is_some_and(|settings| settings.dialed_directly)
             || is_dialed_directly(view, &proxy.destination_service_name)
     };
     sidecar.meta.contains_key(REDIRECTED_PORTS_META)
@@ -84,7 +88,7 @@ fn has_direct_calls(view: &StateView<'_>, instance: &Sidecar) -> bool {
     // An application in a container may have another port on its machine, and the own one may be that of another program.
     let has_port = |proxy: &Proxy| {
         let application = view.own_service(node, &proxy.destination_service_id);
-        application.is_none_or(|it| it.value.port == proxy.local_service_port)
+        application.is_none_or(|application| application.value.port == proxy.local_service_port)
     };
     redirection.is_none()
         && !address.is_loopback()
@@ -100,107 +104,143 @@ fn is_moving_in(view: &StateView<'_>, service: &ServiceName, instance: &Sidecar)
     }
 }
 
+/// Whether transparent proxies treat calls to the address of this instance as calls within the mesh.
+fn is_addressable(view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
+    is_dialed_directly(view, service)
+        || instance.is_dialed_directly
+        || instance.redirection.is_some()
+        || (has_direct_calls(view, instance) && !is_moving_in(view, service, instance))
+}
+
+/// Whether an instance is the application of the proxy that is being planned.
+fn is_own_instance(plan: &Plan, view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
+    if *service != plan.service {
+        return false;
+    }
+    let is_own_pod =
+        instance.redirection.is_some() && instance.node == plan.proxy.node && instance.registration.id == plan.proxy.id;
+    is_own_pod || outbound::own_address(view, &plan.proxy).parse() == Ok(instance.address)
+}
+
 impl TransparentListener {
     /// Adds the addresses of the instances that can be called directly.
     ///
-    /// A registration can have any address. So it gets no virtual IP, and it closes or opens no port that an allowed
-    /// instance or a `Destination` has.
+    /// A registration can claim any address. So an instance never takes over a virtual IP, and it neither closes nor
+    /// opens a port of an allowed instance or of a `Destination`. The first chain of a port wins, so the order matters.
     pub(super) fn add_instances(
         &mut self,
-        (plan, access): (&mut Plan, &Access<'_>),
-        (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
-        mut all: Vec<(ServiceName, Sidecar)>,
+        plan: &mut Plan,
+        context: SidecarContext<'_>,
+        access: &Access<'_>,
+        mut instances: Vec<(ServiceName, Sidecar)>,
     ) {
-        let Access { mesh, view, .. } = *access;
-        all.retain(|(service, it)| {
-            (is_dialed_directly(view, service)
-                || it.is_dialed_directly
-                || it.redirection.is_some()
-                || (has_direct_calls(view, it) && !is_moving_in(view, service, it)))
-                && !mesh.owners(view.state()).value.contains_key(&it.address)
-        });
-        let is_own = |(service, it): &(ServiceName, Sidecar)| {
-            let is_own_pod =
-                it.redirection.is_some() && it.node == plan.proxy.node && it.registration.id == plan.proxy.id;
-            *service == plan.service
-                && (is_own_pod || outbound::own_address(view, &plan.proxy).parse() == Ok(it.address))
-        };
-        let (own, mut others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
-        let outside = destinations::ips(mesh, view);
-        own.iter().filter(|(_, it)| !outside.contains(&it.address)).for_each(|(_, it)| self.add_own(it));
-        let mut prepared = BTreeMap::new();
+        let SidecarContext { mesh, view, listeners, .. } = context;
+        let is_virtual_ip = |address| mesh.owners(view.state()).value.contains_key(&address);
+        instances
+            .retain(|(service, instance)| is_addressable(view, service, instance) && !is_virtual_ip(instance.address));
+        let (own_instances, mut others): (Vec<_>, Vec<_>) =
+            instances.into_iter().partition(|(service, instance)| is_own_instance(plan, view, service, instance));
+
+        let destination_ips = destinations::ips(mesh, view);
+        for (_, instance) in &own_instances {
+            if !destination_ips.contains(&instance.address) {
+                self.add_own(instance);
+            }
+        }
+
+        let mut upstreams = BTreeMap::new();
         for (service, instance) in others.iter().filter(|(service, _)| access.reaches(service)) {
             if has_direct_calls(view, instance) {
-                self.add_direct((plan, access), (sidecar, proxy, listeners), (service, instance), &mut prepared)
+                self.add_direct(plan, context, service, instance, &mut upstreams);
             } else {
-                self.add_allowed((access, listeners), service, instance)
+                self.add_allowed(access, listeners, service, instance);
             }
         }
-        others.retain(|(_, it)| !outside.contains(&it.address));
-        for (service, instance @ Sidecar { address, redirection, .. }) in &others {
-            for (port, _) in proxied_ports(instance).filter(|_| !access.reaches(service)) {
-                self.deny(access, (*address, Some(*port)), || Protocol::Tcp);
-            }
-            // Other calls would leave in plain text, only to be refused.
-            if redirection.is_some() && !admits_plain_text(view, service, &instance.registration, &mut Vec::new()) {
-                self.addresses.entry(*address).or_default().others.get_or_insert_with(|| REFUSED.to_owned());
-                self.chains.insert(REFUSED.to_owned(), TransparentChain::Passthrough(Passthrough::Nowhere));
+
+        others.retain(|(_, instance)| !destination_ips.contains(&instance.address));
+        for (service, instance) in &others {
+            self.close_ports(access, service, instance);
+        }
+        for (_, instance) in &others {
+            self.add_excluded_ports(instance);
+        }
+    }
+
+    /// Refuses the calls to an instance that its sidecar would refuse.
+    fn close_ports(&mut self, access: &Access<'_>, service: &ServiceName, instance: &Sidecar) {
+        if !access.reaches(service) {
+            for (port, _) in proxied_ports(instance) {
+                self.deny(access, instance.address, Some(*port), || Protocol::Tcp);
             }
         }
-        for (_, Sidecar { address, redirection, .. }) in &others {
-            for port in redirection.iter().flat_map(|it| &it.excluded) {
-                let is_allowed = self.outside.allows(Called { name: None, address: Some(*address), port: *port });
-                let name = if is_allowed != self.outside.denies_others {
-                    EXCLUDED.to_owned()
-                } else {
-                    format!("{EXCLUDED} with a rule")
-                };
-                self.select((*address, *port), &name, TransparentChain::Outside { is_allowed });
-            }
+
+        // Calls to the other ports would leave in plain text, only to be refused.
+        if instance.redirection.is_some()
+            && !admits_plain_text(access.view, service, &instance.registration, &mut Vec::new())
+        {
+            self.addresses.entry(instance.address).or_default().others.get_or_insert_with(|| REFUSED.to_owned());
+            self.chains.insert(REFUSED.to_owned(), TransparentChain::Passthrough(Passthrough::Nowhere));
+        }
+    }
+
+    /// Applies the egress rules to the ports that bypass the sidecar of an instance.
+    fn add_excluded_ports(&mut self, instance: &Sidecar) {
+        let Some(redirection) = &instance.redirection else { return };
+        for &port in &redirection.excluded {
+            let is_allowed = self.outside.allows(Called { name: None, address: Some(instance.address), port });
+            let follows_default = is_allowed != self.outside.denies_others;
+            let name = if follows_default { EXCLUDED.to_owned() } else { format!("{EXCLUDED} with a rule") };
+            self.select(instance.address, port, &name, TransparentChain::Outside { is_allowed });
         }
     }
 
     /// The kernel does not redirect the proxy's connections to its own address, so TLS would reach the application.
     fn add_own(&mut self, Sidecar { address, ports, .. }: &Sidecar) {
         for port in ports.keys() {
-            match self.outside.denies_others {
+            if self.outside.denies_others {
                 // The registered address may be that of another machine.
-                true => self.forward((*address, *port), &format!("{OWN} {port}"), Passthrough::Loopback(*port)),
-                false => self.forward((*address, *port), OWN, Passthrough::Anywhere),
+                self.forward(*address, *port, &format!("{OWN} {port}"), Passthrough::Loopback(*port));
+            } else {
+                self.forward(*address, *port, OWN, Passthrough::Anywhere);
             }
         }
     }
 
-    /// Adds a chain for each port of an instance. It has the filters and the figures of the service's upstream, but no
-    /// routes, timeouts and retries, and the health of the instance does not count. `known` has the upstream of each port.
+    /// Adds a filter chain for each port of an instance, which leads to the public listener of its sidecar. The chain
+    /// has the filters and the statistics of the service's upstream, but no routes, timeouts or retries, and it ignores
+    /// the health of the instance. `known` caches the upstream of each service and port name.
     fn add_direct(
         &mut self,
-        (plan, access): (&mut Plan, &Access<'_>),
-        (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
-        (service, instance): (&ServiceName, &Sidecar),
+        plan: &mut Plan,
+        context: SidecarContext<'_>,
+        service: &ServiceName,
+        instance: &Sidecar,
         known: &mut BTreeMap<(ServiceName, String), Option<Outbound>>,
     ) {
-        let Access { mesh, view, .. } = *access;
+        let SidecarContext { mesh, view, sidecar, proxy, listeners } = context;
         let datacenter = mesh.scope().datacenter.clone();
         let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
+
         for (port, public) in &instance.ports {
             let called = SocketAddr::new(instance.address, *port);
             let listener = SocketAddr::new(instance.address, *public);
             let named = instance.registration.ports.iter().find(|named| named.port == *public && !named.default);
             let port_name = named.map(|named| named.name.clone()).unwrap_or_default();
             let name = format!("{service}?instance={called}");
+
             let prepared = known.entry((service.clone(), port_name.clone())).or_insert_with(|| {
                 let wanted =
                     Upstream { destination_name: service.clone(), destination_port: port_name, ..Upstream::default() };
                 let upstream = upstream(view, sidecar, proxy, wanted);
                 let about = format!("calls of {} to instances of {service}", plan.proxy.id);
-                let to = (&upstream, name.clone(), &mesh.chain(view, service).value.to(target.clone(), Vec::new()));
+                let chain = mesh.chain(view, service).value.to(target.clone(), Vec::new());
+                let to = NamedChain { upstream: &upstream, name: name.clone(), chain: &chain };
                 let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, to, self.bind.clone());
-                prepared
-                    .map(|(outbound, _)| outbound)
-                    .map_err(|why| plan.notice(about, format!("{why}; the calls are refused")))
-                    .ok()
+                plan.ok_or_refuse(&about, prepared).map(|(outbound, _)| outbound)
             });
+
+            // HTTP requests pass the upstream's filters. TCP connections cannot, so they are closed if a filter is
+            // mandatory.
             let chain = match prepared {
                 Some(outbound) if outbound.protocol.is_http() => {
                     let Outbound { protocol, keeps_header_case, .. } = *outbound;
@@ -222,36 +262,37 @@ impl TransparentListener {
                 }
                 Some(_) | None => TransparentChain::Passthrough(Passthrough::Nowhere),
             };
-            self.select((instance.address, *port), &name, chain);
+            self.select(instance.address, *port, &name, chain);
         }
     }
 
-    fn add_allowed(
-        &mut self,
-        (access, listeners): (&Access<'_>, &Listeners),
-        service: &ServiceName,
-        instance: &Sidecar,
-    ) {
+    /// Passes connections through to an instance that the application may call. They are closed instead if they would
+    /// bypass a mandatory outbound filter.
+    fn add_allowed(&mut self, access: &Access<'_>, listeners: &Listeners, service: &ServiceName, instance: &Sidecar) {
         let Sidecar { address, redirection, .. } = instance;
         let view = access.view;
         let datacenter = access.mesh.scope().datacenter.clone();
         let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
+
         // Direct calls would bypass the filters of the upstream.
         let may_bypass =
             listeners.extensions.outbound.may_be_bypassed(Protocol::parse(&protocol(view, service.as_str())));
         let name = format!("instances of {service}");
+
         let has_port_protocols =
-            view.service_defaults(service.as_str()).is_some_and(|own| !own.port_protocols.is_empty());
+            view.service_defaults(service.as_str()).is_some_and(|defaults| !defaults.port_protocols.is_empty());
         let is_undeclared = !has_port_protocols && set_protocol(view, service.as_str()).is_none();
         let chain = |to| TransparentChain::to_instance(to, listeners.detects_protocols && is_undeclared);
+
+        // If the kernel of the instance does not redirect a port to its sidecar, connect to the public listener.
         for (port, public) in proxied_ports(instance) {
             if !may_bypass {
-                self.forward((*address, *port), &name, Passthrough::Nowhere);
-            } else if redirection.as_ref().is_none_or(|it| it.redirected.contains(port)) {
-                self.select((*address, *port), &name, chain(Passthrough::Instance(target.clone())));
+                self.forward(*address, *port, &name, Passthrough::Nowhere);
+            } else if redirection.as_ref().is_none_or(|redirection| redirection.redirected.contains(port)) {
+                self.select(*address, *port, &name, chain(Passthrough::Instance(target.clone())));
             } else {
                 let to = Passthrough::Sidecar(target.clone(), (*address, *public).into());
-                self.select((*address, *port), &format!("instance {address}:{port}"), chain(to));
+                self.select(*address, *port, &format!("instance {address}:{port}"), chain(to));
             }
         }
     }
@@ -259,8 +300,7 @@ impl TransparentListener {
 
 /// The ports of an application that do not bypass its sidecar, each with the port of its public listener.
 fn proxied_ports(instance: &Sidecar) -> impl Iterator<Item = (&u16, &u16)> {
-    instance
-        .ports
-        .iter()
-        .filter(|(port, _)| instance.redirection.as_ref().is_none_or(|it| !it.excluded.contains(*port)))
+    instance.ports.iter().filter(|(port, _)| {
+        instance.redirection.as_ref().is_none_or(|redirection| !redirection.excluded.contains(*port))
+    })
 }

@@ -71,9 +71,9 @@ pub fn hidden_from(mesh: &Mesh, view: &StateView<'_>, caller: &Caller) -> impl F
 /// Which proxies of a service are isolated. A service without proxies counts as one with a sidecar.
 fn isolated_proxies(view: &StateView<'_>, service: &ServiceName) -> Hidden {
     let mut proxies = view.connect_instances(service);
-    proxies.retain(|one| one.service.value.kind == ServiceKind::ConnectProxy);
-    proxies.extend(view.instances(service).into_iter().filter(|one| one.service.value.kind.is_gateway()));
-    match proxies.iter().filter(|one| is_isolated(&one.service.value, view)).count() {
+    proxies.retain(|proxy| proxy.service.value.kind == ServiceKind::ConnectProxy);
+    proxies.extend(view.instances(service).into_iter().filter(|proxy| proxy.service.value.kind.is_gateway()));
+    match proxies.iter().filter(|proxy| is_isolated(&proxy.service.value, view)).count() {
         0 if proxies.is_empty() && is_isolated(&Service::default(), view) => Hidden::FromAll,
         0 => Hidden::FromNone,
         isolated if isolated < proxies.len() => Hidden::FromSome,
@@ -89,13 +89,16 @@ pub fn closed_service<'r>(routing: &'r Routing, is_hidden: &dyn Fn(&Target) -> b
     routing.targets.keys().all(is_hidden).then_some(&first.service)
 }
 
-/// The routing as the proxy of a plan may know it, and the rule that denies its calls if it may make none.
+/// Hides from an isolated proxy the targets in other namespaces that it may not call: they lose their endpoints, and
+/// their HTTP routes refuse requests. If all targets are hidden, also returns the name of the rule that denies the
+/// calls.
 pub(super) fn visible(
     plan: &mut Plan,
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
-    (routing, is_http): (Arc<Routing>, bool),
+    routing: Arc<Routing>,
+    is_http: bool,
 ) -> (Arc<Routing>, Option<Arc<str>>) {
     if !routing.all_targets().any(|to| is_foreign(&plan.service, to)) || !is_isolated(&plan.registration, view) {
         return (routing, None);
@@ -105,19 +108,26 @@ pub(super) fn visible(
     if hidden.is_empty() {
         return (routing, None);
     }
+
+    // Failover skips hidden targets. A hidden target has no endpoints, so it would itself fail over although its
+    // service is healthy.
     let mut routing = Arc::unwrap_or_clone(routing);
-    for destination in routing.targets.values_mut() {
-        destination.failover.retain(|(target, _)| !hidden.contains(target));
+    for (target, destination) in &mut routing.targets {
+        if hidden.contains(target) {
+            destination.failover.clear();
+        } else {
+            destination.failover.retain(|(standby, _)| !hidden.contains(standby));
+        }
     }
+
     let closed = closed_service(&routing, &|target| hidden.contains(target)).cloned();
     if let Some(service) = &closed {
         plan.notice(about, format!("no intention allows calls to {service}, so the proxy refuses them itself"));
     }
-    // A target without endpoints would fail over although its service is healthy.
-    routing.targets.iter_mut().filter(|(to, _)| hidden.contains(*to)).for_each(|(_, to)| to.failover.clear());
     if is_http {
         refuse_requests(&mut routing.routes, &hidden, closed.as_ref(), |to| refusal(mesh, view, &caller, to));
     }
+
     let routing =
         routing.with_targets(|to| if hidden.contains(to) { without_endpoints(mesh, view, to) } else { to.clone() });
     (Arc::new(routing), closed.and_then(|to| denying_rule(mesh, view, &caller, &to)))
@@ -137,15 +147,20 @@ fn refuse_requests(
         }
         Action::Forward(_) | Action::Redirect(_) | Action::Respond(_) => closed.cloned(),
     };
+
     // The routes for one caller can end with one for all requests, before the routes of the service's owner.
     let takes_all = |route: &Route| routes.last().is_some_and(|last| last.criteria == route.criteria);
     let Some(last) = routes.iter().position(takes_all) else { return };
     routes.truncate(last + 1);
+
+    // Of the refusing routes at the end, the last one is enough.
     let first_denied = routes.iter().rposition(|route| denied(route).is_none()).map_or(0, |open| open + 1);
     routes.drain(first_denied.min(last)..last);
+
     for route in routes {
         if let Some(service) = denied(route) {
-            (route.name, route.action) = (String::new(), refusal(&service));
+            route.name = String::new();
+            route.action = refusal(&service);
         }
     }
 }

@@ -68,7 +68,9 @@ impl Tokens {
 
     /// The same providers for a proxy with this form of listeners.
     pub(super) fn for_form(mut self, form: ListenerForm) -> Self {
-        self.0.iter_mut().for_each(|provider| provider.is_for_built_in_proxy = form == ListenerForm::BuiltInProxy);
+        for provider in &mut self.0 {
+            provider.is_for_built_in_proxy = form == ListenerForm::BuiltInProxy;
+        }
         self
     }
 
@@ -78,26 +80,31 @@ impl Tokens {
         names: impl IntoIterator<Item = &'a str>,
         notices: &mut Vec<Notice>,
     ) -> Self {
-        let provider = |name: &str| {
-            let mut report = |reason: String| notices.push(Notice::new(format!("jwt-provider {name}"), reason));
-            let Some(provider) = view.jwt_provider(name) else {
-                report("does not exist; requests that need its JWTs are refused".to_owned());
-                return None;
-            };
-            match keys(view, &provider) {
-                Ok((keys, error)) => {
-                    error.into_iter().for_each(|error| report(format!("its keys cannot be renewed: {error}")));
-                    Some(TokenProvider::of(provider, keys))
-                }
-                Err(why) => {
-                    report(format!("has no keys; requests with its JWTs are refused: {why}"));
-                    // The proxy still removes the headers that only it may set.
-                    Some(TokenProvider::of(provider, VerificationKeys::Set(NO_KEYS.to_owned())))
-                }
-            }
-        };
-        Self(names.into_iter().filter_map(provider).collect())
+        Self(names.into_iter().filter_map(|name| provider(view, name, notices)).collect())
     }
+}
+
+/// Reads a `jwt-provider` entry with its keys, and reports what is wrong with it.
+fn provider(view: &StateView<'_>, name: &str, notices: &mut Vec<Notice>) -> Option<TokenProvider> {
+    let mut report = |reason: String| notices.push(Notice::new(format!("jwt-provider {name}"), reason));
+    let Some(provider) = view.jwt_provider(name) else {
+        report("does not exist; requests that need its JWTs are refused".to_owned());
+        return None;
+    };
+
+    let keys = match keys(view, &provider) {
+        Ok((keys, None)) => keys,
+        Ok((keys, Some(error))) => {
+            report(format!("its keys cannot be renewed: {error}"));
+            keys
+        }
+        Err(why) => {
+            report(format!("has no keys; requests with its JWTs are refused: {why}"));
+            // The proxy still removes the headers that only it may set.
+            VerificationKeys::Set(NO_KEYS.to_owned())
+        }
+    };
+    Some(TokenProvider::of(provider, keys))
 }
 
 /// The keys of a provider, and why newer ones cannot be fetched.
@@ -158,7 +165,7 @@ impl TokenProvider {
             payload_header: provider
                 .forwarding
                 .map(|forwarding| (forwarding.header_name, forwarding.pad_forward_payload_header)),
-            claim_headers: provider.claim_headers.into_iter().map(|one| (one.claim, one.header)).collect(),
+            claim_headers: provider.claim_headers.into_iter().map(|mapping| (mapping.claim, mapping.header)).collect(),
             cache_size: provider.cache_config.map_or(0, |cache| cache.size),
             is_for_built_in_proxy: false,
         }

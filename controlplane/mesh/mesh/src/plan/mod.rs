@@ -8,6 +8,7 @@
 
 pub(crate) mod application;
 mod authorizer;
+mod callout;
 mod cluster;
 mod denied;
 mod destinations;
@@ -55,7 +56,7 @@ pub use application::{LocalApp, ProxyProtocol, Source, hides_callers};
 pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthorizer};
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use denied::{called_service, denying_rule};
-pub use destinations::CalledHosts;
+pub use destinations::{CalledHosts, NetworkChain};
 pub use detection::detects_protocols;
 pub use exposed::{ExposedPath, ExposedPort};
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
@@ -304,6 +305,14 @@ impl Plan {
             Some((_, listener)) => Err(format!("{listener} already listens on {bind}")),
             None => Ok(()),
         }
+    }
+
+    /// Returns the value, or adds a notice that says why the calls are refused.
+    fn ok_or_refuse<T>(&mut self, about: &str, result: Result<T, String>) -> Option<T> {
+        if let Err(why) = &result {
+            self.notice(about, format!("{why}; the calls are refused"));
+        }
+        result.ok()
     }
 
     pub(crate) fn notice(&mut self, about: impl Into<String>, reason: impl Into<String>) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use weft_model::catalog::{DestinationType, Service, ServiceKind, Upstream};
+use weft_model::catalog::{DestinationType, Upstream};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Client, Selection, Target};
 use weft_model::{Datacenter, ServiceName};
@@ -84,6 +84,27 @@ impl RouteTable {
     pub fn cluster(&self, target: &Target) -> ClusterId {
         ClusterId { customization: self.customization.clone(), ..ClusterId::plain(target.clone()) }
     }
+
+    /// See [`Outbound::cluster`].
+    fn tcp_cluster(&self) -> Option<ClusterId> {
+        if self.protocol.is_http() {
+            return None;
+        }
+        self.routing.targets.keys().next().map(|target| self.cluster(target))
+    }
+
+    /// See [`Outbound::split`].
+    fn tcp_split(&self) -> Vec<(ClusterId, u32)> {
+        if !self.has_tcp_backends() {
+            return Vec::new();
+        }
+        self.routing.connection_legs().iter().map(|leg| (self.cluster(&leg.target), leg.share)).collect()
+    }
+
+    /// Whether the upstream divides TCP connections among the `Backends` of a resolver.
+    fn has_tcp_backends(&self) -> bool {
+        !self.protocol.is_http() && self.routing.targets.keys().any(|target| target.selection.is_some())
+    }
 }
 
 /// The addresses and the names that the listeners of a plan may have. Only another use of one needs a search in the plan.
@@ -109,7 +130,8 @@ impl Used {
 /// Adds the listener and the clusters of an upstream to the plan of a proxy, or a notice if the upstream cannot have a
 /// listener. `upstream` is the effective configuration.
 pub(super) fn add(
-    (plan, used): (&mut Plan, &mut Used),
+    plan: &mut Plan,
+    used: &mut Used,
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
@@ -142,20 +164,23 @@ pub(super) fn prepare(
     upstream: &Upstream,
     bind: Bind,
 ) -> Result<(Outbound, Vec<Part>), String> {
-    let (own, derived);
+    // The cache has the chains of services. Those of prepared queries and of peers are derived here.
+    let (cached, derived);
     let chain = if upstream.destination_type == DestinationType::PreparedQuery {
         let (target, failover) = queries::targets(view, &mesh.scope().datacenter, upstream)?;
-        own = mesh.chain(view, &target.service);
-        derived = own.value.to(target, failover);
+        cached = mesh.chain(view, &target.service);
+        derived = cached.value.to(target, failover);
         &derived
     } else if upstream.destination_peer.is_empty() {
-        own = mesh.chain_in(view, &upstream.destination_name, datacenter(mesh, upstream));
-        &own.value
+        cached = mesh.chain_in(view, &upstream.destination_name, datacenter(mesh, upstream));
+        &cached.value
     } else {
         derived = crate::peers::chain(view, datacenter(mesh, upstream), upstream);
         &derived
     };
-    prepare_chain(plan, mesh, view, about, listeners, (upstream, names::upstream(upstream), chain), bind)
+
+    let called = NamedChain { upstream, name: names::upstream(upstream), chain };
+    prepare_chain(plan, mesh, view, about, listeners, called, bind)
 }
 
 fn datacenter<'a>(mesh: &'a Mesh, upstream: &'a Upstream) -> &'a Datacenter {
@@ -164,8 +189,12 @@ fn datacenter<'a>(mesh: &'a Mesh, upstream: &'a Upstream) -> &'a Datacenter {
 
 /// The address of a sidecar's machine or pod.
 pub(super) fn own_address(view: &StateView<'_>, proxy: &ProxyId) -> String {
-    let own = view.own_service(&proxy.node, &proxy.id).map(|it| it.value.address.clone()).filter(|it| !it.is_empty());
-    own.or_else(|| view.node(&proxy.node).map(|node| node.value.address.clone())).unwrap_or_default()
+    if let Some(sidecar) = view.own_service(&proxy.node, &proxy.id)
+        && !sidecar.value.address.is_empty()
+    {
+        return sidecar.value.address.clone();
+    }
+    view.node(&proxy.node).map(|node| node.value.address.clone()).unwrap_or_default()
 }
 
 /// The routing with the endpoints of backends that one sidecar calls.
@@ -178,73 +207,62 @@ fn for_sidecar(mut routing: Arc<Routing>, view: &StateView<'_>, proxy: &ProxyId)
             }
         }));
     }
-    let needs_client = |it: &Selection| it.backend.client_affinity || it.backend.node_local;
+
+    let needs_client = |selection: &Selection| selection.backend.client_affinity || selection.backend.node_local;
     if !routing.all_targets().filter_map(|target| target.selection.as_deref()).any(needs_client) {
         return routing;
     }
     let client = Client { node: proxy.node.clone(), address: own_address(view, proxy).into() };
-    let own = routing.with_selections(|it| it.client = needs_client(it).then(|| client.clone()));
-    Arc::new(own.with_affinity(&client.address))
+    let routing =
+        routing.with_selections(|selection| selection.client = needs_client(selection).then(|| client.clone()));
+    Arc::new(routing.with_affinity(&client.address))
 }
 
-/// Like [`prepare`], for an upstream with this name and discovery chain.
+/// An upstream, with the name of its listener and the discovery chain that routes its calls.
+pub(super) struct NamedChain<'a> {
+    pub(super) upstream: &'a Upstream,
+    pub(super) name: String,
+    pub(super) chain: &'a Chain,
+}
+
+/// Plans the listener of an upstream with a given name and discovery chain. Returns it with the clusters and routes
+/// that it needs, or the reason why the upstream cannot be called. Only notices are added to the plan.
 pub(super) fn prepare_chain(
     plan: &mut Plan,
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
     listeners: &Listeners,
-    (upstream, name, chain): (&Upstream, String, &Chain),
+    called: NamedChain<'_>,
     bind: Bind,
 ) -> Result<(Outbound, Vec<Part>), String> {
+    let NamedChain { upstream, name, chain } = called;
     plan.of_entries.extend(chain.notices.iter().cloned());
-    let mut notices = Vec::new();
-    let config = Opaque::new(about, [&upstream.config]);
     // The upstream may have the name of a prepared query.
-    let service =
-        chain.compiled.as_ref().map_or_else(|_| upstream.destination_name.clone(), |it| (&it.service_name).into());
-    let keeps_header_case = keeps_header_case(view, &service);
-    let uses_http2 = !keeps_header_case && upstream.destination_peer.is_empty() && uses_http2(view, &service);
-    let mut policy = UpstreamPolicy { keeps_header_case, uses_http2, ..policy(&config, &mut notices) };
-    let is_possible = |check: &HealthCheck| match &check.request {
-        HealthRequest::Connect => true,
-        HealthRequest::Http(_) => policy.protocol.is_http(),
-        HealthRequest::Grpc(_) => matches!(policy.protocol, Protocol::Http2 | Protocol::Grpc),
+    let service = match &chain.compiled {
+        Ok(compiled) => ServiceName::from(&compiled.service_name),
+        Err(_) => upstream.destination_name.clone(),
     };
-    if policy.health_check.as_ref().is_some_and(|check| !is_possible(check)) {
-        let reason = "ActiveHealthCheck has no effect: the service has another protocol than the check";
-        notices.push(Notice::new(about, reason));
-        policy.health_check = None;
-    }
-    let balance = config.is("balance_outbound_connections", EXACT, &mut notices).unwrap_or_default();
-    let routing = if policy.protocol.is_http() { &chain.requests } else { &chain.connections };
-    let routing = reachable(upstream, mesh, view)
-        .and_then(|()| routing.clone())
-        .map(|routing| routing.for_caller(&plan.service).map_or(routing, Arc::new))
-        .map(|routing| match upstream.destination_port.as_str() {
-            "" => routing,
-            port => Arc::new(routing.at_port(port)),
-        })
-        .and_then(|routing| known(routing, mesh, view, about, &mut notices));
-    let has_one_cluster = |routing: &Arc<Routing>| {
-        routing.targets.len() == 1 && routing.targets.values().all(|destination| destination.failover.is_empty())
-    };
-    policy.cluster_json = config.text("envoy_cluster_json", &mut notices).map(str::to_owned);
-    if policy.cluster_json.is_some() && !routing.as_ref().is_ok_and(has_one_cluster) {
-        notices.push(Notice::new(about, "envoy_cluster_json has no effect: the upstream has several clusters"));
-        policy.cluster_json = None;
-    }
-    // A peer cannot replace the user's own cluster by several ones.
-    let has_routes = policy.protocol.is_http() && policy.cluster_json.is_none();
-    let routing = routing.map(|routing| peers::routed(mesh, view, (routing, has_routes), about, &mut notices));
-    plan.notices.append(&mut notices);
-    let mut routing = routing?;
+
+    // Read the settings, and find the routes of this caller.
+    let config = Opaque::new(about, [&upstream.config]);
+    let mut policy = service_policy(view, upstream, &service, &config, &mut plan.notices);
+    let is_http = policy.protocol.is_http();
+    let balance = config.is("balance_outbound_connections", EXACT, &mut plan.notices).unwrap_or_default();
+    let routing = caller_routing(plan, mesh, view, about, upstream, chain, is_http);
+    policy.cluster_json = custom_cluster(&config, routing.as_deref().ok(), &mut plan.notices);
+    // The routes of a peer cannot replace the user's own cluster by several ones.
+    let has_routes = is_http && policy.cluster_json.is_none();
+    let routing = peers::routed(mesh, view, (routing?, has_routes), about, &mut plan.notices);
+
+    // Refuse the upstream if the proxy cannot enforce a restriction, and hide what an isolated proxy may not call.
     let filters = &listeners.extensions.outbound;
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
     filters.check(policy.protocol)?;
-    let denial;
-    (routing, denial) = isolation::visible(plan, mesh, view, about, (routing, policy.protocol.is_http()));
-    let denial = denial.filter(|_| listeners.is_sidecar && listeners.form.reports());
+    let (mut routing, denial) = isolation::visible(plan, mesh, view, about, routing, is_http);
+    let denial = if listeners.is_sidecar && listeners.form.reports() { denial } else { None };
+
+    // The only client of a sidecar is its application, so a hash of the client's address uses the sidecar's address.
     if listeners.is_sidecar {
         routing = for_sidecar(routing, view, &plan.proxy);
     }
@@ -252,46 +270,38 @@ pub(super) fn prepare_chain(
     if has_source_ip && listeners.is_sidecar {
         let address = own_address(view, &plan.proxy);
         routing = Arc::new(routing.with_source(&address));
-        policy.source = (!policy.protocol.is_http()).then(|| address.into());
+        policy.source = (!is_http).then(|| address.into());
     }
+
+    // Plan the clusters and the route table.
     if Defaults::of(view).are_consuls() && routing.targets.values().all(|to| to.failover.is_empty()) {
         policy.outliers.max_ejection_percent.get_or_insert(CONSUL_EJECTION_PERCENT);
     }
-    policy.is_customized = upstream.destination_type == DestinationType::PreparedQuery;
     policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
-    let is_for_built_in_proxy = listeners.form == ListenerForm::BuiltInProxy;
     let table = RouteTable {
         name: name.clone(),
         protocol: policy.protocol,
-        is_for_built_in_proxy,
+        is_for_built_in_proxy: listeners.form == ListenerForm::BuiltInProxy,
         default_timeout: DefaultTimeout::of(view),
         retries_connects: crate::settings::retries_connects(view),
         routing,
         customization,
     };
-    let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
-    let has_backends = cluster.is_some() && table.routing.targets.keys().any(|target| target.selection.is_some());
-    let split = table.routing.connection_legs().iter().filter(|_| has_backends);
-    let of_pool = ListenerLimits { idle_ms: policy.pool.idle_ms, ..ListenerLimits::default() };
-    // The routes do not count, because a change of them must not replace the listener.
-    let of_service = ListenerLimits::raised(&effective::central_config(view, service.as_str(), &ListenerLimits::KEYS));
+
     let outbound = Outbound {
         name,
-        raised: listeners.raised.max_with(of_service).max_with(of_pool).in_form(listeners.form),
+        raised: raised_limits(view, listeners, &service, &policy),
         protocol: policy.protocol,
         detects_protocol: listeners.detects_protocols && detection::is_undeclared(&upstream.config),
         form: listeners.form,
         bind,
-        stat_prefix: match upstream.destination_peer.as_str() {
-            "" => stats::upstream_prefix(upstream.destination_name.as_str(), datacenter(mesh, upstream).as_str()),
-            peer => stats::upstream_prefix(upstream.destination_name.as_str(), peer),
-        },
-        cluster: cluster.map(|target| table.cluster(target)),
-        split: split.map(|leg| (table.cluster(&leg.target), leg.share)).collect(),
+        stat_prefix: stat_prefix(mesh, upstream),
+        cluster: table.tcp_cluster(),
+        split: table.tcp_split(),
         keeps_header_case: policy.keeps_header_case,
-        has_faults: policy.protocol.is_http() && (listeners.form.is_uniform() || table.routing.has_faults()),
-        extensions: if policy.protocol.is_http() { filters.http.clone() } else { Vec::new() },
+        has_faults: is_http && (listeners.form.is_uniform() || table.routing.has_faults()),
+        extensions: if is_http { filters.http.clone() } else { Vec::new() },
         connection_filters: filters.of_connections(policy.protocol),
         balance,
         hashes_source: has_source_ip && !listeners.is_sidecar && listeners.form.hashes_source(),
@@ -299,102 +309,97 @@ pub(super) fn prepare_chain(
         tracing: listeners.tracing.clone(),
         denial,
     };
-    parts.extend(outbound.denial.clone().map(|rule| {
-        if policy.protocol.is_http() {
-            Part::DeniedRoutes(rule)
-        } else {
-            Part::Passthrough(super::Passthrough::Nowhere)
-        }
-    }));
+
+    if let Some(rule) = outbound.denial.clone() {
+        parts.push(if is_http { Part::DeniedRoutes(rule) } else { Part::Passthrough(super::Passthrough::Nowhere) });
+    }
     // When a port stops speaking HTTP, Envoy's draining connections still need routes to clusters that exist.
-    if policy.protocol.is_http() || (has_backends && listeners.is_sidecar && !is_for_built_in_proxy) {
+    if is_http || (table.has_tcp_backends() && listeners.is_sidecar && !table.is_for_built_in_proxy) {
         parts.push(Part::Routes(Arc::new(table)));
     }
     Ok((outbound, parts))
 }
 
-/// A service that the proxy itself calls.
-pub(super) struct OwnCall {
-    pub(super) cluster: ClusterId,
-    pub(super) is_grpc: bool,
-    /// Whether the service or a failover target has a healthy instance.
-    pub(super) has_endpoints: bool,
-    /// Whether proxies have the cluster.
-    pub(super) is_planned: bool,
-}
-
-impl OwnCall {
-    /// The name of the cluster. Without a CA, the proxy gets no resources that could use it.
-    pub(super) fn cluster_name(&self, view: &StateView<'_>) -> String {
-        self.cluster.name(view.trust_domain().unwrap_or_default())
-    }
-}
-
-/// The protocol with which a proxy itself calls a service.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OwnProtocol {
-    /// That of the service; HTTP/1.1 if it has `tcp`.
-    Any,
-    /// gRPC, also if the service has `tcp` or `http2`.
-    Grpc,
-}
-
-/// Adds the cluster of a service that takes part in each request to the plan. If there is no such cluster or no healthy
-/// instance, a notice about `about` says what the `effect` on requests is.
-pub(super) fn call_or_failure(
-    plan: &mut Plan,
-    mesh: &Mesh,
+/// Combines the `Config` of an upstream with the settings of the called service. A health check that does not fit the
+/// protocol is dropped with a notice.
+fn service_policy(
     view: &StateView<'_>,
-    (about, effect): (&str, &str),
-    (proxy, service, protocol): (&Service, &str, OwnProtocol),
-) -> OwnCall {
-    let upstream = effective::unregistered_upstream(view, proxy, &service.into(), "");
-    let call = own_call(plan, mesh, view, about, (proxy.kind, &upstream, protocol)).unwrap_or_else(|reason| {
-        plan.notice(about, format!("{reason}; all requests are {effect}"));
-        // Proxies do not have this cluster, which counts as a failure of the service.
-        let service = upstream.destination_name.clone();
-        let datacenter = mesh.scope().datacenter.clone();
-        let target = Target { service, datacenter, ..Target::default() }.named_in(view);
-        OwnCall { cluster: ClusterId::plain(target), is_grpc: false, has_endpoints: true, is_planned: false }
-    });
-    if !call.has_endpoints {
-        plan.notice(about, format!("{service} has no healthy instance; all requests are {effect}"));
+    upstream: &Upstream,
+    service: &ServiceName,
+    config: &Opaque<'_>,
+    notices: &mut Vec<Notice>,
+) -> UpstreamPolicy {
+    let mut policy = policy(config, notices);
+    policy.keeps_header_case = keeps_header_case(view, service);
+    policy.uses_http2 = !policy.keeps_header_case && upstream.destination_peer.is_empty() && uses_http2(view, service);
+    policy.is_customized = upstream.destination_type == DestinationType::PreparedQuery;
+
+    let check_fits = match policy.health_check.as_ref().map(|check| &check.request) {
+        None | Some(HealthRequest::Connect) => true,
+        Some(HealthRequest::Http(_)) => policy.protocol.is_http(),
+        Some(HealthRequest::Grpc(_)) => matches!(policy.protocol, Protocol::Http2 | Protocol::Grpc),
+    };
+    if !check_fits {
+        notices.push(config.notice("ActiveHealthCheck has no effect: the service has another protocol than the check"));
+        policy.health_check = None;
     }
-    call
+    policy
 }
 
-/// Adds the cluster of a service that the proxy itself calls to the plan.
-fn own_call(
+/// The routes of a discovery chain that apply to the planned proxy and to the port that it calls.
+fn caller_routing(
     plan: &mut Plan,
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
-    (kind, upstream, protocol): (ServiceKind, &Upstream, OwnProtocol),
-) -> Result<OwnCall, String> {
-    let chain = &mesh.chain(view, &upstream.destination_name).value;
-    let mut notices = Vec::new();
-    let mut policy = policy(&Opaque::new(about, [&upstream.config]), &mut notices);
-    if protocol == OwnProtocol::Grpc && policy.protocol != Protocol::Http {
-        policy.protocol = Protocol::Grpc;
-    } else if !policy.protocol.is_http() {
-        policy.protocol = Protocol::Http;
+    upstream: &Upstream,
+    chain: &Chain,
+    is_http: bool,
+) -> Result<Arc<Routing>, String> {
+    reachable(upstream, mesh, view)?;
+
+    let routing = if is_http { &chain.requests } else { &chain.connections };
+    let mut routing = routing.clone()?;
+    if let Some(of_caller) = routing.for_caller(&plan.service) {
+        routing = Arc::new(of_caller);
     }
-    policy.is_customized = matches!(kind, ServiceKind::TerminatingGateway | ServiceKind::MeshGateway);
-    let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, view, about, &mut notices));
-    plan.notices.append(&mut notices);
-    let routing = peers::routed(mesh, view, (routing?, false), about, &mut Vec::new());
-    let (routing, _) = isolation::visible(plan, mesh, view, about, (routing, false));
-    policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
-    let (customization, parts) = policy.clusters(about, &routing, plan, view);
-    plan.parts.extend(parts);
-    let (target, destination) = routing.targets.first_key_value().ok_or("the service has no target")?;
-    let failover = destination.failover.iter().map(|(target, _)| target);
-    let has_endpoints = std::iter::once(target).chain(failover).any(|target| {
-        let mode = policy.remote.get(target).map(|remote| remote.gateway).unwrap_or_default();
-        !mesh.endpoints_through(view, target, mode).value.is_empty()
-    });
-    let cluster = ClusterId { customization, ..ClusterId::plain(target.clone()) };
-    Ok(OwnCall { cluster, is_grpc: policy.protocol == Protocol::Grpc, has_endpoints, is_planned: true })
+    if !upstream.destination_port.is_empty() {
+        routing = Arc::new(routing.at_port(&upstream.destination_port));
+    }
+
+    check_remote_targets(routing, mesh, view, about, &mut plan.notices)
+}
+
+/// The user's `envoy_cluster_json`, if the upstream has exactly one cluster for it to replace.
+fn custom_cluster(config: &Opaque<'_>, routing: Option<&Routing>, notices: &mut Vec<Notice>) -> Option<String> {
+    let json = config.text("envoy_cluster_json", notices)?;
+    let has_one_cluster = routing.is_some_and(|routing| routing.all_targets().count() == 1);
+    if !has_one_cluster {
+        notices.push(config.notice("envoy_cluster_json has no effect: the upstream has several clusters"));
+        return None;
+    }
+    Some(json.to_owned())
+}
+
+/// The highest of the limits that the proxy, the called service and the connection pool ask for. Routes do not count,
+/// because changing them must not replace the listener.
+fn raised_limits(
+    view: &StateView<'_>,
+    listeners: &Listeners,
+    service: &ServiceName,
+    policy: &UpstreamPolicy,
+) -> ListenerLimits {
+    let of_pool = ListenerLimits { idle_ms: policy.pool.idle_ms, ..ListenerLimits::default() };
+    let of_service = ListenerLimits::raised(&effective::central_config(view, service.as_str(), &ListenerLimits::KEYS));
+    listeners.raised.max_with(of_service).max_with(of_pool).in_form(listeners.form)
+}
+
+fn stat_prefix(mesh: &Mesh, upstream: &Upstream) -> String {
+    let place = match upstream.destination_peer.as_str() {
+        "" => datacenter(mesh, upstream).as_str(),
+        peer => peer,
+    };
+    stats::upstream_prefix(upstream.destination_name.as_str(), place)
 }
 
 fn reachable(upstream: &Upstream, mesh: &Mesh, view: &StateView<'_>) -> Result<(), String> {
@@ -424,45 +429,51 @@ pub(super) fn bind(upstream: &Upstream) -> Result<Bind, String> {
         })?;
         return Ok(Bind::Pipe { path: upstream.local_bind_socket_path.clone(), mode });
     }
-    Bind::tcp(upstream.bind_address(), upstream.local_bind_port)
+    Ok(Bind::tcp(upstream.bind_address(), upstream.local_bind_port)?)
 }
 
 /// Handles targets in unknown datacenters and at unknown peers: failover skips them, and an upstream without any other
 /// target is refused.
-fn known(
+pub(super) fn check_remote_targets(
     routing: Arc<Routing>,
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
     notices: &mut Vec<Notice>,
 ) -> Result<Arc<Routing>, String> {
-    let fault = |target: &Target| {
-        if !target.peer.is_empty() {
-            return view.peer(&target.peer).is_none().then(|| format!("the unknown peer {:?}", target.peer));
-        }
-        (!is_known(mesh, view, &target.datacenter))
-            .then(|| format!("the unknown datacenter {:?}", target.datacenter.as_str()))
-    };
     notices.extend(peers::unexported(view, &routing, about));
-    let faults: Vec<String> = routing.targets.keys().filter_map(fault).collect();
-    if let Some(first) = faults.first() {
-        if faults.len() == routing.targets.len() {
-            return Err(format!("the service-resolver redirects to {first}"));
-        }
-        let report = |fault| Notice::new(about, format!("requests to {fault} fail"));
-        notices.extend(faults.iter().map(report));
+
+    let unknown: Vec<String> = routing.targets.keys().filter_map(|target| unknown_place(mesh, view, target)).collect();
+    if let Some(place) = unknown.first()
+        && unknown.len() == routing.targets.len()
+    {
+        return Err(format!("the service-resolver redirects to {place}"));
     }
-    let standby = || routing.targets.values().flat_map(|destination| &destination.failover);
-    let unknown: Vec<String> = standby().filter_map(|(target, _)| fault(target)).collect();
-    if unknown.is_empty() {
+    notices.extend(unknown.iter().map(|place| Notice::new(about, format!("requests to {place} fail"))));
+
+    let standbys = routing.targets.values().flat_map(|destination| &destination.failover);
+    let skipped: Vec<String> = standbys.filter_map(|(target, _)| unknown_place(mesh, view, target)).collect();
+    if skipped.is_empty() {
         return Ok(routing);
     }
-    notices.extend(unknown.iter().map(|fault| Notice::new(about, format!("failover skips {fault}"))));
+    notices.extend(skipped.iter().map(|place| Notice::new(about, format!("failover skips {place}"))));
+
     let mut routing = Routing::clone(&routing);
     for destination in routing.targets.values_mut() {
-        destination.failover.retain(|(target, _)| fault(target).is_none());
+        destination.failover.retain(|(target, _)| unknown_place(mesh, view, target).is_none());
     }
     Ok(Arc::new(routing))
+}
+
+/// Describes the peer or datacenter of a target if this cluster does not know it.
+fn unknown_place(mesh: &Mesh, view: &StateView<'_>, target: &Target) -> Option<String> {
+    if !target.peer.is_empty() {
+        return view.peer(&target.peer).is_none().then(|| format!("the unknown peer {:?}", target.peer));
+    }
+    if is_known(mesh, view, &target.datacenter) {
+        return None;
+    }
+    Some(format!("the unknown datacenter {:?}", target.datacenter.as_str()))
 }
 
 /// Whether sidecars call a service of the protocol `http` with HTTP/2.
@@ -470,7 +481,7 @@ fn uses_http2(view: &StateView<'_>, service: &ServiceName) -> bool {
     view.service_defaults(service.as_str()).is_some_and(|defaults| defaults.http2_between_sidecars)
 }
 
-fn policy(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> UpstreamPolicy {
+pub(super) fn policy(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> UpstreamPolicy {
     UpstreamPolicy {
         protocol: config.text("protocol", notices).map_or(Protocol::Tcp, Protocol::parse),
         connect_timeout_ms: config.number("connect_timeout_ms", notices).filter(|ms| *ms > 0),

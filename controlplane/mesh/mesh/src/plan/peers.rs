@@ -48,7 +48,7 @@ pub(super) fn add_callers(plan: &mut Plan, view: &StateView<'_>) {
     if !view.has_exports() {
         return;
     }
-    if view.trust_domain().is_some_and(|own| !trust::importers(view, &plan.service, own).is_empty()) {
+    if view.trust_domain().is_some_and(|domain| !trust::importers(view, &plan.service, domain).is_empty()) {
         plan.parts.insert(Part::TrustBundle(TrustBundle::Callers(plan.service.clone())));
     }
 }

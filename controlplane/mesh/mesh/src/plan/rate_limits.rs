@@ -68,35 +68,39 @@ impl CallerKey {
 }
 
 impl RateLimits {
+    /// Converts the `RateLimits` of a config entry into token buckets for paths, callers and header values.
     pub(super) fn of(view: &StateView<'_>, settings: &config_entry::RateLimits, form: ListenerForm) -> Self {
         let mut limits = Vec::new();
-        let mut add = |limited, (per_second, burst): (u32, u32)| {
+        let mut add = |limited, per_second: u32, burst: u32| {
             limits.push(RateLimit { limited, per_second, burst: burst.max(per_second) });
         };
+
+        // A request counts for the first route that matches its path, or else for the limit of the instance.
         if let Some(instance) = &settings.instance_level {
             let mut others = Vec::new();
             for route in &instance.routes {
                 let path = path(route);
                 let limited = Limited::Path { path: Some(path.clone()), others: others.clone() };
-                add(limited, (route.requests_per_second, route.requests_max_burst));
+                add(limited, route.requests_per_second, route.requests_max_burst);
                 others.push(path);
             }
             if instance.requests_per_second > 0 {
-                let rate = (instance.requests_per_second, instance.requests_max_burst);
-                add(Limited::Path { path: None, others }, rate);
+                add(Limited::Path { path: None, others }, instance.requests_per_second, instance.requests_max_burst);
             }
         }
+
         for caller in &settings.callers {
             let key = CallerKey::of(view, form);
             let limited = match caller.name.as_str() {
                 WILDCARD => Limited::EachCaller(key),
                 name => Limited::Caller(name.into(), key),
             };
-            add(limited, (caller.requests_per_second, caller.requests_max_burst));
+            add(limited, caller.requests_per_second, caller.requests_max_burst);
         }
+
         for header in &settings.headers {
             let limited = Limited::EachValue { header: header.name.to_ascii_lowercase() };
-            add(limited, (header.requests_per_second, header.requests_max_burst));
+            add(limited, header.requests_per_second, header.requests_max_burst);
         }
         Self(limits)
     }

@@ -22,7 +22,8 @@ pub struct ServerNameListener {
 
 /// Adds an upstream with `server_names` to the listener at its address. `upstream` is the effective configuration.
 pub(super) fn add(
-    (plan, used): (&mut Plan, &mut outbound::Used),
+    plan: &mut Plan,
+    used: &mut outbound::Used,
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
@@ -34,24 +35,39 @@ pub(super) fn add(
     if outbound.protocol.is_http() {
         return Err("server_names needs a service with the protocol tcp".to_owned());
     }
-    // The listener is taken out of the plan while it changes. It follows the one without upstreams in the order of parts.
-    let empty = Arc::new(ServerNameListener { bind, form: listeners.form, upstreams: BTreeMap::new() });
-    let next = plan.parts.range(Part::ServerNames(Arc::clone(&empty))..).next();
-    let is_known = matches!(next, Some(Part::ServerNames(known)) if known.bind == empty.bind);
-    if !is_known {
-        used.check_bind(plan, &empty.bind)?;
-    }
-    let known = is_known.then(|| plan.parts.extract_if(Part::ServerNames(Arc::clone(&empty)).., |_| true).next());
-    let mut listener = if let Some(Some(Part::ServerNames(known))) = known { known } else { empty };
+
+    // Parts cannot change in place, so take the listener out of the plan, and put it back in any case.
+    let mut listener = take_listener(plan, used, bind, listeners.form)?;
     let names = upstream.server_names();
-    let mut of_others = listener.upstreams.values().flat_map(|(names, _)| names);
-    let clash = of_others.find(|name| names.contains(name.as_str())).cloned();
+    let mut taken_names = listener.upstreams.values().flat_map(|(names, _)| names);
+    let clash = taken_names.find(|name| names.contains(name.as_str())).cloned();
     if clash.is_none() {
         Arc::make_mut(&mut listener).upstreams.insert(outbound.name.clone(), (names, Arc::new(outbound)));
     }
     plan.parts.insert(Part::ServerNames(listener));
+
     if let Some(name) = clash {
         return Err(format!("another upstream has the server name {name}"));
     }
     Ok(parts)
+}
+
+/// Removes the listener at this address from the plan, or creates an empty one if the address is free.
+fn take_listener(
+    plan: &mut Plan,
+    used: &mut outbound::Used,
+    bind: Bind,
+    form: ListenerForm,
+) -> Result<Arc<ServerNameListener>, String> {
+    // In the order of parts, a listener directly follows an empty one with the same address.
+    let empty = Arc::new(ServerNameListener { bind, form, upstreams: BTreeMap::new() });
+    let start = Part::ServerNames(Arc::clone(&empty));
+    let next = plan.parts.range(&start..).next();
+    let is_known = matches!(next, Some(Part::ServerNames(known)) if known.bind == empty.bind);
+    if is_known && let Some(Part::ServerNames(known)) = plan.parts.extract_if(start.., |_| true).next() {
+        return Ok(known);
+    }
+
+    used.check_bind(plan, &empty.bind)?;
+    Ok(empty)
 }

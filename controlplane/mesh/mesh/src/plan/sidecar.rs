@@ -27,7 +27,7 @@ pub(super) fn whole(
     let listeners = listeners(&mut plan, mesh, view, &effective, form);
     inbound::add(&mut plan, view, &service, &effective, &listeners);
     add_upstreams(&mut plan, mesh, view, &effective, &listeners, asked);
-    exposed::add(&mut plan, mesh, view, (&service, &effective), form);
+    exposed::add(&mut plan, mesh, view, &service, &effective, form);
     patch(&mut plan, &listeners);
     Some(plan)
 }
@@ -50,7 +50,7 @@ pub(super) fn listeners(
     Listeners {
         form,
         tracing: telemetry::add_tracing(plan, &Opaque::new(&format!("proxy {}", service.id), [&effective.config])),
-        extensions: filters::of_sidecar(plan, mesh, view, (&service, effective), form),
+        extensions: filters::of_sidecar(plan, mesh, view, &service, effective, form),
         raised: ListenerLimits::raised(&effective.config),
         is_sidecar: true,
         detects_protocols: form == ListenerForm::BuiltInProxy && detection::is_on(view, &effective.config),
@@ -69,13 +69,15 @@ pub(super) fn add_upstreams(
     let service = Arc::clone(&plan.registration);
     let mut used = outbound::Used::by(plan);
     for (registered, upstream) in service.proxy.iter().flat_map(|proxy| &proxy.upstreams).zip(&effective.upstreams) {
+        // In transparent mode, an upstream without an address only provides settings.
         if effective.is_transparent() && upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
             continue;
         }
+
         let about = about_upstream(&service.id, registered);
         no_effect::upstream(&about, registered, &mut plan.notices);
         let add = if upstream.server_names().is_empty() { outbound::add } else { server_names::add };
-        match add((plan, &mut used), mesh, view, &about, listeners, upstream) {
+        match add(plan, &mut used, mesh, view, &about, listeners, upstream) {
             Ok(parts) => plan.parts.extend(parts),
             Err(reason) => {
                 let notice = Notice::new(about, format!("{reason}; the upstream has no listener"));
@@ -84,8 +86,10 @@ pub(super) fn add_upstreams(
             }
         }
     }
+
     if effective.is_transparent() {
-        transparent::add(plan, mesh, view, &service, effective, listeners, asked);
+        let context = transparent::SidecarContext { mesh, view, sidecar: &service, proxy: effective, listeners };
+        transparent::add(plan, context, asked);
     }
 }
 

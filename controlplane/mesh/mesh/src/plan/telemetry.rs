@@ -7,8 +7,8 @@ use weft_model::catalog::Service;
 use weft_model::config_entry::{CollectorAddress, OtelAccessLog};
 use weft_state::StateView;
 
-use super::outbound::OwnProtocol;
-use super::{Part, Plan, outbound};
+use super::callout::{self, CalloutProtocol, CalloutRequest};
+use super::{Part, Plan};
 use crate::opaque::Opaque;
 use crate::{Mesh, Notice};
 
@@ -144,8 +144,10 @@ pub(super) fn add_log(
     mesh: &Mesh,
     view: &StateView<'_>,
     sidecar: &Service,
-    (mut settings, direction): (OtelAccessLog, &str),
+    mut settings: OtelAccessLog,
+    direction: &str,
 ) -> Option<OtlpLog> {
+    // The collector is given by its address, or else it is a service of the mesh.
     let target = &settings.grpc_service.target;
     let (cluster, authority) = match target.uri.parse::<CollectorAddress>() {
         Ok(address) => {
@@ -156,19 +158,26 @@ pub(super) fn add_log(
         Err(_) => {
             let about = format!("builtin/otel-access-logging of {}", plan.service);
             let service = &target.service.name;
-            let call = outbound::call_or_failure(
-                plan,
-                mesh,
-                view,
-                (&about, "not logged"),
-                (sidecar, service, OwnProtocol::Any),
-            );
+            let request = CalloutRequest {
+                proxy: sidecar,
+                service,
+                protocol: CalloutProtocol::Any,
+                about: &about,
+                effect: "not logged",
+            };
+            let call = callout::add(plan, mesh, view, &request);
             if call.is_planned && !call.is_grpc {
                 plan.notice(&about, format!("{service} must have the protocol grpc; all requests are not logged"));
             }
-            (call.cluster.name(view.trust_domain().filter(|_| call.is_grpc)?), service.clone())
+            let trust_domain = view.trust_domain()?;
+            if !call.is_grpc {
+                return None;
+            }
+            (call.cluster.name(trust_domain), service.clone())
         }
     };
+
+    // Fill in the settings that the user has left out.
     if settings.grpc_service.authority.is_empty() {
         settings.grpc_service.authority = authority;
     }

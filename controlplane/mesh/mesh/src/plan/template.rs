@@ -35,14 +35,17 @@ impl Template {
     /// The fields of a registration on which its template depends; `None` if it is no sidecar.
     #[must_use]
     pub fn registration(service: &Service) -> Option<Service> {
-        let own = service.proxy.as_deref().filter(|_| service.kind == ServiceKind::ConnectProxy)?;
+        if service.kind != ServiceKind::ConnectProxy {
+            return None;
+        }
+        let registered = service.proxy.as_deref()?;
         let mut proxy = Proxy {
             destination_service_id: ANY.into(),
             local_service_address: String::new(),
             local_service_port: 0,
             local_service_socket_path: String::new(),
             expose: weft_model::catalog::Expose::default(),
-            ..own.clone()
+            ..registered.clone()
         };
         proxy.config.retain(|key, _| !OWN_KEYS.contains(&key.as_str()));
         let meta = service.meta.get(ISOLATED).map(|value| (ISOLATED.to_owned(), value.clone())).into_iter().collect();
@@ -83,10 +86,10 @@ impl Template {
         no_effect::proxy(&format!("proxy {}", proxy.id), service.proxy.as_ref()?, &mut plan.notices);
         let effective = effective::without_upstreams(view, &service);
         inbound::add(&mut plan, view, &service, &effective, &self.listeners);
-        exposed::add(&mut plan, mesh, view, (&service, &effective), self.listeners.form);
+        exposed::add(&mut plan, mesh, view, &service, &effective, self.listeners.form);
         sidecar::patch(&mut plan, &self.listeners);
         let named = |text: &str| text.replace(ANY, proxy.id.as_str());
-        plan.notices.extend(self.notices.iter().map(|one| Notice::new(named(&one.about), named(&one.reason))));
+        plan.notices.extend(self.notices.iter().map(|notice| Notice::new(named(&notice.about), named(&notice.reason))));
         let clashes = plan.parts.iter().filter_map(Part::listener).any(|(bind, _)| self.binds.contains(bind));
         (!clashes).then_some(plan)
     }

@@ -4,6 +4,7 @@
 //! application ─connects to 240.1.2.3:80─> nftables ─> TransparentListener ─by address─> filter chain of the service
 //! ```
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -121,17 +122,22 @@ pub(super) struct Services {
     pub(super) instances: Vec<(ServiceName, Sidecar)>,
 }
 
-/// Adds the listener of a transparent proxy to its plan, with a filter chain for each service that it may call. `proxy`
-/// is the effective configuration. `asked` is `None` for a proxy that cannot ask for its destinations.
-pub(super) fn add(
-    plan: &mut Plan,
-    mesh: &Mesh,
-    view: &StateView<'_>,
-    sidecar: &Service,
-    proxy: &Proxy,
-    listeners: &Listeners,
-    asked: Option<&Asked>,
-) {
+/// The inputs from which the listener of a transparent sidecar is planned.
+#[derive(Clone, Copy)]
+pub(super) struct SidecarContext<'a> {
+    pub(super) mesh: &'a Mesh,
+    pub(super) view: &'a StateView<'a>,
+    /// The registration of the sidecar.
+    pub(super) sidecar: &'a Service,
+    /// Its effective configuration.
+    pub(super) proxy: &'a Proxy,
+    pub(super) listeners: &'a Listeners,
+}
+
+/// Adds the listener of a transparent proxy to its plan, with a filter chain for each service that it may call. `asked`
+/// has the addresses that the proxy has asked for, and is `None` for a proxy that cannot ask.
+pub(super) fn add(plan: &mut Plan, context: SidecarContext<'_>, asked: Option<&Asked>) {
+    let SidecarContext { mesh, view, sidecar, proxy, listeners } = context;
     let settings = proxy.transparent_proxy.clone().unwrap_or_default();
     let port = settings.port();
     let bind = Bind::Tcp { ip: IpAddr::from([127, 0, 0, 1]), port };
@@ -141,6 +147,7 @@ pub(super) fn add(
             format!("{reason}; connections of the application are not accepted"),
         );
     }
+
     let about = format!("proxy {}", sidecar.id);
     let config = Opaque::new(&about, [&proxy.config]);
     let mut listener = TransparentListener {
@@ -154,46 +161,62 @@ pub(super) fn add(
         addresses: BTreeMap::new(),
         outside: Arc::new(outside::rules(&mesh.outside(view).value, view, mesh.default_policy(view), &plan.service)),
     };
+
     // A client that calls the listener itself would make the proxy call itself for ever.
-    listener.forward((IpAddr::from([127, 0, 0, 1]), port), "itself", Passthrough::Nowhere);
+    listener.forward(IpAddr::from([127, 0, 0, 1]), port, "itself", Passthrough::Nowhere);
     if listener.has_ipv6 {
-        listener.forward((Ipv6Addr::LOCALHOST.into(), port), "itself", Passthrough::Nowhere);
+        listener.forward(Ipv6Addr::LOCALHOST.into(), port, "itself", Passthrough::Nowhere);
     }
+
+    // Choose the services: those at the addresses that the proxy has asked for, or all of them.
     let forget_after_ms = on_demand::forget_after_ms(&config, &mut plan.notices);
     let gets_all = view.resolve_for(&TRANSPARENT_DESTINATIONS, &proxy.config).value == Destinations::All;
     let asked = if gets_all { None } else { asked };
     // A service of the mesh keeps its address if a `Destination` has the same one.
-    let fixed = destinations::ips(mesh, view);
+    let destination_ips = destinations::ips(mesh, view);
     let services = match asked {
-        Some(asked) if asked.len() <= ADDRESSES_MAX => on_demand::services_at(mesh, view, &(asked | &fixed)),
+        Some(asked) if asked.len() <= ADDRESSES_MAX => on_demand::services_at(mesh, view, &(asked | &destination_ips)),
         Some(_) => {
             plan.notice(about, format!("it has called more than {ADDRESSES_MAX} addresses, and gets all destinations"));
             all_services(plan, mesh, view)
         }
         None => all_services(plan, mesh, view),
     };
-    listener.add_services(plan, mesh, view, (sidecar, proxy, listeners), &services);
-    destinations::add(&mut listener, plan, mesh, view, (sidecar, listeners));
-    plan.parts.insert(Part::Passthrough(listener.others()));
-    plan.parts
-        .extend((listener.form == ListenerForm::BuiltInProxy).then_some(Part::Passthrough(Passthrough::Anywhere)));
-    let others = listener.chains.values().filter_map(|chain| match chain {
-        TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => Some(Part::Passthrough(to.clone())),
-        TransparentChain::Outside { is_allowed } => Some(Part::Passthrough(Passthrough::outside(*is_allowed))),
-        TransparentChain::DeniedConnections => Some(Part::Passthrough(Passthrough::Nowhere)),
-        TransparentChain::DeniedRequests(rule) => Some(Part::DeniedRoutes(Arc::clone(rule))),
-        TransparentChain::Upstream(_) => None,
-    });
-    plan.parts.extend(others);
-    let all = match asked {
-        Some(asked) => {
-            let is_narrow = view.resolve_for(&TRANSPARENT_NETWORKS, &proxy.config).value == Networks::Narrow;
-            let networks = if services.are_all { Default::default() } else { mesh.networks(view, is_narrow) };
-            listener.on_demand((asked, &fixed), networks, forget_after_ms)
-        }
-        None => vec![listener],
+
+    listener.add_services(plan, context, &services);
+    destinations::add(&mut listener, plan, context);
+    add_passthrough_parts(plan, &listener);
+
+    let Some(asked) = asked else {
+        plan.parts.insert(Part::Transparent(Arc::new(listener)));
+        return;
     };
-    plan.parts.extend(all.into_iter().map(|listener| Part::Transparent(Arc::new(listener))));
+
+    // A proxy that asks also needs to know the networks in which further addresses can belong to the mesh.
+    let is_narrow = view.resolve_for(&TRANSPARENT_NETWORKS, &proxy.config).value == Networks::Narrow;
+    let networks = if services.are_all { BTreeSet::new() } else { mesh.networks(view, is_narrow) };
+    for listener in listener.on_demand((asked, &destination_ips), networks, forget_after_ms) {
+        plan.parts.insert(Part::Transparent(Arc::new(listener)));
+    }
+}
+
+/// Adds the clusters and route tables of the filter chains that do not lead to an upstream.
+fn add_passthrough_parts(plan: &mut Plan, listener: &TransparentListener) {
+    plan.parts.insert(Part::Passthrough(listener.others()));
+    if listener.form == ListenerForm::BuiltInProxy {
+        plan.parts.insert(Part::Passthrough(Passthrough::Anywhere));
+    }
+
+    for chain in listener.chains.values() {
+        let part = match chain {
+            TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => Part::Passthrough(to.clone()),
+            TransparentChain::Outside { is_allowed } => Part::Passthrough(Passthrough::outside(*is_allowed)),
+            TransparentChain::DeniedConnections => Part::Passthrough(Passthrough::Nowhere),
+            TransparentChain::DeniedRequests(rule) => Part::DeniedRoutes(Arc::clone(rule)),
+            TransparentChain::Upstream(_) => continue,
+        };
+        plan.parts.insert(part);
+    }
 }
 
 /// Whether the routes, splits or redirects of a service send calls to a peer, or to another service for which `is_allowed`
@@ -208,48 +231,63 @@ fn leads_to(mesh: &Mesh, view: &StateView<'_>, name: &ServiceName, is_allowed: i
 
 /// The effective configuration of an upstream: that of the registration, if it has this one.
 pub(super) fn upstream(view: &StateView<'_>, sidecar: &Service, proxy: &Proxy, called: Upstream) -> Upstream {
-    let is_it = |upstream: &&Upstream| {
+    let is_called = |upstream: &&Upstream| {
         upstream.destination_type == DestinationType::Service
             && upstream.destination_name == called.destination_name
             && upstream.destination_port.eq_ignore_ascii_case(&called.destination_port)
             && upstream.destination_peer == called.destination_peer
             && upstream.datacenter == called.datacenter
     };
-    let registered = proxy.upstreams.iter().find(is_it).cloned();
+    let registered = proxy.upstreams.iter().find(is_called).cloned();
     registered.unwrap_or_else(|| effective::completed(view, sidecar, called))
 }
 
-/// All services of this cluster, of other datacenters and of peers.
-fn all_services(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> Services {
-    let mut found = Vec::new();
+/// The services of other datacenters and of peers, with their virtual IPs.
+fn imported_services(plan: &mut Plan, view: &StateView<'_>) -> Vec<(Origin, ServiceName, IpAddr)> {
+    let mut imported = Vec::new();
     for datacenter in view.datacenters().keys() {
         let origin = Origin::Datacenter(datacenter.clone());
-        found.extend(view.imported_ips(&origin).map(|(name, ip)| (origin.clone(), name.clone(), IpAddr::V4(ip))));
+        imported.extend(view.imported_ips(&origin).map(|(name, ip)| (origin.clone(), name.clone(), IpAddr::V4(ip))));
     }
+
     for peer in view.peers().into_keys() {
         let origin = Origin::Peer(peer.clone());
         // A name that a proxy rejects would cost it the whole listener.
         let mut services = view.imported_ips(&origin).filter(|(name, _)| hosts::is_name(name.local()));
         let first = services.by_ref().take(PEER_SERVICES_MAX);
-        found.extend(first.map(|(name, ip)| (origin.clone(), name.clone(), IpAddr::V4(ip))));
+        imported.extend(first.map(|(name, ip)| (origin.clone(), name.clone(), IpAddr::V4(ip))));
         if let Some((name, _)) = services.next() {
             let reason =
                 format!("it exports more than {PEER_SERVICES_MAX} services: those from {name} on need a redirect");
             plan.notice(format!("virtual addresses of peer {peer}"), reason);
         }
     }
-    let sample = mesh.sampled_destinations(&plan.service);
-    if let Some(names) = &sample {
-        let mut position = 0..;
-        found.retain(|(_, name, _)| position.next() < Some(COMPLETE_MAX) || names.contains(name));
-        // The topics of policy that the other destinations would read.
-        let kinds = CHAIN_KINDS.into_iter().chain([Kind::ServiceDefaults, Kind::TerminatingGateway]);
-        let callable = [plan.service.clone(), WILDCARD.into()].map(|from| TransparentTopic::Callable(from, None));
-        let topics = kinds.map(Topic::ConfigKind).chain(callable.map(Topic::Transparent));
-        topics.chain([Topic::DefaultPolicy]).for_each(|topic| view.note(topic));
+    imported
+}
+
+/// All services of this cluster, of other datacenters and of peers. A plan for a report gets only a sample of them.
+fn all_services(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> Services {
+    let mut imported = imported_services(plan, view);
+    let Some(sample) = mesh.sampled_destinations(&plan.service) else {
+        return Services { are_all: true, local: view.mesh_destinations(), imported, instances: Vec::new() };
+    };
+
+    let mut count = 0;
+    imported.retain(|(_, name, _)| {
+        count += 1;
+        count <= COMPLETE_MAX || sample.contains(name)
+    });
+
+    // Note the policy topics that the omitted destinations would have read.
+    for kind in CHAIN_KINDS.into_iter().chain([Kind::ServiceDefaults, Kind::TerminatingGateway]) {
+        view.note(Topic::ConfigKind(kind));
     }
-    let local = sample.map_or_else(|| view.mesh_destinations(), |names| view.mesh_destinations_among(names));
-    Services { are_all: true, local, imported: found, instances: Vec::new() }
+    for caller in [plan.service.clone(), WILDCARD.into()] {
+        view.note(Topic::Transparent(TransparentTopic::Callable(caller, None)));
+    }
+    view.note(Topic::DefaultPolicy);
+
+    Services { are_all: true, local: view.mesh_destinations_among(sample), imported, instances: Vec::new() }
 }
 
 /// Decides which services the application may call, and notes as few topics as that needs.
@@ -299,7 +337,9 @@ impl<'a> Access<'a> {
         // A plan depends on each chain that it reads, and most services have no such entry.
         let has_chain = || {
             if !self.has_all_chains.replace(true) {
-                CHAIN_KINDS.into_iter().for_each(|kind| self.view.note(Topic::ConfigKind(kind)));
+                for kind in CHAIN_KINDS {
+                    self.view.note(Topic::ConfigKind(kind));
+                }
             }
             CHAIN_KINDS
                 .into_iter()
@@ -324,18 +364,13 @@ impl TransparentListener {
     /// Where the default chain leads. An earlier version of the built-in proxy knows no rules, so any deny closes that chain.
     #[must_use]
     pub fn others(&self) -> Passthrough {
-        let is_own = self.form == ListenerForm::BuiltInProxy;
-        Passthrough::outside(if is_own { self.outside.allows_all() } else { !self.outside.denies_others })
+        let is_built_in = self.form == ListenerForm::BuiltInProxy;
+        Passthrough::outside(if is_built_in { self.outside.allows_all() } else { !self.outside.denies_others })
     }
 
-    fn add_services(
-        &mut self,
-        plan: &mut Plan,
-        mesh: &Mesh,
-        view: &StateView<'_>,
-        (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
-        services: &Services,
-    ) {
+    /// Adds the filter chains for the virtual IPs of local services, for single instances, and for imported services.
+    fn add_services(&mut self, plan: &mut Plan, context: SidecarContext<'_>, services: &Services) {
+        let SidecarContext { mesh, view, .. } = context;
         let access = Access {
             mesh,
             view,
@@ -345,83 +380,145 @@ impl TransparentListener {
             has_all_intentions: Cell::default(),
             has_all_chains: Cell::default(),
         };
-        let named = |name: &ServiceName| Upstream { destination_name: name.clone(), ..Upstream::default() };
-        // The first upstream of a target gets the plain names of its clusters. That must not depend on which addresses
-        // were called, because Envoy closes the TCP connections of a chain whose cluster gets another name.
-        let mut redirected = BTreeSet::new();
-        for MeshDestination { name, .. } in services.local.iter().filter(|_| !services.are_all) {
-            let chain = mesh.chain(view, name);
-            let targets = chain.value.connections.iter().flat_map(|routing| routing.targets.keys());
-            let others = targets.filter(|to| to.peer.is_empty() && to.service != *name);
-            redirected.extend(others.map(|to| to.service.clone()).filter(|to| access.is_allowed(to)));
+
+        if !services.are_all {
+            self.add_redirect_targets(plan, context, &access, &services.local);
         }
-        for name in redirected {
-            let upstream = upstream(view, sidecar, proxy, named(&name));
-            let without_addresses = MeshDestination { name, ..MeshDestination::default() };
-            self.add_upstream(plan, mesh, view, listeners, &upstream, (&without_addresses, None));
-        }
+
         let mut instances = services.instances.clone();
         for destination in &services.local {
-            let name = &destination.name;
-            let rest;
-            let mut destination = destination;
-            if let Some(resolver) = access.resolver_with_ports(destination) {
-                self.add_ports(plan, &access, (sidecar, proxy, listeners), (destination, resolver));
-                if resolver.redirect.is_none() && resolver.backends.is_empty() && !view.is_in_mesh(name) {
-                    continue;
-                }
-                rest = MeshDestination { chosen_ips: Vec::new(), ..destination.clone() };
-                destination = &rest;
-            }
-            if !access.reaches(name) {
-                self.deny_service(&access, destination);
+            let is_callable = self.add_local_service(plan, context, &access, destination);
+            if !is_callable || !services.are_all {
                 continue;
             }
-            let ports = destination.ports.iter().map(|(number, port)| (Some(*number), port.as_str()));
-            for (number, port) in std::iter::once((None, "")).chain(ports) {
-                let called = Upstream { destination_port: port.to_owned(), ..named(name) };
-                let upstream = upstream(view, sidecar, proxy, called);
-                self.add_upstream(plan, mesh, view, listeners, &upstream, (destination, number));
-            }
-            let is_direct = || destination.is_dialed_directly || is_dialed_directly(view, name);
-            if services.are_all && (is_direct() || may_have_direct_calls(view, destination)) {
+
+            // A proxy with all destinations does not ask for the addresses of instances, so it needs all of them.
+            let name = &destination.name;
+            if destination.is_dialed_directly
+                || is_dialed_directly(view, name)
+                || may_have_direct_calls(view, destination)
+            {
                 instances.extend(view.sidecars_of(name).into_iter().map(|sidecar| (name.clone(), sidecar)));
             }
         }
-        self.add_instances((plan, &access), (sidecar, proxy, listeners), instances);
+        self.add_instances(plan, context, &access, instances);
+
         for (origin, name, address) in &services.imported {
-            let called = match origin {
-                Origin::Datacenter(_) if !access.is_allowed(name) => {
-                    let virtual_ip = Some(*address);
-                    self.deny_service(
-                        &access,
-                        &MeshDestination { name: name.clone(), virtual_ip, ..Default::default() },
-                    );
-                    continue;
-                }
-                Origin::Datacenter(datacenter) => Upstream { datacenter: datacenter.clone(), ..named(name) },
-                // The intentions of a peer are not known.
-                Origin::Peer(peer) => Upstream { destination_peer: peer.clone(), ..named(name) },
-            };
-            let name = names::upstream(&called).into();
-            let destination = MeshDestination { name, virtual_ip: Some(*address), ..MeshDestination::default() };
-            let upstream = upstream(view, sidecar, proxy, called);
-            self.add_upstream(plan, mesh, view, listeners, &upstream, (&destination, None));
+            self.add_imported_service(plan, context, &access, origin, name, *address);
         }
     }
 
+    /// Adds upstreams without addresses for the allowed services to which `destinations` redirect.
+    ///
+    /// The first upstream of a target gets the plain cluster names. That must not depend on which addresses were
+    /// called, because Envoy closes the TCP connections of a chain whose cluster gets another name.
+    fn add_redirect_targets(
+        &mut self,
+        plan: &mut Plan,
+        context: SidecarContext<'_>,
+        access: &Access<'_>,
+        destinations: &[MeshDestination],
+    ) {
+        let mut redirected = BTreeSet::new();
+        for MeshDestination { name, .. } in destinations {
+            let chain = context.mesh.chain(context.view, name);
+            let Ok(routing) = &chain.value.connections else { continue };
+            for target in routing.targets.keys() {
+                if target.peer.is_empty() && target.service != *name && access.is_allowed(&target.service) {
+                    redirected.insert(target.service.clone());
+                }
+            }
+        }
+
+        for name in redirected {
+            let called = Upstream { destination_name: name.clone(), ..Upstream::default() };
+            let without_addresses = MeshDestination { name, ..MeshDestination::default() };
+            self.add_upstream(plan, context, called, &without_addresses, None);
+        }
+    }
+
+    /// Forwards or denies the calls to the virtual IPs of a service in this cluster. Returns whether the application
+    /// may call the service itself.
+    fn add_local_service(
+        &mut self,
+        plan: &mut Plan,
+        context: SidecarContext<'_>,
+        access: &Access<'_>,
+        destination: &MeshDestination,
+    ) -> bool {
+        let name = &destination.name;
+
+        // The `Ports` of a resolver take over the assigned addresses, which leaves only the automatic virtual IP.
+        let mut destination = Cow::Borrowed(destination);
+        if let Some(resolver) = access.resolver_with_ports(&destination) {
+            self.add_ports(plan, context, access, &destination, resolver);
+            if resolver.redirect.is_none() && resolver.backends.is_empty() && !context.view.is_in_mesh(name) {
+                return false;
+            }
+            destination.to_mut().chosen_ips.clear();
+        }
+
+        if !access.reaches(name) {
+            self.deny_service(access, &destination);
+            return false;
+        }
+
+        // Each named port has an upstream of its own. All other port numbers lead to the default port.
+        let called = |port: &str| Upstream {
+            destination_name: name.clone(),
+            destination_port: port.to_owned(),
+            ..Upstream::default()
+        };
+        self.add_upstream(plan, context, called(""), &destination, None);
+        for (number, port) in &destination.ports {
+            self.add_upstream(plan, context, called(port), &destination, Some(*number));
+        }
+        true
+    }
+
+    /// Forwards or denies the calls to the virtual IP of a service in another datacenter or at a peer.
+    fn add_imported_service(
+        &mut self,
+        plan: &mut Plan,
+        context: SidecarContext<'_>,
+        access: &Access<'_>,
+        origin: &Origin,
+        name: &ServiceName,
+        address: IpAddr,
+    ) {
+        let at_address = |name| MeshDestination { name, virtual_ip: Some(address), ..MeshDestination::default() };
+
+        let mut called = Upstream { destination_name: name.clone(), ..Upstream::default() };
+        match origin {
+            Origin::Datacenter(_) if !access.is_allowed(name) => {
+                self.deny_service(access, &at_address(name.clone()));
+                return;
+            }
+            Origin::Datacenter(datacenter) => called.datacenter.clone_from(datacenter),
+            // The intentions of a peer are not known.
+            Origin::Peer(peer) => called.destination_peer.clone_from(peer),
+        }
+
+        let destination = at_address(names::upstream(&called).into());
+        self.add_upstream(plan, context, called, &destination, None);
+    }
+
+    /// Adds the filter chain of an upstream, and selects it for one port of the destination's virtual IPs. Without
+    /// `port`, the chain gets all ports that have no other one.
     fn add_upstream(
         &mut self,
         plan: &mut Plan,
-        mesh: &Mesh,
-        view: &StateView<'_>,
-        listeners: &Listeners,
-        upstream: &Upstream,
-        (destination, port): (&MeshDestination, Option<u16>),
+        context: SidecarContext<'_>,
+        called: Upstream,
+        destination: &MeshDestination,
+        port: Option<u16>,
     ) {
+        let SidecarContext { mesh, view, sidecar, proxy, listeners } = context;
+        let upstream = upstream(view, sidecar, proxy, called);
         let about = format!("calls of {} to {}", plan.proxy.id, destination.name);
+
         let (outbound, parts) =
-            match outbound::prepare(plan, mesh, view, &about, listeners, upstream, self.bind.clone()) {
+            match outbound::prepare(plan, mesh, view, &about, listeners, &upstream, self.bind.clone()) {
                 Ok(prepared) => prepared,
                 Err(reason) => {
                     if port.is_none() {
@@ -431,6 +528,7 @@ impl TransparentListener {
                 }
             };
         plan.parts.extend(parts);
+
         for address in destination.virtual_ip.iter().chain(&destination.chosen_ips) {
             let called = self.addresses.entry(*address).or_default();
             match port {
@@ -454,12 +552,12 @@ impl TransparentListener {
     }
 
     /// Forwards connections to this address by the filter chain with this name.
-    pub(super) fn forward(&mut self, called: (IpAddr, u16), chain: &str, to: Passthrough) {
-        self.select(called, chain, TransparentChain::Passthrough(to));
+    pub(super) fn forward(&mut self, ip: IpAddr, port: u16, chain: &str, to: Passthrough) {
+        self.select(ip, port, chain, TransparentChain::Passthrough(to));
     }
 
     /// Gives the connections to this address a filter chain, unless they have one.
-    pub(super) fn select(&mut self, (ip, port): (IpAddr, u16), name: &str, chain: TransparentChain) {
+    pub(super) fn select(&mut self, ip: IpAddr, port: u16, name: &str, chain: TransparentChain) {
         self.addresses.entry(ip).or_default().by_port.entry(port).or_insert_with(|| name.to_owned());
         self.chains.entry(name.to_owned()).or_insert(chain);
     }

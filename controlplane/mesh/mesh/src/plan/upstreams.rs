@@ -25,31 +25,37 @@ impl Plan {
     /// The upstreams that have a listener.
     #[must_use]
     pub fn upstreams(&self, trust_domain: &str) -> Vec<PlannedUpstream> {
-        let planned = |outbound: &Outbound, listener: String, ips: Vec<IpAddr>| PlannedUpstream {
-            name: outbound.name.clone(),
-            listener,
-            routes: (outbound.cluster.is_none() && outbound.denial.is_none()).then(|| outbound.name.clone()),
-            cluster: outbound.cluster.as_ref().filter(|_| outbound.denial.is_none()).map(|it| it.name(trust_domain)),
-            clusters: Vec::new(),
-            ips,
+        let planned = |outbound: &Outbound, listener: String, ips: Vec<IpAddr>| {
+            let mut upstream = PlannedUpstream { name: outbound.name.clone(), listener, ips, ..Default::default() };
+            // Denied calls reach neither a cluster nor the route table.
+            if outbound.denial.is_none() {
+                match &outbound.cluster {
+                    Some(cluster) => upstream.cluster = Some(cluster.name(trust_domain)),
+                    None => upstream.routes = Some(outbound.name.clone()),
+                }
+            }
+            upstream
         };
-        let mut found = Vec::new();
+
+        let mut upstreams = Vec::new();
         for part in &self.parts {
-            let part = if let Part::Patched(patched) = part { &patched.part } else { part };
+            let part = part.inner();
             if let Part::Outbound(outbound) = part {
-                found.push(planned(outbound, names::upstream_listener(&outbound.name, &outbound.bind), Vec::new()));
+                upstreams.push(planned(outbound, names::upstream_listener(&outbound.name, &outbound.bind), Vec::new()));
             } else if let Part::ServerNames(listener) = part {
                 let name = names::server_name_listener(&listener.bind);
-                found.extend(listener.upstreams.values().map(|(_, one)| planned(one, name.clone(), Vec::new())));
+                upstreams.extend(
+                    listener.upstreams.values().map(|(_, outbound)| planned(outbound, name.clone(), Vec::new())),
+                );
             } else if let Part::Transparent(listener) = part {
                 for chain in listener.chains.values() {
                     let TransparentChain::Upstream(outbound) = chain else { continue };
                     let ips = addresses(listener, &outbound.name);
-                    found.push(planned(outbound, names::transparent_listener(&listener.bind), ips));
+                    upstreams.push(planned(outbound, names::transparent_listener(&listener.bind), ips));
                 }
             }
         }
-        found
+        upstreams
     }
 }
 

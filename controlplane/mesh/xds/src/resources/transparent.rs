@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 
 use weft_mesh::names;
-use weft_mesh::plan::{CalledAddress, CalledHosts, ListenerForm, Passthrough, TransparentChain, TransparentListener};
+use weft_mesh::plan::{
+    CalledAddress, CalledHosts, ListenerForm, NetworkChain, Passthrough, TransparentChain, TransparentListener,
+};
 use weft_mesh::settings::Settings;
 use weft_names::Network;
 use weft_names::outside::{self, Rules};
@@ -12,7 +14,7 @@ use weft_proto::envoy::core::{Metadata, TrafficDirection};
 use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
 use weft_proto::envoy::kind::Int32Range;
 use weft_proto::envoy::listener::listener_filter_chain_match_predicate::{MatchSet, Rule};
-use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, ListenerFilterChainMatchPredicate};
+use weft_proto::envoy::listener::{Filter, FilterChain, Listener, ListenerFilter, ListenerFilterChainMatchPredicate};
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
 use weft_proto::xds::r#type::matcher::v3::Matcher;
@@ -29,33 +31,24 @@ use super::{access_log, filter};
 /// How long a client may send nothing before its connection counts as one without a server name.
 const INSPECTION_MS: u64 = 1000;
 
+/// The listener to which the kernel redirects the application's connections. It selects a filter chain by the called
+/// address, and its default chain handles egress.
 pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Listener {
-    let with_rules = |rules: &Rules| (spec.form == ListenerForm::BuiltInProxy).then(|| metadata(rules));
     let chains = spec.chains.iter().map(|(name, chain)| FilterChain {
         name: name.clone(),
-        metadata: if let TransparentChain::Outside { is_allowed } = chain {
-            with_rules(&Rules { denies_others: !is_allowed, ..Rules::default() })
-        } else {
-            chain.detects_protocol().then(detecting)
-        },
-        filters: match chain {
-            TransparentChain::Upstream(outbound) => filter::outbound(outbound, trust_domain, settings),
-            TransparentChain::Outside { is_allowed } => {
-                vec![filter::outside(&Passthrough::outside(*is_allowed), spec.form, settings)]
-            }
-            TransparentChain::DeniedConnections => vec![filter::denied::connections(spec.form, settings)],
-            TransparentChain::DeniedRequests(rule) => vec![filter::denied::requests(rule, spec.form, settings)],
-            TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => {
-                vec![filter::passthrough(&names::passthrough(to, trust_domain), settings)]
-            }
-        },
+        metadata: chain_metadata(chain, spec.form),
+        filters: chain_filters(chain, spec.form, trust_domain, settings),
         ..FilterChain::default()
     });
+
+    // The built-in proxy reads the egress rules from the metadata.
+    let is_built_in = spec.form == ListenerForm::BuiltInProxy;
     let others = FilterChain {
         filters: vec![filter::outside(&spec.others(), spec.form, settings)],
-        metadata: with_rules(&spec.outside).map(|metadata| with_gateway_hosts(metadata, spec)),
+        metadata: is_built_in.then(|| with_gateway_hosts(metadata(&spec.outside), spec)),
         ..FilterChain::default()
     };
+
     let inspector = inspector(spec);
     Listener {
         name: names::transparent_listener(&spec.bind),
@@ -72,6 +65,29 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
     }
+}
+
+fn chain_filters(chain: &TransparentChain, form: ListenerForm, trust_domain: &str, settings: &Settings) -> Vec<Filter> {
+    match chain {
+        TransparentChain::Upstream(outbound) => filter::outbound(outbound, trust_domain, settings),
+        TransparentChain::Outside { is_allowed } => {
+            vec![filter::outside(&Passthrough::outside(*is_allowed), form, settings)]
+        }
+        TransparentChain::DeniedConnections => vec![filter::denied::connections(form, settings)],
+        TransparentChain::DeniedRequests(rule) => vec![filter::denied::requests(rule, form, settings)],
+        TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => {
+            vec![filter::passthrough(&names::passthrough(to, trust_domain), settings)]
+        }
+    }
+}
+
+/// Tells the built-in proxy that a chain handles egress, or that it detects the protocol.
+fn chain_metadata(chain: &TransparentChain, form: ListenerForm) -> Option<Metadata> {
+    let TransparentChain::Outside { is_allowed } = chain else {
+        return chain.detects_protocol().then(detecting);
+    };
+    let rules = Rules { denies_others: !is_allowed, ..Rules::default() };
+    (form == ListenerForm::BuiltInProxy).then(|| metadata(&rules))
 }
 
 pub(super) fn metadata(rules: &Rules) -> Metadata {
@@ -107,26 +123,37 @@ fn inspector(spec: &TransparentListener) -> Option<ListenerFilter> {
 /// Selects the filter chain by the called address. Unlike the `filter_chain_match` of the chains, this finds the chain
 /// for all ports of an address also if another address has a chain for the same port.
 fn by_address(spec: &TransparentListener) -> Matcher {
-    let all = spec.networks();
-    // The choice by port for the addresses without a chain, or for the other ports of one address.
-    let others = |address: Option<IpAddr>| {
-        let mut networks = BTreeMap::<_, Vec<_>>::new();
-        for (network, port, chain, _) in &all {
-            if network.zip(address).is_none_or(|(network, address)| network.contains(address)) {
-                networks.entry(*port).or_default().push((*network, chain.clone()));
-            }
-        }
-        let of_port = |port: &u16| networks.get(port).map(|rules| by_network(rules));
-        let mut ports: HashMap<_, _> =
-            networks.keys().filter_map(|port| Some((port.to_string(), of_port(port)?))).collect();
-        let hosts = spec.hosts.iter().filter(|_| address.is_none() || !networks.is_empty());
-        ports.extend(hosts.map(|(port, hosts)| (port.to_string(), by_host(hosts, of_port(port)))));
-        (!ports.is_empty()).then(|| choice(&DestinationPortInput::default(), ports, None))
-    };
+    let networks = spec.networks();
+    let others = |address| by_outside_port(spec, &networks, address);
+
     // Envoy does not return to the outer matcher if an address has chains for other ports.
     let addresses = spec.addresses.iter().map(|(ip, called)| (ip.to_string(), by_port(called, || others(Some(*ip)))));
     let of_hosts = others(None).map(Box::new);
     Matcher { matcher_type: tree(&DestinationIpInput::default(), addresses.collect()), on_no_match: of_hosts }
+}
+
+/// Selects an egress chain by the called port, and then by the host or the network. With `address`, the choice is for
+/// the other ports of that address; without, for all addresses that have no chain.
+fn by_outside_port(spec: &TransparentListener, networks: &[NetworkChain], address: Option<IpAddr>) -> Option<OnMatch> {
+    let mut rules_by_port = BTreeMap::<_, Vec<_>>::new();
+    for NetworkChain { network, port, name, .. } in networks {
+        if network.zip(address).is_none_or(|(network, address)| network.contains(address)) {
+            rules_by_port.entry(*port).or_default().push((*network, name.clone()));
+        }
+    }
+    let mut ports: HashMap<_, _> =
+        rules_by_port.iter().map(|(port, rules)| (port.to_string(), by_network(rules))).collect();
+
+    // On a port with host names, these are tried before the networks.
+    if address.is_none() || !rules_by_port.is_empty() {
+        for (port, hosts) in &spec.hosts {
+            let port = port.to_string();
+            let of_networks = ports.remove(&port);
+            ports.insert(port, by_host(hosts, of_networks));
+        }
+    }
+
+    (!ports.is_empty()).then(|| choice(&DestinationPortInput::default(), ports, None))
 }
 
 /// The first of these rules that has the called address. One without a network is the last one, and has all addresses.

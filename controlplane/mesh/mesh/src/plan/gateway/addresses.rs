@@ -7,7 +7,7 @@ use serde_json::Value;
 use weft_model::catalog::{Service, as_whole_number, setting};
 
 use crate::Notice;
-use crate::address::Bind;
+use crate::address::{Bind, BindError};
 use crate::opaque::Opaque;
 
 /// An address on which a gateway listens.
@@ -25,9 +25,9 @@ impl GatewayAddress {
     ///
     /// # Errors
     /// The address has no port. The message is shown to users.
-    pub fn bind(&self) -> Result<Bind, String> {
+    pub fn bind(&self) -> Result<Bind, BindError> {
         match self.port {
-            0 => Err(format!("the address {} has no port", self.name)),
+            0 => Err(BindError::NoGatewayPort(self.name.clone())),
             port => Ok(Bind::Tcp { ip: self.ip, port }),
         }
     }
@@ -52,12 +52,14 @@ pub(super) fn read(
     about: &str,
     notices: &mut Vec<Notice>,
 ) -> Vec<GatewayAddress> {
-    let mut found = Vec::new();
+    let mut addresses = Vec::new();
     if !flag(config, "no_default_bind", notices) {
         // As for a sidecar, a host name or a missing address stands for all IPv4 addresses.
         let ip = service.address.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        found.push(GatewayAddress { name: "default".to_owned(), ip, port: service.port });
+        addresses.push(GatewayAddress { name: "default".to_owned(), ip, port: service.port });
     }
+
+    // The configuration can add the tagged addresses of the registration, and a list of further ones.
     let mut named = Vec::new();
     if flag(config, "bind_tagged_addresses", notices) {
         let tagged = service.tagged_addresses.iter();
@@ -67,16 +69,18 @@ pub(super) fn read(
     config.check_blocks(&[&key], notices);
     let listed = config.find(&key).and_then(Value::as_object).into_iter().flatten();
     named.extend(listed.map(|(name, value)| (name, listed_address(name, value))));
+
     for (name, address) in named {
         match address {
-            Ok(address) => found.push(address),
+            Ok(address) => addresses.push(address),
             Err(why) => notices.push(Notice::new(about, format!("the gateway does not listen on {name}: {why}"))),
         }
     }
-    if found.is_empty() {
+
+    if addresses.is_empty() {
         notices.push(Notice::new(about, "the gateway has no address to listen on"));
     }
-    distinct(found)
+    distinct(addresses)
 }
 
 /// Removes each address that another one covers, because Envoy cannot listen on both.

@@ -89,8 +89,8 @@ impl NextHop {
                 Endpoints::of_healthy(gateways.filter(|gateway| exposes_servers(&gateway.service.value)), Network::Wan)
             }
             Self::Servers(node) => {
-                let is_it = |server: &Instance| node.as_ref().is_none_or(|node| server.node.value.name == *node);
-                Endpoints::of_healthy(view.instances(&SERVERS.into()).into_iter().filter(is_it), Network::Lan)
+                let is_selected = |server: &Instance| node.as_ref().is_none_or(|node| server.node.value.name == *node);
+                Endpoints::of_healthy(view.instances(&SERVERS.into()).into_iter().filter(is_selected), Network::Lan)
             }
         }
     }
@@ -110,6 +110,8 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     let trust = mesh.trust(view);
     let Some(trust) = trust.value.as_ref() else { return };
     let local = &mesh.scope().datacenter;
+
+    // Decide where the connections for each server name go.
     let mut forwarding = Forwarding::default();
     forwarding.add_services(view, local, &trust.domain);
     forwarding.add_datacenters(view, &trust.domain);
@@ -122,10 +124,13 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
         let reason = format!("several services or subsets have the server name {name}; only one of them can be called");
         plan.notice(&gateway.about, reason);
     }
+
     let dns = gateway.dns_discovery(plan, view);
     plan.parts.extend(hops.into_iter().map(|(name, to)| Part::Hop(Arc::new(Hop { name, to, dns }))));
+
+    // Each address gets a listener with the same filter chains.
     for address in &gateway.addresses {
-        match gateway.filters.check(Protocol::Tcp).and_then(|()| address.bind()) {
+        match gateway.filters.check(Protocol::Tcp).and_then(|()| Ok(address.bind()?)) {
             Ok(bind) => {
                 let filters = gateway.filters.of_connections(Protocol::Tcp);
                 let listener = MeshGatewayListener {
@@ -151,29 +156,35 @@ impl Forwarding {
     fn add_services(&mut self, view: &StateView<'_>, local: &Datacenter, trust_domain: &str) {
         let domain = Place::Datacenter(local.to_string()).domain(trust_domain);
         self.add_chain(&format!("*.{domain}"), SniChain::ByServerName);
+
         let resolvers = view.config_entries(Kind::ServiceResolver);
         let resolvers = resolvers.iter().filter_map(|entry| entry.value.document::<ServiceResolver>());
         let resolvers: BTreeMap<&str, _> = resolvers.map(|resolver| (resolver.name.as_str(), resolver)).collect();
+
         // A service with the name `_<port>.<service>` must not take the server name of that port.
         let (late, early): (Vec<_>, Vec<_>) =
             mesh_ports(view).into_iter().partition(|(name, _)| name.local().starts_with('_'));
         for (service, ports) in early.into_iter().chain(late) {
             let resolver = resolvers.get(service.as_str());
+            let target = |subset: &str, port: &str| Target {
+                service: service.clone(),
+                subset: subset.to_owned(),
+                datacenter: local.clone(),
+                port: port.to_owned(),
+                ..Target::default()
+            };
+
+            // A server name without a subset leads to the default subset.
             let default_subset = resolver.map_or("", |resolver| resolver.default_subset.as_str());
-            let subsets = resolver.iter().flat_map(|resolver| resolver.subsets.keys());
-            // The name of the subset in the server name, and the subset that gets the connections.
-            let subsets =
-                std::iter::once(("", default_subset)).chain(subsets.map(|name| (name.as_str(), name.as_str())));
-            for (named, selected) in subsets {
+            for port in &ports {
+                let server_name = target("", port).named_in(view).sni(trust_domain);
+                self.add_hop(&server_name, NextHop::Target(target(default_subset, port)));
+            }
+
+            for subset in resolver.iter().flat_map(|resolver| resolver.subsets.keys()) {
                 for port in &ports {
-                    let target = |subset: &str| Target {
-                        service: service.clone(),
-                        subset: subset.to_owned(),
-                        datacenter: local.clone(),
-                        port: port.clone(),
-                        ..Target::default()
-                    };
-                    self.add_hop(&target(named).named_in(view).sni(trust_domain), NextHop::Target(target(selected)));
+                    let server_name = target(subset, port).named_in(view).sni(trust_domain);
+                    self.add_hop(&server_name, NextHop::Target(target(subset, port)));
                 }
             }
         }
@@ -214,13 +225,13 @@ impl Forwarding {
     }
 
     fn add_servers(&mut self, view: &StateView<'_>, local: &Datacenter) {
-        let own = server_name::servers(local.as_str());
-        let chain = self.add_hop(&own, NextHop::Servers(None));
-        self.add_chain(&own, chain);
-        self.add_chain(&format!("*.{own}"), SniChain::ByServerName);
+        let local_name = server_name::servers(local.as_str());
+        let chain = self.add_hop(&local_name, NextHop::Servers(None));
+        self.add_chain(&local_name, chain);
+        self.add_chain(&format!("*.{local_name}"), SniChain::ByServerName);
         for server in view.instances(&SERVERS.into()) {
             let node = &server.node.value.name;
-            self.add_hop(&format!("{node}.{own}"), NextHop::Servers(Some(node.clone())));
+            self.add_hop(&format!("{node}.{local_name}"), NextHop::Servers(Some(node.clone())));
         }
         for datacenter in view.datacenters().keys() {
             let name = server_name::servers(datacenter.as_str());
@@ -256,17 +267,17 @@ impl Forwarding {
 /// The mesh services of this datacenter and those behind its terminating gateways, with the names of their ports. The
 /// empty name is the default port.
 fn mesh_ports(view: &StateView<'_>) -> BTreeMap<ServiceName, BTreeSet<String>> {
-    let mut found: BTreeMap<ServiceName, BTreeSet<String>> = BTreeMap::new();
+    let mut ports: BTreeMap<ServiceName, BTreeSet<String>> = BTreeMap::new();
     for service in view.registered_services() {
         let Some(destination) = service.mesh_destination() else { continue };
         let names = service.ports.iter().map(|port| port.name.to_ascii_lowercase());
-        found.entry(destination.clone()).or_default().extend(names.chain([String::new()]));
+        ports.entry(destination.clone()).or_default().extend(names.chain([String::new()]));
     }
     for entry in view.config_entries(Kind::TerminatingGateway) {
         let linked = entry.value.document::<TerminatingGateway>().map(|gateway| view.linked_services(gateway));
         for service in linked.into_iter().flat_map(BTreeMap::into_keys) {
-            found.entry(service).or_default().insert(String::new());
+            ports.entry(service).or_default().insert(String::new());
         }
     }
-    found
+    ports
 }

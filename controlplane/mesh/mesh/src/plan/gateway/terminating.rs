@@ -59,8 +59,10 @@ pub(super) fn add(
         }
     }
     plan.of_entries.extend(crate::no_effect::stored_proxy_defaults(view));
+
     let trust = mesh.trust(view);
-    let (Some(trust), Some((_, first))) = (&trust.value, binds.first()) else { return };
+    let Some(trust) = &trust.value else { return };
+    let Some((_, first_bind)) = binds.first() else { return };
     let tracing = telemetry::add_tracing(plan, &Opaque::new(&gateway.about, [&gateway.config]));
     let mut planner = Planner {
         dns: gateway.dns_discovery(plan, view),
@@ -75,15 +77,19 @@ pub(super) fn add(
         tokens: Tokens::default(),
         tracing,
     };
+
+    // A withheld service gets no filter chains, but its leaf certificate is still requested.
     for (service, linked) in view.linked_services(&entry) {
         let added = planner.check(&service, linked).and_then(|()| {
             planner.plan.leaves.insert(LeafRequest::Linked(service.clone()));
-            if withheld.contains(&service) { Ok(()) } else { planner.add_service(&service, linked, first) }
+            if withheld.contains(&service) { Ok(()) } else { planner.add_service(&service, linked, first_bind) }
         });
         if let Err(why) = added {
             planner.plan.notice(planner.about(&service), format!("{why}; the gateway refuses calls to the service"));
         }
     }
+
+    // The services share one set of JWT providers, and all addresses get the same filter chains.
     let Planner { chains, mut tokens, .. } = planner;
     if !tokens.0.is_empty() {
         tokens.0.sort();
@@ -118,43 +124,57 @@ impl Planner<'_> {
         format!("service {service} of {}", self.gateway.service.id)
     }
 
-    /// Adds the filter chains of a service, unless the gateway cannot protect the service as its entries demand.
-    fn add_service(&mut self, service: &ServiceName, linked: &LinkedService, bind: &Bind) -> Result<(), String> {
-        let about = self.about(service);
+    /// Plans what all filter chains of a service have in common, and returns it with the limit of the connections to
+    /// the service. Fails if the gateway cannot protect the service as its config entries demand.
+    fn inbound(&mut self, service: &ServiceName, bind: &Bind, about: &str) -> Result<(Inbound, Option<u32>), String> {
         let (inbound, max_connections) =
-            inbound::of_linked(self.view, service, bind.clone(), &about, &mut self.plan.notices)?;
-        let own = (self.gateway.service, &self.gateway.filters);
-        let filters = filters::of_linked(self.plan, self.mesh, self.view, own, service, self.gateway.form);
+            inbound::of_linked(self.view, service, bind.clone(), about, &mut self.plan.notices)?;
+        let Gateway { service: gateway, filters, form, .. } = self.gateway;
+        let filters = filters::of_linked(self.plan, self.mesh, self.view, gateway, filters, service, *form);
         filters.check(inbound.protocol)?;
+
         let tokens = Tokens::of(self.view, service, &mut self.plan.of_entries);
         let has_tokens = inbound.protocol.is_http() && !tokens.0.is_empty();
         self.tokens.0.extend(tokens.0);
-        let config = Opaque::new(&self.gateway.about, [&self.gateway.config]);
-        let of_service = self.view.service_defaults(service.as_str()).and_then(|own| own.max_request_headers_kb);
+
+        let service_header_limit =
+            self.view.service_defaults(service.as_str()).and_then(|defaults| defaults.max_request_headers_kb);
         let inbound = Inbound {
             form: self.gateway.form,
             cut: inbound::last_cut(self.view, service, self.gateway.form),
             tracing: self.tracing.clone(),
             has_tokens,
             has_separate_callers: self.gateway.form.separates_callers(inbound.protocol),
-            limits: inbound.limits.with_lowest([of_service, self.gateway.limits.request_headers_kb]),
+            limits: inbound.limits.with_lowest([service_header_limit, self.gateway.limits.request_headers_kb]),
             connection_filters: filters.of_connections(inbound.protocol),
             extensions: filters.http,
             logs: filters.logs,
             ..inbound
         };
-        let (of_resolver, balance, mut hash) = self.balancing(service);
+        Ok((inbound, max_connections))
+    }
+
+    /// Adds a filter chain and a cluster for each target of a linked service. A target whose server name is taken is
+    /// left out with a notice.
+    fn add_service(&mut self, service: &ServiceName, linked: &LinkedService, bind: &Bind) -> Result<(), String> {
+        let about = self.about(service);
+        let (inbound, max_connections) = self.inbound(service, bind, &about)?;
+
+        let config = Opaque::new(&self.gateway.about, [&self.gateway.config]);
+        let (resolver_timeout_ms, balance, mut hash) = self.balancing(service);
         HashPolicy::fall_back(&mut hash, Hashed::Connection);
-        let own_timeout = config.number("connect_timeout_ms", &mut self.plan.notices).filter(|ms| *ms > 0);
+        let gateway_timeout_ms = config.number("connect_timeout_ms", &mut self.plan.notices).filter(|ms| *ms > 0);
         let tls = self.origination(service, linked);
+
         for target in self.targets(service) {
             let server_name = target.sni(self.trust_domain);
             if !self.server_names.insert(weft_names::server_name::for_tls(&server_name.to_ascii_lowercase())) {
                 self.plan.notice(&about, format!("another service or subset has the server name {server_name}"));
                 continue;
             }
+
             let has_ranges = target.subset == destinations::RANGES;
-            let outside = has_ranges.then(|| self.ranges(service, linked, inbound.protocol)).flatten();
+            let outside = if has_ranges { self.ranges(service, linked, inbound.protocol) } else { None };
             let id = ClusterId::plain(target);
             let rewrites_host = !linked.disable_auto_host_rewrite;
             let linked = Linked {
@@ -170,10 +190,11 @@ impl Planner<'_> {
             if chain.protocol.is_http() {
                 self.plan.add_gateway_part(GatewayPart::LinkedRoutes(Arc::clone(&chain)));
             }
+
             self.plan.add_gateway_part(GatewayPart::LinkedCluster(Box::new(LinkedCluster {
                 id,
                 protocol: chain.protocol,
-                connect_timeout_ms: own_timeout.unwrap_or(of_resolver),
+                connect_timeout_ms: gateway_timeout_ms.unwrap_or(resolver_timeout_ms),
                 balance,
                 max_connections,
                 keeps_header_case: chain.keeps_header_case,
@@ -194,11 +215,10 @@ impl Planner<'_> {
         } else if self.gateway.form == ListenerForm::BuiltInProxy {
             self.plan.parts.insert(Part::Passthrough(Passthrough::Anywhere));
             return Some(Arc::new(outside::of_gateway(&self.mesh.outside(self.view).value, service)));
+        } else if self.gateway.form.is_surely_envoy() {
+            "only the built-in proxy connects to wildcards and networks"
         } else {
-            self.gateway
-                .form
-                .is_surely_envoy()
-                .then_some("only the built-in proxy connects to wildcards and networks")?
+            return None;
         };
         self.plan.notice(self.about(service), format!("{obstacle}; the gateway refuses these calls"));
         None
@@ -236,12 +256,13 @@ impl Planner<'_> {
         let entry = self.view.config_entry(Kind::ServiceResolver, service.as_str());
         let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
         let subsets = resolver.into_iter().flat_map(|resolver| resolver.subsets.keys().cloned());
-        let all =
+        let whole_service =
             Target { service: service.clone(), datacenter: self.mesh.scope().datacenter.clone(), ..Target::default() };
-        let target = |subset| Target { subset, ..all.clone() }.named_in(self.view);
+        let target = |subset| Target { subset, ..whole_service.clone() }.named_in(self.view);
         let outside = self.view.service_defaults(service.as_str()).and_then(|defaults| defaults.destination);
         let addresses = outside.as_deref().into_iter().flat_map(destinations::subsets).map(|(.., subset)| subset);
-        let ranges = outside.as_ref().filter(|it| it.has_ranges()).map(|_| destinations::RANGES.to_owned());
+        let ranges =
+            outside.as_ref().filter(|destination| destination.has_ranges()).map(|_| destinations::RANGES.to_owned());
         let addresses = addresses.chain(ranges);
         std::iter::once(String::new()).chain(subsets).chain(addresses).map(target).collect()
     }

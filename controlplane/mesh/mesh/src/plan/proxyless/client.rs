@@ -39,10 +39,12 @@ pub(super) fn plan(
 ) -> Vec<Part> {
     let name = names::upstream(upstream);
     let about = about_upstream(&plan.proxy.id, upstream);
-    let of_sidecar = of_sidecar(plan, mesh, view, (upstream, &about), listeners).unwrap_or_else(|notice| {
+    let of_sidecar = of_sidecar(plan, mesh, view, upstream, &about, listeners).unwrap_or_else(|notice| {
         plan.notices.push(notice);
         Vec::new()
     });
+
+    // Convert the routes and clusters that a sidecar would have. Without a route table, the refusing route stays.
     let mut parts = Vec::new();
     let mut customization = String::new();
     let mut routing = Routing { routes: vec![routes::refusing(String::new(), Criteria::any())], ..Routing::default() };
@@ -60,8 +62,10 @@ pub(super) fn plan(
             parts.extend(cluster(spec, &about, &mut plan.notices).map(Part::from));
         }
     }
+
     // The names of the next upstream's clusters depend on these.
     plan.parts.extend(of_sidecar);
+
     let routing = Arc::new(routing);
     let table = RouteTable {
         name,
@@ -89,12 +93,15 @@ fn of_sidecar(
     plan: &mut Plan,
     mesh: &Mesh,
     view: &StateView<'_>,
-    (upstream, about): (&Upstream, &str),
+    upstream: &Upstream,
+    about: &str,
     listeners: &Listeners,
 ) -> Result<Vec<Part>, Notice> {
     let unused = Bind::Tcp { ip: Ipv4Addr::LOCALHOST.into(), port: upstream.local_bind_port };
     let (outbound, parts) = outbound::prepare(plan, mesh, view, about, listeners, upstream, unused)
         .map_err(|reason| Notice::new(about, format!("{reason}; the calls are refused")))?;
+
+    // gRPC cannot enforce these settings, so any of them refuses the calls.
     let config = Opaque::new(about, [&upstream.config]);
     let has_text = |key| (key, config.text(key, &mut Vec::new()).is_some());
     let limits = Limits::read(&config, &mut Vec::new());
@@ -110,7 +117,10 @@ fn of_sidecar(
         has_text("envoy_listener_json"),
         has_text("envoy_cluster_json"),
     ];
-    refusal(about, unsupported).map_or(Ok(parts), Err)
+    match refusal(about, unsupported) {
+        Some(notice) => Err(notice),
+        None => Ok(parts),
+    }
 }
 
 /// Whether the upstream or a resolver replaces the default by a timeout that gRPC exceeds.
@@ -123,10 +133,12 @@ fn connect_timeout(config: &Opaque<'_>, parts: &[Part]) -> Setting {
     ("a ConnectTimeout below 20s", timeouts.any(|ms| ms != CONNECT_TIMEOUT_MS && ms < GRPC_CONNECT_TIMEOUT_MS))
 }
 
+/// Converts a sidecar's cluster into the cluster and the endpoints of a gRPC client, and reports unsupported settings.
 fn cluster(spec: &Arc<Cluster>, about: &str, notices: &mut Vec<Notice>) -> [ProxylessPart; 2] {
     // The bootstrap file would have to name the roots of each peer before the program starts.
     let is_at_peer = !spec.id.target.peer.is_empty();
     notices.extend(refusal(about, [("targets at cluster peers", is_at_peer)]));
+
     let ignored = [
         ("ActiveHealthCheck", spec.health_check.is_some()),
         ("MaxFailures", spec.outliers.max_failures.is_some()),
@@ -134,10 +146,14 @@ fn cluster(spec: &Arc<Cluster>, about: &str, notices: &mut Vec<Notice>) -> [Prox
         ("Pool", spec.pool != ConnectionPool::default()),
     ];
     // For targets in other datacenters, weft sets these itself.
-    notices.extend(without_effect(about, ignored).filter(|_| spec.pings.is_none()));
+    if spec.pings.is_none() {
+        notices.extend(without_effect(about, ignored));
+    }
+
     let id = spec.id.clone();
     let is_ring = matches!(spec.balance, Balance::RingHash { .. } | Balance::Maglev);
     let endpoints = if is_at_peer { ProxylessPart::NoEndpoints(id) } else { ProxylessPart::Endpoints { id, is_ring } };
+
     let most = if spec.has_failover() { 100 } else { EJECTION_PERCENT_MAX };
     let max_ejection_percent = Some(spec.outliers.max_ejection_percent.unwrap_or(most).min(most));
     let outliers = OutlierDetection { max_ejection_percent, ..spec.outliers };

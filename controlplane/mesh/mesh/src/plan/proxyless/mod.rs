@@ -59,11 +59,14 @@ pub(super) fn whole(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>) -> Option
     no_effect::proxy(&about, service.proxy.as_ref()?, &mut plan.notices);
     let effective = effective::proxy(view, &service);
     let listeners = sidecar::listeners(&mut plan, mesh, view, &effective, ListenerForm::Proxyless);
+
     let mut parts = BTreeSet::from([Part::Roots, server::plan(&mut plan, mesh, view, &effective, &listeners).into()]);
     for upstream in &effective.upstreams {
         parts.extend(client::plan(&mut plan, mesh, view, upstream, &listeners));
     }
-    let is_optional = |filters: &Filters| !filters.logs.is_empty() || filters.http.iter().any(|it| !it.is_required);
+
+    let is_optional =
+        |filters: &Filters| !filters.logs.is_empty() || filters.http.iter().any(|filter| !filter.is_required);
     let ignored = [
         ("Expose", effective.expose.checks || !effective.expose.paths.is_empty()),
         ("EnvoyExtensions", is_optional(&listeners.extensions.inbound) || is_optional(&listeners.extensions.outbound)),

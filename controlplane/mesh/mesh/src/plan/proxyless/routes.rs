@@ -33,7 +33,8 @@ pub(super) fn refusing(name: String, criteria: Criteria) -> Route {
     Route { name, criteria, callers: Vec::new(), action }
 }
 
-/// `None` if no gRPC call matches the route.
+/// Converts a route for a gRPC client. If gRPC cannot apply the route safely, it refuses its calls; harmless settings
+/// are dropped with a notice. `None` if no gRPC call matches the route.
 fn route(spec: &Route, table: &RouteTable, about: &str, notices: &mut Vec<Notice>) -> Option<Route> {
     let about = if spec.name.is_empty() { about.to_owned() } else { format!("route {} of {about}", spec.name) };
     let (criteria, is_wider) = criteria(&spec.criteria, &table.name)?;
@@ -41,11 +42,12 @@ fn route(spec: &Route, table: &RouteTable, about: &str, notices: &mut Vec<Notice
         notices.extend(refusal(&about, [("Redirect and Respond", true)]));
         return Some(refusing(spec.name.clone(), criteria));
     };
+
     // A call without its changes could reach another method, or pass an intention that the changed call would not.
     let unsupported = [
         ("matches on cookies and on gRPC's own headers", is_wider),
         ("rewrites", to.rewrite.is_some() || !to.host.is_empty()),
-        ("RequestHeaders", !to.request_headers.is_empty() || to.legs.iter().any(|it| !it.request_headers.is_empty())),
+        ("RequestHeaders", !to.request_headers.is_empty() || to.legs.iter().any(|leg| !leg.request_headers.is_empty())),
         ("PerTryTimeout", to.timeouts.try_ms.is_some()),
         ("IdleTimeout", to.timeouts.idle_ms.is_some_and(|ms| ms > 0)),
     ];
@@ -53,6 +55,7 @@ fn route(spec: &Route, table: &RouteTable, about: &str, notices: &mut Vec<Notice
         notices.push(notice);
         return Some(refusing(spec.name.clone(), criteria));
     }
+
     let forward = forward(to, table.protocol);
     let ignored = [
         ("ResponseHeaders", !to.response_headers.is_empty() || to.legs != forward.legs),
@@ -68,14 +71,19 @@ fn route(spec: &Route, table: &RouteTable, about: &str, notices: &mut Vec<Notice
 /// The criteria for calls to `authority`, and whether they lack a condition that gRPC cannot evaluate. `None` if no call
 /// meets them.
 fn criteria(spec: &Criteria, authority: &str) -> Option<(Criteria, bool)> {
+    // gRPC calls are POST requests without a query.
     if !spec.query.is_empty() || !(spec.methods.is_empty() || spec.methods.iter().any(|method| method == POST)) {
         return None;
     }
+
+    // gRPC cannot match single cookies, so it only checks that the call has any.
     let mut headers = Vec::new();
     let mut is_wider = !spec.cookies.is_empty();
     if is_wider {
         headers.push(HeaderCriterion { name: "cookie".to_owned(), matcher: Matcher::Present, invert: false });
     }
+
+    // These headers are the same in all calls, so their conditions are decided here.
     let constants = [(":authority", authority), (":method", POST), ("content-type", "application/grpc")];
     for header in &spec.headers {
         match constants.iter().find(|(name, _)| *name == header.name) {
@@ -86,6 +94,8 @@ fn criteria(spec: &Criteria, authority: &str) -> Option<(Criteria, bool)> {
             None => is_wider = true,
         }
     }
+
+    // gRPC has no match for whole path segments.
     let path = if let PathCriterion::Segments(prefix) = &spec.path {
         let case = if spec.ignore_case { "(?i)" } else { "" };
         PathCriterion::Regex(format!("{case}{}(?:/.*)?", patterns::literal(prefix)))
@@ -117,7 +127,7 @@ fn forward(spec: &Forward, protocol: Protocol) -> Forward {
         legs: spec.legs.iter().map(|leg| Leg { response_headers: HeaderEdits::default(), ..leg.clone() }).collect(),
         response_headers: HeaderEdits::default(),
         timeouts: Timeouts { request_ms: spec.timeouts.request_ms.map(|ms| ms.min(TIMEOUT_MS_MAX)), ..spec.timeouts },
-        retries: spec.retries.as_ref().and_then(|it| retries(it, protocol)),
+        retries: spec.retries.as_ref().and_then(|policy| retries(policy, protocol)),
         hash: spec.hash.iter().filter(|policy| matches!(policy.hashed, Hashed::Header(_))).cloned().collect(),
         is_sticky: false,
         mirrors: Vec::new(),
@@ -134,7 +144,8 @@ fn retries(spec: &Retries, protocol: Protocol) -> Option<Retries> {
         _ => None,
     };
     let on: BTreeSet<_> = spec.on.iter().filter_map(status).collect();
-    let repeats = spec.methods.iter().any(|it| it == POST) || (spec.methods.is_empty() && protocol == Protocol::Grpc);
+    let repeats =
+        spec.methods.iter().any(|method| method == POST) || (spec.methods.is_empty() && protocol == Protocol::Grpc);
     (repeats && !on.is_empty()).then(|| Retries {
         on: on.into_iter().collect(),
         count: spec.count.min(RETRIES_MAX),
