@@ -20,7 +20,8 @@ use crate::routing::{self, Action, Destination, Forward, Leg, Routing, Timeouts}
 pub(crate) fn of_port(
     view: &StateView<'_>,
     datacenter: &Datacenter,
-    (resolver, port): (&ServiceResolver, &VirtualPort),
+    resolver: &ServiceResolver,
+    port: &VirtualPort,
     protocol: Protocol,
 ) -> Result<Routing, String> {
     // Clusters of another protocol get other names, so that the former ones serve until the listener has changed.
@@ -45,10 +46,10 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
         let name = resolver.name.clone();
         let backends = &resolver.backends[..];
         // Routes of several owners share a routing, so only those to this target fail: it has no instances of its own.
-        let Ok(mut own) = (Pool { view, datacenter, resolver, name, backends, is_http }).routing() else { continue };
-        let Some(forward) = own.forwards().last().cloned() else { continue };
+        let Ok(mut pooled) = (Pool { view, datacenter, resolver, name, backends, is_http }).routing() else { continue };
+        let Some(forward) = pooled.forwards().last().cloned() else { continue };
         let legs = forward.legs.clone();
-        replacements.insert(target.clone(), Replacement { legs, targets: own.targets, settings: Some(forward) });
+        replacements.insert(target.clone(), Replacement { legs, targets: pooled.targets, settings: Some(forward) });
     }
     limit_legs(&mut routing, &mut replacements);
     replaced(routing, &replacements)
@@ -81,50 +82,70 @@ struct Replacement {
     settings: Option<Forward>,
 }
 
+/// Substitutes targets wherever a routing names them: in legs, in mirrors, and as failover targets.
 fn replaced(mut routing: Routing, replacements: &BTreeMap<Target, Replacement>) -> Routing {
     if replacements.is_empty() {
         return routing;
     }
+
     for forward in routing.forwards() {
-        let mut legs = Vec::new();
-        let mut weights = Vec::new();
-        for outer in std::mem::take(&mut forward.legs) {
-            let replacement = replacements.get(&outer.target);
-            let same = [leg(outer.target.clone(), routing::SHARES)];
-            for inner in replacement.map_or(&same[..], |replacement| &replacement.legs) {
-                weights.push(f64::from(outer.share) * f64::from(inner.share));
-                let request_headers = outer.request_headers.with(&inner.request_headers);
-                let response_headers = outer.response_headers.with(&inner.response_headers);
-                legs.push(Leg { request_headers, response_headers, ..inner.clone() });
-            }
-            if let Some(settings) = replacement.and_then(|replacement| replacement.settings.as_ref()) {
-                forward.timeouts.request_ms = forward.timeouts.request_ms.or(settings.timeouts.request_ms);
-                if forward.hash.is_empty() {
-                    (forward.hash, forward.is_sticky) = (settings.hash.clone(), settings.is_sticky);
-                }
-            }
-        }
-        let shared = legs.into_iter().zip(routing::shares(&weights)).filter(|(_, share)| *share > 0);
-        forward.legs = shared.map(|(leg, share)| Leg { share, ..leg }).collect();
+        replace_legs(forward, replacements);
+        // A mirror has a single target, so it gets the one with the largest share.
         for mirror in &mut forward.mirrors {
-            let legs = replacements.get(&mirror.target).into_iter().flat_map(|replacement| &replacement.legs);
-            if let Some(largest) = legs.max_by_key(|leg| leg.share) {
+            if let Some(replacement) = replacements.get(&mirror.target)
+                && let Some(largest) = replacement.legs.iter().max_by_key(|leg| leg.share)
+            {
                 mirror.target = largest.target.clone();
             }
         }
     }
+
     for (target, mut destination) in std::mem::take(&mut routing.targets) {
         if let Some(replacement) = replacements.get(&target) {
             routing.targets.extend(replacement.targets.clone());
             continue;
         }
         for (standby, policy) in std::mem::take(&mut destination.failover) {
-            let others = replacements.get(&standby).map(|it| it.targets.keys().cloned().collect());
-            destination.failover.extend(others.unwrap_or(vec![standby]).into_iter().map(|it| (it, policy.clone())));
+            if let Some(replacement) = replacements.get(&standby) {
+                destination.failover.extend(replacement.targets.keys().map(|target| (target.clone(), policy.clone())));
+            } else {
+                destination.failover.push((standby, policy));
+            }
         }
         routing.targets.insert(target, destination);
     }
     routing
+}
+
+/// Divides the share of each replaced leg among the legs of its replacement.
+fn replace_legs(forward: &mut Forward, replacements: &BTreeMap<Target, Replacement>) {
+    let mut legs = Vec::new();
+    let mut weights = Vec::new();
+    for outer in std::mem::take(&mut forward.legs) {
+        let replacement = replacements.get(&outer.target);
+        let unchanged = [leg(outer.target.clone(), routing::SHARES)];
+        for inner in replacement.map_or(&unchanged[..], |replacement| &replacement.legs) {
+            weights.push(f64::from(outer.share) * f64::from(inner.share));
+            let request_headers = outer.request_headers.with(&inner.request_headers);
+            let response_headers = outer.response_headers.with(&inner.response_headers);
+            legs.push(Leg { request_headers, response_headers, ..inner.clone() });
+        }
+
+        // A route without a timeout or a hash policy inherits that of the replacement.
+        if let Some(settings) = replacement.and_then(|replacement| replacement.settings.as_ref()) {
+            forward.timeouts.request_ms = forward.timeouts.request_ms.or(settings.timeouts.request_ms);
+            if forward.hash.is_empty() {
+                forward.hash.clone_from(&settings.hash);
+                forward.is_sticky = settings.is_sticky;
+            }
+        }
+    }
+
+    for (leg, share) in legs.into_iter().zip(routing::shares(&weights)) {
+        if share > 0 {
+            forward.legs.push(Leg { share, ..leg });
+        }
+    }
 }
 
 fn leg(target: Target, share: u32) -> Leg {
@@ -148,7 +169,7 @@ impl Pool<'_> {
         let (first, others) = self.backends.split_first().unwrap_or((&none, &[]));
         let routing = self.compile(first, "", self.is_http)?;
         let mut replacements = BTreeMap::new();
-        let is_own = |target: &Target| target.selection.as_ref().is_some_and(|it| it.backend == *first);
+        let is_own = |target: &Target| target.selection.as_ref().is_some_and(|selection| selection.backend == *first);
         for (target, destination) in routing.targets.iter().filter(|(target, _)| !others.is_empty() && is_own(target)) {
             let mut members = BTreeMap::from([(target.clone(), destination.clone())]);
             for other in others {
@@ -189,10 +210,12 @@ impl Pool<'_> {
         let routing = routing::compile(&chain, Defaults::of(self.view), &mut Vec::new());
         Ok(routing.with_targets(|target| {
             let is_here = target.peer.is_empty() && target.datacenter == *self.datacenter;
-            let own = std::iter::once(backend).chain(self.backends).find(|it| self.service(it) == target.service);
-            let own = own.filter(|_| is_here);
-            let selection = own.map(|own| Selection { pool: self.name.clone(), backend: own.clone(), client: None });
-            let port = own.unwrap_or(backend).port_name.clone();
+            let mut candidates = std::iter::once(backend).chain(self.backends);
+            let selected =
+                if is_here { candidates.find(|candidate| self.service(candidate) == target.service) } else { None };
+            let selection =
+                selected.map(|backend| Selection { pool: self.name.clone(), backend: backend.clone(), client: None });
+            let port = selected.unwrap_or(backend).port_name.clone();
             Target { port, selection: selection.map(Arc::new), ..target.clone() }
         }))
     }
@@ -212,20 +235,30 @@ struct BackendEntries<'a> {
 }
 
 impl Entries for BackendEntries<'_> {
+    /// Hides routers unless the backend starts at one, and adjusts the redirect and the default subset in the resolver
+    /// of the backend's service.
     fn entry(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
         let Backend { start_at, service, service_subset, .. } = self.backend;
         if kind == Kind::ServiceRouter && start_at != Backend::ROUTER {
             return None;
         }
         let entry = self.view.entry(kind, name)?;
-        let Some(mut resolver) = entry.document::<ServiceResolver>().filter(|_| name == self.service).cloned() else {
+        if name != self.service {
+            return Some(entry);
+        }
+        let Some(mut resolver) = entry.document::<ServiceResolver>().cloned() else {
             return Some(entry);
         };
-        resolver.redirect.take_if(|_| service.is_empty());
+
+        if service.is_empty() {
+            resolver.redirect = None;
+        }
         if start_at.is_empty() {
             resolver.default_subset.clear();
         }
-        if let Some(subset) = [service_subset, self.subset].into_iter().find(|it| resolver.subsets.contains_key(*it)) {
+        if let Some(subset) =
+            [service_subset, self.subset].into_iter().find(|name| resolver.subsets.contains_key(*name))
+        {
             subset.clone_into(&mut resolver.default_subset);
         }
         Some(Arc::new(resolver.into()))
@@ -242,24 +275,31 @@ impl Routing {
     pub(crate) fn with_selections(&self, change: impl Fn(&mut Selection)) -> Self {
         self.with_targets(|target| {
             let mut target = target.clone();
-            target.selection.iter_mut().for_each(|selection| change(Arc::make_mut(selection)));
+            if let Some(selection) = &mut target.selection {
+                change(Arc::make_mut(selection));
+            }
             target
         })
     }
 
     /// Gives all calls for a pool with client affinity to one of its backends, which a hash of `address` chooses.
     pub(crate) fn with_affinity(mut self, address: &str) -> Self {
-        let pool =
-            |leg: &Leg| leg.target.selection.as_ref().filter(|it| it.backend.client_affinity).map(|it| it.pool.clone());
+        let pool = |leg: &Leg| {
+            leg.target
+                .selection
+                .as_ref()
+                .filter(|selection| selection.backend.client_affinity)
+                .map(|selection| selection.pool.clone())
+        };
         let rank = |leg: &&Leg| weft_model::discovery_chain::digest(&format!("{} {address}", leg.target.service));
         for forward in self.forwards() {
-            let all = std::mem::take(&mut forward.legs);
-            for leg in &all {
-                let alike = all.iter().filter(|other| pool(leg).is_some() && pool(other) == pool(leg));
+            let legs = std::mem::take(&mut forward.legs);
+            for leg in &legs {
+                let alike = legs.iter().filter(|other| pool(leg).is_some() && pool(other) == pool(leg));
                 match alike.clone().max_by_key(rank) {
                     None => forward.legs.push(leg.clone()),
                     Some(chosen) if std::ptr::eq(chosen, leg) => {
-                        forward.legs.push(Leg { share: alike.map(|it| it.share).sum(), ..leg.clone() });
+                        forward.legs.push(Leg { share: alike.map(|leg| leg.share).sum(), ..leg.clone() });
                     }
                     Some(_) => {}
                 }

@@ -59,7 +59,8 @@ pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacente
         Arc::new(backends::expanded(view, routing::compile(chain, defaults, notices), is_http))
     };
     let requests = compiled.as_ref().map_err(Clone::clone).map(|chain| routing(chain, true, &mut notices));
-    let has_backends = requests.iter().flat_map(|all| all.targets.keys()).any(|target| target.selection.is_some());
+    let has_backends =
+        requests.iter().flat_map(|routing| routing.targets.keys()).any(|target| target.selection.is_some());
     let connections = match &compiled {
         // The chain has a router or splitter. With protocol `tcp` it has neither.
         Ok(chain) if chain.start_target().is_none() || has_backends => {
@@ -74,9 +75,13 @@ pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacente
 /// The chain of a port at the assigned virtual IPs of a service, for callers with this protocol.
 pub(crate) fn of_port(view: &StateView<'_>, (service, port, protocol): &PortKey, datacenter: &Datacenter) -> Chain {
     let resolver = view.document::<ServiceResolver>(service.as_str());
-    let found = resolver.and_then(|resolver| Some((resolver, resolver.ports.iter().find(|it| it.port == *port)?)));
-    let found = found.ok_or_else(|| format!("{service} has no port {port}"));
-    let requests = found.and_then(|found| backends::of_port(view, datacenter, found, *protocol)).map(Arc::new);
+    let requests = if let Some(resolver) = resolver
+        && let Some(port) = resolver.ports.iter().find(|declared| declared.port == *port)
+    {
+        backends::of_port(view, datacenter, resolver, port, *protocol).map(Arc::new)
+    } else {
+        Err(format!("{service} has no port {port}"))
+    };
     let compiled = Err("a port has the discovery chains of its backends".to_owned());
     Chain { compiled, connections: requests.clone(), requests, notices: Vec::new() }
 }

@@ -2,6 +2,7 @@
 //! plans would grow with the mesh. No proxy gets such a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{ServiceDefaults, ServiceIntentions};
@@ -10,6 +11,7 @@ use weft_state::{MeshDestination, StateView};
 
 use crate::call::Router;
 use crate::replicas::Replica;
+use crate::routing::Routing;
 
 /// Up to this number of destinations, a sample has all of them.
 pub const COMPLETE_MAX: usize = 32;
@@ -28,17 +30,24 @@ impl DestinationSample {
 
     /// Adds the destinations for which a sidecar has settings of its own.
     pub(crate) fn add_configured(&mut self, view: &StateView<'_>, proxy: Replica<'_>) {
-        let upstreams = proxy.sidecar().into_iter().flat_map(|it| &it.upstreams).map(|it| it.destination_name.clone());
-        let config =
-            view.document::<ServiceDefaults>(proxy.service.as_str()).and_then(|own| own.upstream_config.as_ref());
-        let overrides = config.into_iter().flat_map(|config| &config.overrides).map(|one| (&one.name).into());
+        let upstreams = proxy
+            .sidecar()
+            .into_iter()
+            .flat_map(|proxy| &proxy.upstreams)
+            .map(|upstream| upstream.destination_name.clone());
+        let config = view
+            .document::<ServiceDefaults>(proxy.service.as_str())
+            .and_then(|defaults| defaults.upstream_config.as_ref());
+        let overrides = config.into_iter().flat_map(|config| &config.overrides).map(|upstream| (&upstream.name).into());
         self.by_caller.entry(proxy.service.clone()).or_default().extend(upstreams.chain(overrides));
     }
 
     /// Adds each destination for the callers that its rules name. Of the other destinations, each caller gets one of every
     /// kind.
     pub fn add(&mut self, view: &StateView<'_>, destinations: &[MeshDestination], callers: &[Replica<'_>]) {
-        callers.iter().for_each(|caller| self.add_configured(view, *caller));
+        for caller in callers.iter() {
+            self.add_configured(view, *caller);
+        }
         if destinations.len() <= COMPLETE_MAX {
             return self.common.extend(destinations.iter().map(|destination| destination.name.clone()));
         }
@@ -50,9 +59,10 @@ impl DestinationSample {
             }
             by_kind.entry(kind(view, &router, destination)).or_default().push(&destination.name);
         }
-        for own in self.by_caller.values_mut() {
-            let unnamed = by_kind.values().filter_map(|alike| alike.iter().copied().find(|name| !own.contains(*name)));
-            own.extend(Vec::from_iter(unnamed.cloned()));
+        for sampled in self.by_caller.values_mut() {
+            let unnamed =
+                by_kind.values().filter_map(|alike| alike.iter().copied().find(|name| !sampled.contains(*name)));
+            sampled.extend(Vec::from_iter(unnamed.cloned()));
         }
     }
 
@@ -61,13 +71,13 @@ impl DestinationSample {
         self.by_caller
             .entry(caller.clone())
             .or_default()
-            .extend(view.mesh_destinations().into_iter().map(|it| it.name));
+            .extend(view.mesh_destinations().into_iter().map(|destination| destination.name));
     }
 }
 
 /// The callers that the routes of a destination name, or the intentions of the services that get its calls.
 pub fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceName) -> BTreeSet<ServiceName> {
-    let routing = router.has_chain(name).then(|| router.routing(name, true).ok()).flatten();
+    let routing = configured_routing(router, name);
     let targets = routing.iter().flat_map(|routing| routing.all_targets()).map(|target| &target.service);
     let targets = Vec::from_iter(targets.chain([name]));
     let granted = targets.iter().flat_map(|target| view.grants_to(target)).map(|grant| grant.source);
@@ -82,23 +92,36 @@ pub fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceNa
         .collect()
 }
 
+/// The routing of requests for a name that has a router, a splitter or a resolver.
+fn configured_routing(router: &Router<'_>, name: &ServiceName) -> Option<Arc<Routing>> {
+    if router.has_chain(name) { router.routing(name, true).ok() } else { None }
+}
+
 /// The properties of a destination that decide whether unnamed callers reach it, and which settings of the whole mesh apply
 /// to it.
 fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination) -> impl Ord + use<> {
     let of_service = |name: &ServiceName| {
         let sources = view.document::<ServiceIntentions>(name.as_str()).into_iter().flat_map(|entry| &entry.sources);
-        let for_all = sources.filter(|it| it.name.is_wildcard() && it.peer.is_empty() && it.is_enforced());
-        let own = view.document::<ServiceDefaults>(name.as_str()).map(|own| {
-            let is_direct = own.transparent_proxy.as_ref().is_some_and(|it| it.dialed_directly);
-            let flags = [own.protocol.is_empty(), own.max_request_headers_kb.is_some(), is_direct];
-            (flags, own.mesh_gateway.mode.to_string(), BTreeSet::from_iter(own.port_protocols.values().cloned()))
+        let for_all =
+            sources.filter(|source| source.name.is_wildcard() && source.peer.is_empty() && source.is_enforced());
+        let defaults = view.document::<ServiceDefaults>(name.as_str()).map(|defaults| {
+            let is_direct = defaults.transparent_proxy.as_ref().is_some_and(|settings| settings.dialed_directly);
+            let flags = [defaults.protocol.is_empty(), defaults.max_request_headers_kb.is_some(), is_direct];
+            (
+                flags,
+                defaults.mesh_gateway.mode.to_string(),
+                BTreeSet::from_iter(defaults.port_protocols.values().cloned()),
+            )
         });
-        let for_all = Vec::from_iter(for_all.map(|source| (source.name.clone(), source.action.map(|it| it.as_str()))));
-        (name.namespace().to_owned(), protocol(view, name.as_str()), for_all, own)
+        let for_all =
+            Vec::from_iter(for_all.map(|source| (source.name.clone(), source.action.map(|action| action.as_str()))));
+        (name.namespace().to_owned(), protocol(view, name.as_str()), for_all, defaults)
     };
     let MeshDestination { name, ports, chosen_ips, is_dialed_directly, may_be_direct, .. } = destination;
-    let chain = router.has_chain(name).then(|| router.routing(name, true).ok()).flatten().map(|routing| {
-        let targets = routing.all_targets().map(|it| (it.datacenter.clone(), it.peer.clone(), of_service(&it.service)));
+    let chain = configured_routing(router, name).map(|routing| {
+        let targets = routing
+            .all_targets()
+            .map(|target| (target.datacenter.clone(), target.peer.clone(), of_service(&target.service)));
         let has_failover = routing.targets.values().any(|target| !target.failover.is_empty());
         (BTreeSet::from_iter(targets), has_failover, routing.routes.len() > 1)
     });

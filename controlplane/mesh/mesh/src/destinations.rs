@@ -17,7 +17,9 @@ pub(crate) fn all(view: &StateView<'_>) -> Vec<(ServiceName, Destination)> {
     let entries = StateView::new(view.state()).config_entries(Kind::ServiceDefaults);
     let documents = entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>());
     documents
-        .filter_map(|one| one.destination.clone().map(|outside| (ServiceName::from(&one.name), *outside)))
+        .filter_map(|defaults| {
+            defaults.destination.clone().map(|outside| (ServiceName::from(&defaults.name), *outside))
+        })
         .collect()
 }
 
@@ -35,15 +37,15 @@ pub(crate) fn subsets(destination: &Destination) -> impl Iterator<Item = (&str, 
 pub(crate) fn endpoints(view: &StateView<'_>, target: &Target) -> Option<Endpoints> {
     let destination = view.service_defaults(target.service.as_str())?.destination?;
     let is_all = target.subset.is_empty() && view.instances(&target.service).is_empty();
-    let mut found = Endpoints::default();
+    let mut endpoints = Endpoints::default();
     for (address, port, _) in subsets(&destination).filter(|(.., subset)| is_all || target.subset == *subset) {
         match address.parse() {
-            Ok(ip) => found.list.push(Endpoint { ip, port, weight: 1, locality: None }),
-            Err(_) => found.names.extend(host(address).map(|host| Named { host, port, weight: 1, locality: None })),
+            Ok(ip) => endpoints.list.push(Endpoint { ip, port, weight: 1, locality: None }),
+            Err(_) => endpoints.names.extend(host(address).map(|host| Named { host, port, weight: 1, locality: None })),
         }
     }
     let has_ranges = (is_all || target.subset == RANGES) && !destination.direct && destination.has_ranges();
-    (has_ranges || !found.is_empty()).then_some(found)
+    (has_ranges || !endpoints.is_empty()).then_some(endpoints)
 }
 
 /// A host name in the form in which clients send it; `None` if the address is not a valid one.

@@ -179,14 +179,17 @@ fn applications(view: &StateView<'_>, target: &Target) -> (Weighted, Weighted) {
     let proxies = view.connect_instances(&target.service);
     let with_sidecar: BTreeSet<_> = proxies
         .iter()
-        .filter_map(|one| {
-            Some((&one.node.value.name, one.service.value.proxy.as_ref()?.destination_service_id.as_str()))
+        .filter_map(|proxy| {
+            Some((&proxy.node.value.name, proxy.service.value.proxy.as_ref()?.destination_service_id.as_str()))
         })
         .collect();
-    let mut found = view.instances(&target.service);
-    found.retain(|instance| instance.service.value.kind == ServiceKind::Typical && is_in(instance, &target.datacenter));
-    let healthy = select(view, target, found).into_iter().filter(|(_, weight)| weight.is_some());
-    healthy.partition(|(one, _)| with_sidecar.contains(&(&one.node.value.name, one.service.value.id.as_str())))
+    let mut instances = view.instances(&target.service);
+    instances
+        .retain(|instance| instance.service.value.kind == ServiceKind::Typical && is_in(instance, &target.datacenter));
+    let healthy = select(view, target, instances).into_iter().filter(|(_, weight)| weight.is_some());
+    healthy.partition(|(instance, _)| {
+        with_sidecar.contains(&(&instance.node.value.name, instance.service.value.id.as_str()))
+    })
 }
 
 fn is_terminating_gateway(instance: &Instance) -> bool {
@@ -201,21 +204,28 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
     if let Some(endpoints) = plain(local, target) {
         return endpoints;
     }
+
     let origin = origin(target, local);
     let mut instances = instances(view, origin.as_ref(), target);
     if target.selection.is_some() && instances.iter().all(|(_, weight)| weight.is_none()) && !has_failover(view, target)
     {
-        // As with kube-proxy, such instances bridge the time until their successors are known.
+        // No instance of the backend is healthy. As with kube-proxy, terminating ones serve until their successors are
+        // known.
         for (instance, weight) in &mut instances {
             *weight = instance.service.value.meta.contains_key(TERMINATING).then_some(1);
         }
     }
+
     let lacks_port = instances.is_empty() && !target.port.is_empty() && target.selection.is_none();
     let mut direct = Endpoints::of(instances, &target.port, Network::to(origin.as_ref()));
-    direct.notices.extend(lacks_port.then(|| unknown_port(view, origin.as_ref(), target)).flatten());
+    if lacks_port {
+        direct.notices.extend(unknown_port(view, origin.as_ref(), target));
+    }
     if mode == GatewayMode::None || origin.is_none() || direct.is_empty() {
         return direct;
     }
+
+    // The target is remote and healthy, and its calls pass mesh gateways.
     if target.selection.as_ref().is_some_and(|selection| !selection.backend.is_known_to_gateways()) {
         let reason = "mesh gateways cannot choose the instances of a backend without a ServiceSubset";
         let notices = vec![Notice::new(format!("calls to {}", described(target)), reason)];
@@ -229,7 +239,9 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
         );
         return Endpoints { notices: vec![Notice::new(about, reason)], ..Endpoints::default() };
     }
-    mesh.gateways(view, origin.as_ref().filter(|_| mode == GatewayMode::Remote)).value.clone()
+
+    let gateway_origin = if mode == GatewayMode::Remote { origin.as_ref() } else { None };
+    mesh.gateways(view, gateway_origin).value.clone()
 }
 
 fn has_failover(view: &StateView<'_>, target: &Target) -> bool {
@@ -239,7 +251,10 @@ fn has_failover(view: &StateView<'_>, target: &Target) -> bool {
 /// The first datacenter on the way to `target` that needs a healthy mesh gateway and has none.
 pub fn lacks_gateway(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode: GatewayMode) -> Option<Datacenter> {
     let local = &mesh.scope().datacenter;
-    let origin = origin(target, local).filter(|_| mode != GatewayMode::None)?;
+    if mode == GatewayMode::None {
+        return None;
+    }
+    let origin = origin(target, local)?;
     if mode == GatewayMode::Local && mesh.gateways(view, None).value.is_empty() {
         return Some(local.clone());
     }
@@ -251,9 +266,9 @@ fn connect_instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Tar
     if let Some(origin) = origin {
         return view.imported(origin, &Listing::Connect(target.service.clone()));
     }
-    let mut found = view.connect_instances(&target.service);
-    found.retain(|instance| is_in(instance, &target.datacenter));
-    found
+    let mut instances = view.connect_instances(&target.service);
+    instances.retain(|instance| is_in(instance, &target.datacenter));
+    instances
 }
 
 fn is_in(instance: &Instance, datacenter: &Datacenter) -> bool {
@@ -290,27 +305,31 @@ pub(crate) fn locality(service: &Service, node: &Node) -> Option<Locality> {
 /// it. A subset that the service's resolver does not define, or whose filter is invalid, has no instances.
 #[must_use]
 pub fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Vec<(Instance, Option<u32>)> {
-    let (mut target, mut all) = (target.clone(), connect_instances(view, origin, target));
+    let mut candidates = connect_instances(view, origin, target);
+    let mut target = target.clone();
     if let Some(selection) = target.selection.take() {
-        all.retain_mut(|instance| admit(view, &selection, (origin, &target.port), instance));
+        candidates.retain_mut(|instance| admit(view, &selection, origin, &target.port, instance));
         // The subset only repeats the selection, and may change at another moment.
         if target.subset == selection.backend.service_subset && !selection.backend.tags.is_empty() {
             target.subset.clear();
         }
     }
     let target = &target;
-    let mut found = select(view, target, all);
+    let mut selected = select(view, target, candidates);
     // Beside sidecars, a terminating gateway gets calls only if the target has instances behind it.
-    let gateways = found.iter().filter(|(instance, _)| is_terminating_gateway(instance)).count();
-    if origin.is_none() && (1..found.len()).contains(&gateways) && applications(view, target).1.is_empty() {
-        found.retain(|(instance, _)| !is_terminating_gateway(instance));
+    let gateways = selected.iter().filter(|(instance, _)| is_terminating_gateway(instance)).count();
+    if origin.is_none() && (1..selected.len()).contains(&gateways) && applications(view, target).1.is_empty() {
+        selected.retain(|(instance, _)| !is_terminating_gateway(instance));
     }
-    found
+    selected
 }
 
 /// The endpoints of a backend without sidecars; `None` for other targets.
 fn plain(local: &Datacenter, target: &Target) -> Option<Endpoints> {
-    let selection @ Selection { backend, .. } = target.selection.as_deref().filter(|_| target.is_plain())?;
+    if !target.is_plain() {
+        return None;
+    }
+    let selection @ Selection { backend, .. } = target.selection.as_deref()?;
     let is_reachable = backend.port != 0 && (backend.datacenter.is_empty() || backend.datacenter == local.as_str());
     let called = backend.endpoints.iter().filter(|endpoint| is_reachable && is_near(selection, &endpoint.node));
     let addresses: BTreeSet<IpAddr> = called.filter_map(|endpoint| endpoint.address.parse().ok()).collect();
@@ -327,7 +346,8 @@ fn is_near(selection: &Selection, node: &str) -> bool {
 fn admit(
     view: &StateView<'_>,
     selection @ Selection { backend, .. }: &Selection,
-    (origin, port): (Option<&Origin>, &str),
+    origin: Option<&Origin>,
+    port: &str,
     instance: &mut Instance,
 ) -> bool {
     let service = &instance.service.value;
@@ -335,14 +355,19 @@ fn admit(
     if !is_near(selection, node.name.as_str()) {
         return false;
     }
+
+    // The remaining conditions apply only to instances with the backend's scope tag, if it has one.
     if !backend.scope_tag.is_empty() && !service.tags.contains(&backend.scope_tag) {
         return true;
     }
     let address = if service.address.is_empty() { &node.address } else { &service.address };
-    let is_listed = backend.endpoints.is_empty() || backend.endpoints.iter().any(|it| it.address == *address);
+    let is_listed =
+        backend.endpoints.is_empty() || backend.endpoints.iter().any(|endpoint| endpoint.address == *address);
     if !is_listed || !backend.tags.iter().all(|tag| service.tags.contains(tag)) {
         return false;
     }
+
+    // Callers connect to the public listener in front of the backend's port.
     if backend.port != 0 && origin.is_none() {
         let Some(public) = view.sidecar_ports(&node.name, service).get(&backend.port).copied() else { return false };
         if service.port_named(port) != Some(public) {
@@ -350,44 +375,49 @@ fn admit(
             instance.service.value = Service { port: public, ports, ..Service::clone(service) }.into();
         }
     }
+
     if backend.include_unhealthy {
         instance.checks.clear();
     }
     true
 }
 
-/// Those of the instances `found` that belong to the target, with their weights.
-fn select(view: &StateView<'_>, target: &Target, mut found: Vec<Instance>) -> Vec<(Instance, Option<u32>)> {
+/// Keeps the instances that have the target's port and pass its prepared query and its subset, and adds their weights.
+fn select(view: &StateView<'_>, target: &Target, mut instances: Vec<Instance>) -> Vec<(Instance, Option<u32>)> {
     if !target.port.is_empty() {
-        found.retain(|instance| instance.service.value.port_named(&target.port).is_some());
+        instances.retain(|instance| instance.service.value.port_named(&target.port).is_some());
     }
     if !target.query.is_empty() {
         let Ok(query) = queries::find(view, &target.query) else { return Vec::new() };
-        found.retain(|instance| instance.matches(&query));
-        for instance in &mut found {
+        instances.retain(|instance| instance.matches(&query));
+        for instance in &mut instances {
             instance.checks.retain(|check| !query.ignore_check_ids.contains(&check.value.id));
         }
     }
-    let mut only_passing = false;
+
     // The gateways of a peer choose the instances of its subsets.
-    if !target.subset.is_empty() && target.peer.is_empty() {
-        let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
-        let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
-        let subset = resolver.and_then(|resolver| resolver.subsets.get(&target.subset));
-        let Some(subset) = subset else {
-            let is_address = destinations::endpoints(view, target).is_some();
-            return weighted(found.into_iter().filter(|it| is_address && is_terminating_gateway(it)), false);
-        };
-        if !subset.filter.is_empty() {
-            let Ok(filter) = Filter::parse(&subset.filter, &HEALTH_ROW) else { return Vec::new() };
-            // A terminating gateway applies the filter to the instances behind it.
-            found.retain(|instance| {
-                is_terminating_gateway(instance) || health_value(instance).is_ok_and(|row| filter.keep(&row))
-            });
-        }
-        only_passing = subset.only_passing;
+    if target.subset.is_empty() || !target.peer.is_empty() {
+        return weighted(instances, false);
     }
-    weighted(found, only_passing)
+
+    let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
+    let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
+    let Some(subset) = resolver.and_then(|resolver| resolver.subsets.get(&target.subset)) else {
+        // An undefined subset may stand for an address of a `Destination`, which only terminating gateways serve.
+        if destinations::endpoints(view, target).is_none() {
+            return Vec::new();
+        }
+        return weighted(instances.into_iter().filter(is_terminating_gateway), false);
+    };
+
+    if !subset.filter.is_empty() {
+        let Ok(filter) = Filter::parse(&subset.filter, &HEALTH_ROW) else { return Vec::new() };
+        // A terminating gateway applies the filter to the instances behind it.
+        instances.retain(|instance| {
+            is_terminating_gateway(instance) || health_value(instance).is_ok_and(|row| filter.keep(&row))
+        });
+    }
+    weighted(instances, subset.only_passing)
 }
 
 fn weighted(instances: impl IntoIterator<Item = Instance>, only_passing: bool) -> Vec<(Instance, Option<u32>)> {

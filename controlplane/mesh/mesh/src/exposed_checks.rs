@@ -27,6 +27,7 @@ pub struct ExposedCheck {
 /// the same choice, the older one gets the port.
 #[must_use]
 pub fn of_node(view: &StateView<'_>, node: &NodeName) -> Vec<ExposedCheck> {
+    // Find the ports that are in use, and the sidecars that expose the checks of their application.
     let services = view.node_services(node);
     let mut sidecars = BTreeMap::new();
     let mut taken = BTreeSet::new();
@@ -41,30 +42,38 @@ pub fn of_node(view: &StateView<'_>, node: &NodeName) -> Vec<ExposedCheck> {
             }
         }
     }
+
     let mut checks = view.node_checks(node);
     checks.sort_by_key(|check| check.create_index);
-    let exposed = checks.iter().map(|check| &*check.value).filter(|check| is_request(check)).filter_map(|check| {
-        let sidecar = (*sidecars.get(&check.service_id)?).clone();
-        let path = path(check).ok_or("the check uses TLS, or has no valid port").and_then(|path| {
-            let first = usize::from_str_radix(&digest(check.id.as_str()), 16).unwrap_or_default() % PORTS.len();
-            let free = PORTS.cycle().skip(first).take(PORTS.len()).find(|port| taken.insert(*port));
-            Ok(ExposePath { listener_port: free.ok_or("all ports from 21500 to 21755 are in use")?, ..path })
-        });
-        Some(ExposedCheck { check: check.id.clone(), sidecar, path })
-    });
-    exposed.collect()
+    let mut exposed = Vec::new();
+    for check in checks.iter().map(|check| &*check.value).filter(|check| is_request(check)) {
+        if let Some(&sidecar) = sidecars.get(&check.service_id) {
+            let path = with_free_port(check, &mut taken);
+            exposed.push(ExposedCheck { check: check.id.clone(), sidecar: sidecar.clone(), path });
+        }
+    }
+    exposed
+}
+
+/// The path of a check, exposed on the first free port from the one that its ID chooses. Adds the port to `taken`.
+fn with_free_port(check: &Check, taken: &mut BTreeSet<u16>) -> Result<ExposePath, &'static str> {
+    let path = path(check).ok_or("the check uses TLS, or has no valid port")?;
+    let first = usize::from_str_radix(&digest(check.id.as_str()), 16).unwrap_or_default() % PORTS.len();
+    let free = PORTS.cycle().skip(first).take(PORTS.len()).find(|port| taken.insert(*port));
+    Ok(ExposePath { listener_port: free.ok_or("all ports from 21500 to 21755 are in use")?, ..path })
 }
 
 /// The sidecar that could expose a check.
 #[must_use]
 pub fn sidecar(view: &StateView<'_>, check: &Check) -> Option<Instance> {
-    let represents =
-        |proxy: &Service| proxy.proxy.as_ref().is_some_and(|it| it.destination_service_id == check.service_id);
-    let is_it = |proxy: &Instance| proxy.node.value.name == check.node && represents(&proxy.service.value);
+    let represents = |proxy: &Service| {
+        proxy.proxy.as_ref().is_some_and(|settings| settings.destination_service_id == check.service_id)
+    };
+    let is_sidecar = |proxy: &Instance| proxy.node.value.name == check.node && represents(&proxy.service.value);
     // Most sidecars have this ID, which saves the search among all instances.
     let usual = is_request(check).then(|| format!("{}-sidecar-proxy", check.service_id))?;
-    let found = view.instance(&check.node, &usual.as_str().into()).filter(is_it);
-    found.or_else(|| view.connect_instances(&check.service_name).into_iter().find(is_it))
+    let by_id = view.instance(&check.node, &usual.as_str().into()).filter(is_sidecar);
+    by_id.or_else(|| view.connect_instances(&check.service_name).into_iter().find(is_sidecar))
 }
 
 /// The `host:port` at which a sidecar takes the requests of a check; `None` if the check is not exposed.
@@ -72,7 +81,8 @@ pub fn sidecar(view: &StateView<'_>, check: &Check) -> Option<Instance> {
 pub fn address(view: &StateView<'_>, check: &Check) -> Option<String> {
     let Instance { node, service, .. } =
         sidecar(view, check).filter(|sidecar| effective::proxy(view, &sidecar.service.value).expose.checks)?;
-    let port = of_node(view, &check.node).into_iter().find(|it| it.check == check.id)?.path.ok()?.listener_port;
+    let port =
+        of_node(view, &check.node).into_iter().find(|exposed| exposed.check == check.id)?.path.ok()?.listener_port;
     let host = if service.value.address.is_empty() { &node.value.address } else { &service.value.address };
     Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
@@ -89,16 +99,25 @@ fn is_request(check: &Check) -> bool {
     !check.definition_public && matches!(check.kind.as_str(), "http" | "grpc")
 }
 
+/// The path, port and protocol that an HTTP or gRPC check calls; `None` if it uses TLS or has no valid port.
 fn path(check: &Check) -> Option<ExposePath> {
     let definition = &*check.definition;
     let (authority, path, protocol) = if check.kind == "grpc" {
-        let authority = definition.grpc.split('/').next().filter(|_| !definition.grpc_use_tls)?;
+        if definition.grpc_use_tls {
+            return None;
+        }
+        let authority = definition.grpc.split('/').next()?;
         (authority, "/grpc.health.v1.Health/Check", "http2")
     } else {
         let (authority, rest) = split_url(&definition.http)?;
         (authority, rest.split(['?', '#']).next().filter(|path| !path.is_empty()).unwrap_or("/"), "http")
     };
-    let port = authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).map_or("80", |(_, port)| port);
+
+    // The colons of a bracketed IPv6 address do not begin a port.
+    let port = match authority.rsplit_once(':') {
+        Some((_, port)) if !authority.ends_with(']') => port,
+        Some(_) | None => "80",
+    };
     Some(ExposePath {
         listener_port: 0,
         path: path.to_owned(),

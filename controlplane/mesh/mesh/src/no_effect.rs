@@ -80,6 +80,8 @@ pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
     if fields::has_notices(kind) {
         unlisted(&about, &entry.to_json(), &fields::with_effect(kind), &mut notices);
     }
+
+    // Some kinds have values that need checks of their own.
     if let ConfigEntry::ServiceDefaults(defaults) = entry {
         extensions(&about, &defaults.envoy_extensions, &mut notices);
         protocol(&about, &defaults.protocol, &mut notices);
@@ -87,6 +89,7 @@ pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
         extensions(&about, &defaults.envoy_extensions, &mut notices);
         let config = Opaque::new(&about, [&defaults.config]);
         config.report_unknown(&fields::keys(&[SIDECAR_CONFIG, GATEWAY_CONFIG, ALL_CONFIG], ""), &mut notices);
+
         let ignored = defaults.config.keys().filter(|key| is_ignored_protocol(key));
         let reason = |key: &String| format!("Config {key} has no effect: this key must be written \"protocol\"");
         notices.extend(ignored.map(|key| Notice::new(&about, reason(key))));
@@ -96,6 +99,7 @@ pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
     } else if let ConfigEntry::ServiceResolver(resolver) = entry {
         subsets(&about, resolver, &mut notices);
     }
+
     for fault in restrictions::unenforceable(entry).0 {
         let notice = Notice::new(&about, fault.to_string());
         if !notices.contains(&notice) {
@@ -145,19 +149,23 @@ fn extensions(about: &str, extensions: &[Value], notices: &mut Vec<Notice>) {
     for (position, item) in extensions.iter().enumerate() {
         match EnvoyExtension::read(item) {
             Ok(extension) if extension.settings.is_some() => {
+                if !extension.names_versions {
+                    continue;
+                }
                 let reason = if extension.is_for_other_versions {
                     "does not run: ConsulVersion or EnvoyVersion excludes all versions that weft supports"
                 } else {
                     "ConsulVersion and EnvoyVersion have no effect: the extension runs with all versions"
                 };
-                let notice = || Notice::new(about, format!("EnvoyExtensions[{position}] {reason}"));
-                notices.extend(extension.names_versions.then(notice));
+                notices.push(Notice::new(about, format!("EnvoyExtensions[{position}] {reason}")));
             }
+
             // Proxies refuse calls because of this item, and `restrictions` says why.
             Ok(_) if EnvoyExtension::must_run(item) => {}
             Ok(extension) => {
                 notices.push(Notice::no_effect(about, format!("EnvoyExtensions[{position}] {}", extension.name)));
             }
+
             Err(inner) => {
                 let mut faults = Faults::default();
                 faults.extend_from(&format!("EnvoyExtensions[{position}]"), inner);
@@ -192,14 +200,14 @@ fn unlisted(about: &str, document: &impl Serialize, effective: &[&str], notices:
 /// The paths of all fields of `document` that are set but not in `listed`. A listed path covers all fields below it,
 /// and all items of a list.
 fn set_fields(document: &impl Serialize, listed: &[&str]) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     if let Ok(document) = weft_codec::json::to_value(document) {
-        walk(&document, "", "", listed, &mut found);
+        walk(&document, "", "", listed, &mut paths);
     }
-    found
+    paths
 }
 
-fn walk(value: &Value, shown: &str, path: &str, listed: &[&str], found: &mut Vec<String>) {
+fn walk(value: &Value, shown: &str, path: &str, listed: &[&str], paths: &mut Vec<String>) {
     if is_unset(value) || listed.contains(&path) {
         return;
     }
@@ -208,16 +216,16 @@ fn walk(value: &Value, shown: &str, path: &str, listed: &[&str], found: &mut Vec
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
-                walk(value, &join(shown, name), &join(path, name), listed, found);
+                walk(value, &join(shown, name), &join(path, name), listed, paths);
             }
         }
         Value::Array(items) if listed.iter().any(is_below) => {
             for (position, item) in items.iter().enumerate() {
-                walk(item, &format!("{shown}[{position}]"), path, listed, found);
+                walk(item, &format!("{shown}[{position}]"), path, listed, paths);
             }
         }
         Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) | Value::Null => {
-            found.push(shown.to_owned());
+            paths.push(shown.to_owned());
         }
     }
 }

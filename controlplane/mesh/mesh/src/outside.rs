@@ -50,7 +50,9 @@ impl Destinations {
         called: Called<'_>,
     ) -> bool {
         let mut behind_gateways = self.0.iter().filter(|(_, to)| !to.direct).flat_map(|(_, to)| patterns(to));
-        if behind_gateways.any(|(it, port)| port == called.port && !it.is_range() && it.closeness(called).is_some()) {
+        if behind_gateways
+            .any(|(pattern, port)| port == called.port && !pattern.is_range() && pattern.closeness(called).is_some())
+        {
             return false;
         }
         let rules = self.rules(view, default, caller).without_gateways();
@@ -63,7 +65,7 @@ impl Destinations {
         }
     }
 
-    /// Decides as the built-in proxy does. The single addresses behind gateways go first.
+    /// Decides about a connection as the built-in proxy does: by the best matching destination, or else by `Outside`.
     #[must_use]
     pub fn ruling(
         &self,
@@ -72,22 +74,21 @@ impl Destinations {
         caller: &ServiceName,
         called: Called<'_>,
     ) -> Ruling {
-        let all = self.0.iter().flat_map(|(name, to)| patterns(to).map(move |socket| (name, to.direct, socket)));
-        let matching =
-            all.filter(|(.., (_, port))| *port == called.port).filter_map(|(name, is_direct, (pattern, _))| {
-                let closeness = pattern.closeness(called)?;
-                let has_way = is_direct || view.is_linked(name) || !is_denied(view, caller);
-                Some((
-                    !is_direct && !pattern.is_range(),
-                    closeness,
-                    !(has_way && authz::check(view, caller, name, default)),
-                    name,
-                ))
-            });
-        let closest = matching.max();
-        Ruling {
-            is_allowed: closest.map_or_else(|| !is_denied(view, caller), |(_, _, is_refused, _)| !is_refused),
-            destination: closest.map(|(.., name)| name.clone()),
+        // A single address behind a gateway wins, then the closest match, then a refusal.
+        let mut best = None;
+        for (name, destination) in &self.0 {
+            for (pattern, _) in patterns(destination).filter(|(_, port)| *port == called.port) {
+                let Some(closeness) = pattern.closeness(called) else { continue };
+                let is_gateway_address = !destination.direct && !pattern.is_range();
+                let is_reachable = destination.direct || view.is_linked(name) || !is_denied(view, caller);
+                let is_refused = !(is_reachable && authz::check(view, caller, name, default));
+                best = best.max(Some((is_gateway_address, closeness, is_refused, name)));
+            }
+        }
+
+        match best {
+            Some((_, _, is_refused, name)) => Ruling { is_allowed: !is_refused, destination: Some(name.clone()) },
+            None => Ruling { is_allowed: !is_denied(view, caller), destination: None },
         }
     }
 }
@@ -107,7 +108,7 @@ pub(crate) fn rules(
         let is_linked = view.is_linked(name);
         let has_way = if is_linked { hosts::is_name(name.local()) } else { to.direct || !denies_others };
         let is_allowed = has_way && authz::check(view, caller, name, default);
-        let until = is_allowed.then(|| end_of_grants(view, default, caller, name)).flatten();
+        let until = if is_allowed { end_of_grants(view, default, caller, name) } else { None };
         let via = (is_allowed && is_linked).then(|| name.to_string());
         let own = patterns(to).filter(|(pattern, _)| to.direct || pattern.is_range());
         own.map(move |(pattern, port)| Rule { pattern, port, is_allowed, until, via: via.clone() })
@@ -130,8 +131,8 @@ pub(crate) fn of_gateway(all: &[(ServiceName, Destination)], service: &ServiceNa
 /// When the last grant ends without which a caller would be refused, in milliseconds since 1970.
 fn end_of_grants(view: &StateView<'_>, default: DefaultPolicy, caller: &ServiceName, to: &ServiceName) -> Option<u64> {
     let grants = view.grants_to(to);
-    let own = grants.iter().filter(|one| one.source.covers(caller) && !one.is_partial_grant());
-    let end = own.filter_map(|one| Some(one.grant.as_ref()?.end)).max()?;
+    let of_caller = grants.iter().filter(|intention| intention.source.covers(caller) && !intention.is_partial_grant());
+    let end = of_caller.filter_map(|intention| Some(intention.grant.as_ref()?.end)).max()?;
     let lasting = Guard::of(view, default, (to, Basis::Entries), &|_| false);
     (!lasting.allows_connections(&Caller::own(caller))).then(|| u64::try_from(end.0 / 1_000_000).unwrap_or(0))
 }
@@ -141,7 +142,7 @@ fn end_of_grants(view: &StateView<'_>, default: DefaultPolicy, caller: &ServiceN
 pub fn is_denied(view: &StateView<'_>, caller: &ServiceName) -> bool {
     let denies = |outside| outside == Some(DefaultPolicy::Deny);
     view.mesh().is_some_and(|mesh| mesh.transparent_proxy.mesh_destinations_only || denies(mesh.outside))
-        || view.document::<ServiceDefaults>(caller.as_str()).is_some_and(|own| denies(own.outside))
+        || view.document::<ServiceDefaults>(caller.as_str()).is_some_and(|defaults| denies(defaults.outside))
 }
 
 /// The services with a sidecar that is transparent, or with one that is not.
@@ -155,13 +156,14 @@ fn callers_among<'a>(
     registrations: impl Iterator<Item = &'a Service>,
     is_transparent: bool,
 ) -> BTreeSet<ServiceName> {
-    let fits = |one: &&Service| {
-        one.kind == ServiceKind::ConnectProxy && effective::is_transparent(view, one) == is_transparent
+    let fits = |service: &&Service| {
+        service.kind == ServiceKind::ConnectProxy && effective::is_transparent(view, service) == is_transparent
     };
     registrations.filter(fits).filter_map(Service::mesh_destination).cloned().collect()
 }
 
-/// What an entry about the outside does not achieve.
+/// Notices about the egress settings of a `mesh` or `service-defaults` entry that have less effect than they suggest.
+/// They name only services that the writer `may_see`.
 pub(crate) fn notices(
     view: &StateView<'_>,
     entry: &ConfigEntry,
@@ -169,43 +171,74 @@ pub(crate) fn notices(
 ) -> Vec<Notice> {
     let mut reasons = Vec::new();
     let defaults = entry.document::<ServiceDefaults>();
-    let outside = defaults.and_then(|it| it.outside).or_else(|| entry.document::<Mesh>()?.outside);
+
+    let outside = defaults.and_then(|defaults| defaults.outside).or_else(|| entry.document::<Mesh>()?.outside);
     if outside == Some(DefaultPolicy::Deny) {
-        if let Some(own) = defaults.filter(|it| view.connect_instances(&it.name.as_str().into()).is_empty()) {
-            reasons.push(format!("Outside has no effect yet: {} has no sidecar", own.name));
+        if let Some(defaults) = defaults
+            && view.connect_instances(&defaults.name.as_str().into()).is_empty()
+        {
+            reasons.push(format!("Outside has no effect yet: {} has no sidecar", defaults.name));
         }
-        let mut open = match defaults {
-            Some(own) => {
-                let sidecars = view.mesh_registrations(&own.name.as_str().into()).map(|(_, sidecar)| sidecar);
-                callers_among(view, sidecars, false)
-            }
-            None => callers(view, false),
-        };
-        if !open.is_empty() {
-            open.retain(may_see);
-            let names = Vec::from_iter(open.iter().take(NAMED_MAX).map(ServiceName::as_str)).join(", ");
-            let examples = if names.is_empty() { names } else { format!(", such as {names}") };
-            reasons.push(format!("Outside is not enforced for services whose sidecars are not transparent{examples}"));
-        }
-    } else if outside.is_some() && defaults.is_some_and(|it| is_denied(view, &it.name.as_str().into())) {
+        reasons.extend(unenforced(view, defaults, may_see));
+    } else if outside.is_some() && defaults.is_some_and(|defaults| is_denied(view, &defaults.name.as_str().into())) {
         reasons.push("Outside = \"allow\" has no effect, because the mesh entry denies the outside".to_owned());
     }
-    if let Some(own) = defaults.and_then(|it| it.destination.as_ref()).filter(|it| it.direct || it.has_ranges()) {
-        let own = Vec::from_iter(patterns(own));
-        let overlaps = |(pattern, port): &(Pattern, u16)| {
-            own.iter().any(|(one, at)| at == port && (one.contains(pattern) || pattern.contains(one)))
-        };
-        for (name, other) in destinations::all(view).iter().filter(|(name, _)| name.as_str() != entry.name()) {
-            if let Some((pattern, port)) = patterns(other).find(overlaps) {
-                let rule = "only the intentions of the closer address apply, and those of both if they are equal";
-                if may_see(name) {
-                    reasons.push(format!("it overlaps {pattern} at the port {port} of {name}: {rule}"));
-                } else {
-                    reasons.push(format!("it overlaps a destination that the token may not read: {rule}"));
-                }
-            }
-        }
+
+    if let Some(destination) = defaults.and_then(|defaults| defaults.destination.as_ref())
+        && (destination.direct || destination.has_ranges())
+    {
+        reasons.extend(overlaps(view, entry.name(), destination, may_see));
     }
+
     let about = format!("{} {}", entry.kind().as_str(), entry.name());
     reasons.into_iter().map(|reason| Notice::new(about.clone(), reason)).collect()
+}
+
+/// Reports sidecars that cannot deny egress because they are not transparent: those of one service, or else all.
+fn unenforced(
+    view: &StateView<'_>,
+    defaults: Option<&ServiceDefaults>,
+    may_see: &dyn Fn(&ServiceName) -> bool,
+) -> Option<String> {
+    let mut services = match defaults {
+        Some(defaults) => {
+            let sidecars = view.mesh_registrations(&defaults.name.as_str().into()).map(|(_, sidecar)| sidecar);
+            callers_among(view, sidecars, false)
+        }
+        None => callers(view, false),
+    };
+    if services.is_empty() {
+        return None;
+    }
+
+    services.retain(may_see);
+    let names = Vec::from_iter(services.iter().take(NAMED_MAX).map(ServiceName::as_str)).join(", ");
+    let examples = if names.is_empty() { names } else { format!(", such as {names}") };
+    Some(format!("Outside is not enforced for services whose sidecars are not transparent{examples}"))
+}
+
+/// Reports each destination of another service that shares an address and a port with that of `service`.
+fn overlaps(
+    view: &StateView<'_>,
+    service: &str,
+    destination: &Destination,
+    may_see: &dyn Fn(&ServiceName) -> bool,
+) -> Vec<String> {
+    const RULE: &str = "only the intentions of the closer address apply, and those of both if they are equal";
+
+    let sockets = Vec::from_iter(patterns(destination));
+    let is_shared = |(other, other_port): &(Pattern, u16)| {
+        sockets.iter().any(|(pattern, port)| port == other_port && (pattern.contains(other) || other.contains(pattern)))
+    };
+
+    let mut reasons = Vec::new();
+    for (name, other) in destinations::all(view).iter().filter(|(name, _)| name.as_str() != service) {
+        let Some((pattern, port)) = patterns(other).find(is_shared) else { continue };
+        if may_see(name) {
+            reasons.push(format!("it overlaps {pattern} at the port {port} of {name}: {RULE}"));
+        } else {
+            reasons.push(format!("it overlaps a destination that the token may not read: {RULE}"));
+        }
+    }
+    reasons
 }

@@ -42,6 +42,7 @@ pub(crate) fn targets(
 
 /// Whether the query of a target selects instances by tags or metadata. A mesh gateway would choose among all instances.
 pub(crate) fn is_filtered(view: &StateView<'_>, target: &Target) -> bool {
-    let selects = |it: ServiceQuery| !(it.tags.is_empty() && it.node_meta.is_empty() && it.service_meta.is_empty());
+    let selects =
+        |query: ServiceQuery| !(query.tags.is_empty() && query.node_meta.is_empty() && query.service_meta.is_empty());
     !target.query.is_empty() && find(view, &target.query).is_ok_and(selects)
 }

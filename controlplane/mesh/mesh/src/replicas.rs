@@ -52,7 +52,7 @@ impl<'a> Replica<'a> {
 
     /// The `Proxy` block; `None` for a gateway.
     pub fn sidecar(&self) -> Option<&'a Proxy> {
-        self.registration.proxy.as_deref().filter(|_| self.registration.kind == ServiceKind::ConnectProxy)
+        if self.registration.kind == ServiceKind::ConnectProxy { self.registration.proxy.as_deref() } else { None }
     }
 
     pub fn locality(&self, view: &StateView<'_>) -> Option<Locality> {
@@ -61,11 +61,12 @@ impl<'a> Replica<'a> {
 
     /// `None` if the plan depends on the checks, the address or the port numbers of this very proxy.
     fn surroundings(&self, view: &StateView<'_>, central: &CentralListeners) -> Option<Surroundings<'a>> {
-        let own = self.registration;
+        let registration = self.registration;
         let proxy = self.sidecar()?;
-        let named = own.ports.iter().filter(|port| !port.default).map(|port| port.port);
+
+        let named = registration.ports.iter().filter(|port| !port.default).map(|port| port.port);
         let of_upstreams = proxy.upstreams.iter().map(|upstream| upstream.local_bind_port).filter(|port| *port != 0);
-        let mut ports: Vec<_> = named.chain([own.port]).chain(of_upstreams).collect();
+        let mut ports: Vec<_> = named.chain([registration.port]).chain(of_upstreams).collect();
         ports.sort_unstable();
         let exposed = proxy.expose.paths.iter().map(|path| path.listener_port);
         let transparent = proxy.transparent_proxy.as_ref().map(TransparentProxy::port);
@@ -74,35 +75,42 @@ impl<'a> Replica<'a> {
             || proxy.expose.checks
             || ports.windows(2).any(|pair| pair[0] == pair[1])
             || fixed.any(|port| ports.binary_search(&port).is_ok())
-            || central.addresses.iter().any(|ip| *ip == own.address.parse().unwrap_or(IpAddr::from([0; 4])))
+            || central.addresses.iter().any(|ip| *ip == registration.address.parse().unwrap_or(IpAddr::from([0; 4])))
         {
             return None;
         }
-        let application = own.ports.first().and_then(|_| view.own_service(self.node, &proxy.destination_service_id));
-        let is_served =
-            |port: &ServicePort| application.as_ref().is_some_and(|it| it.value.port_named(&port.name).is_some());
-        let ports = own.ports.iter().map(|port| (port.name.as_str(), port.default, is_served(port))).collect();
-        Some(Surroundings { locality: self.locality(view), socket_path: &own.socket_path, ports })
+
+        let application =
+            registration.ports.first().and_then(|_| view.own_service(self.node, &proxy.destination_service_id));
+        let is_served = |port: &ServicePort| {
+            application.as_ref().is_some_and(|application| application.value.port_named(&port.name).is_some())
+        };
+        let ports = registration.ports.iter().map(|port| (port.name.as_str(), port.default, is_served(port))).collect();
+        Some(Surroundings { locality: self.locality(view), socket_path: &registration.socket_path, ports })
     }
 }
 
 impl CentralListeners {
     fn of(views: &[&StateView<'_>], service: &ServiceName) -> Self {
-        let mut found = Self { ports: vec![0, TransparentProxy::PORT], ..Self::default() };
+        let mut central = Self { ports: vec![0, TransparentProxy::PORT], ..Self::default() };
         for view in views {
-            let own = view.document::<ServiceDefaults>(service.as_str()).map(|it| (&it.expose, &it.transparent_proxy));
-            let all = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
-            for (expose, transparent) in own.into_iter().chain(all.map(|it| (&it.expose, &it.transparent_proxy))) {
-                found.exposes_checks |= expose.checks;
-                found.ports.extend(expose.paths.iter().map(|path| path.listener_port));
-                found.ports.extend(transparent.as_ref().map(TransparentProxy::port));
+            let of_service = view
+                .document::<ServiceDefaults>(service.as_str())
+                .map(|defaults| (&defaults.expose, &defaults.transparent_proxy));
+            let global = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
+            for (expose, transparent) in
+                of_service.into_iter().chain(global.map(|defaults| (&defaults.expose, &defaults.transparent_proxy)))
+            {
+                central.exposes_checks |= expose.checks;
+                central.ports.extend(expose.paths.iter().map(|path| path.listener_port));
+                central.ports.extend(transparent.as_ref().map(TransparentProxy::port));
             }
-            found.ports.extend(all.and_then(|all| bind_port(&all.config)));
-            found
-                .addresses
-                .extend(all.and_then(|all| ConfigKey::BindAddress.get(&all.config)?.as_str()?.parse::<IpAddr>().ok()));
+            central.ports.extend(global.and_then(|global| bind_port(&global.config)));
+            central.addresses.extend(
+                global.and_then(|global| ConfigKey::BindAddress.get(&global.config)?.as_str()?.parse::<IpAddr>().ok()),
+            );
         }
-        found
+        central
     }
 }
 
@@ -114,47 +122,49 @@ fn bind_port(config: &serde_json::Map<String, serde_json::Value>) -> Option<u16>
 /// is a group of its own.
 pub fn groups<'a>(views: &[&StateView<'_>], proxies: impl Iterator<Item = Replica<'a>>) -> Vec<Vec<Replica<'a>>> {
     let mut by_service = BTreeMap::<_, Vec<Replica<'a>>>::new();
-    proxies.for_each(|proxy| by_service.entry(proxy.service).or_default().push(proxy));
-    let mut all = Vec::new();
+    for proxy in proxies {
+        by_service.entry(proxy.service).or_default().push(proxy);
+    }
+    let mut finished = Vec::new();
     for (service, proxies) in by_service {
         let central = CentralListeners::of(views, service);
         let mut groups: Vec<(Surroundings<'a>, &Proxy, Vec<Replica<'a>>)> = Vec::new();
         for proxy in proxies {
-            let Some((own, block)) = proxy.surroundings(views[0], &central).zip(proxy.sidecar()) else {
-                all.push(vec![proxy]);
+            let Some((surroundings, block)) = proxy.surroundings(views[0], &central).zip(proxy.sidecar()) else {
+                finished.push(vec![proxy]);
                 continue;
             };
             let mut recent = groups.iter_mut().rev().take(COMPARED_MAX);
-            match recent.find(|(theirs, other, _)| *theirs == own && is_alike(block, other)) {
+            match recent.find(|(theirs, other, _)| *theirs == surroundings && is_alike(block, other)) {
                 Some((.., group)) => group.push(proxy),
-                None => groups.push((own, block, vec![proxy])),
+                None => groups.push((surroundings, block, vec![proxy])),
             }
         }
-        all.extend(groups.into_iter().map(|(.., group)| group));
+        finished.extend(groups.into_iter().map(|(.., group)| group));
     }
-    all
+    finished
 }
 
 /// The `Proxy` blocks of all sidecars, without most of those that repeat the upstreams of another sidecar of their service.
 pub(crate) fn with_distinct_upstreams<'a>(view: &StateView<'a>) -> impl Iterator<Item = &'a Proxy> + use<'a> {
     let mut last = BTreeMap::new();
-    let sidecars = view.registrations().filter_map(|one| Replica::of(one)?.sidecar());
+    let sidecars = view.registrations().filter_map(|registration| Replica::of(registration)?.sidecar());
     sidecars.filter(move |&proxy| {
         !proxy.upstreams.is_empty()
             && last.insert(&proxy.destination_service_name, proxy).is_none_or(|other| !has_same_upstreams(proxy, other))
     })
 }
 
-fn is_alike(one: &Proxy, other: &Proxy) -> bool {
+fn is_alike(left: &Proxy, right: &Proxy) -> bool {
     let application = |proxy: &Proxy| (proxy.local_service_port == 0, proxy.local_service_socket_path.is_empty());
-    calls_alike(one, other)
-        && has_same_upstreams(one, other)
-        && one.expose == other.expose
-        && application(one) == application(other)
+    calls_alike(left, right)
+        && has_same_upstreams(left, right)
+        && left.expose == right.expose
+        && application(left) == application(right)
 }
 
 /// Whether two sidecars have the same settings for the services that their upstreams do not name.
-pub fn calls_alike(one: &Proxy, other: &Proxy) -> bool {
+pub fn calls_alike(left: &Proxy, right: &Proxy) -> bool {
     // The pattern names every field, so that a new one cannot be left out.
     let Proxy {
         destination_service_name: _,
@@ -170,18 +180,18 @@ pub fn calls_alike(one: &Proxy, other: &Proxy) -> bool {
         mesh_gateway,
         access_logs,
         envoy_extensions,
-    } = one;
-    (mode, transparent_proxy, config) == (&other.mode, &other.transparent_proxy, &other.config)
+    } = left;
+    (mode, transparent_proxy, config) == (&right.mode, &right.transparent_proxy, &right.config)
         && (mesh_gateway, access_logs, envoy_extensions)
-            == (&other.mesh_gateway, &other.access_logs, &other.envoy_extensions)
+            == (&right.mesh_gateway, &right.access_logs, &right.envoy_extensions)
 }
 
-pub(crate) fn has_same_upstreams(one: &Proxy, other: &Proxy) -> bool {
-    let is_same = |(one, other): (&Upstream, &Upstream)| match (one.local_bind_port, other.local_bind_port) {
-        (own @ 1.., local_bind_port @ 1..) if own != local_bind_port => {
-            Upstream { local_bind_port, ..one.clone() } == *other
+pub(crate) fn has_same_upstreams(left: &Proxy, right: &Proxy) -> bool {
+    let is_same = |(left, right): (&Upstream, &Upstream)| match (left.local_bind_port, right.local_bind_port) {
+        (port @ 1.., local_bind_port @ 1..) if port != local_bind_port => {
+            Upstream { local_bind_port, ..left.clone() } == *right
         }
-        _ => one == other,
+        _ => left == right,
     };
-    one.upstreams.len() == other.upstreams.len() && one.upstreams.iter().zip(&other.upstreams).all(is_same)
+    left.upstreams.len() == right.upstreams.len() && left.upstreams.iter().zip(&right.upstreams).all(is_same)
 }

@@ -52,7 +52,7 @@ pub fn of_mesh(view: &StateView<'_>) -> Option<u64> {
 /// a trial judges.
 #[must_use]
 pub fn of_proxy(view: &StateView<'_>, proxy: &Service, is_judged: impl FnOnce() -> bool) -> Option<u64> {
-    if let Some(own) = proxy.proxy.as_ref().and_then(|own| in_config(&own.config)) {
+    if let Some(own) = proxy.proxy.as_ref().and_then(|proxy| in_config(&proxy.config)) {
         return Some(own);
     }
 

@@ -19,6 +19,8 @@ use crate::{Mesh, effective, queries};
 #[must_use]
 pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, BTreeSet<ServiceName>> {
     let local = &mesh.scope().datacenter;
+
+    // Collect the discovery chains that can lead elsewhere, each with the datacenter in which it starts.
     let entries = crate::call::CHAIN_KINDS.into_iter().flat_map(|kind| view.entries_in_effect(kind));
     let mut chains: BTreeSet<_> = entries.map(|entry| (ServiceName::from(entry.value.name()), local)).collect();
     let is_far = |upstream: &&Upstream| {
@@ -27,56 +29,71 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
     };
     let proxies = view.registered_services().filter_map(|service| service.proxy.as_deref());
     let is_query = |upstream: &&Upstream| upstream.destination_type == DestinationType::PreparedQuery;
-    let upstreams = proxies.flat_map(|proxy| &proxy.upstreams).filter(|it| is_far(it) || is_query(it));
+    let upstreams =
+        proxies.flat_map(|proxy| &proxy.upstreams).filter(|upstream| is_far(upstream) || is_query(upstream));
     let (to_queries, upstreams): (Vec<_>, Vec<_>) = upstreams.partition(is_query);
     chains.extend(upstreams.into_iter().map(|upstream| (upstream.destination_name.clone(), &upstream.datacenter)));
 
-    let mut found: BTreeMap<Datacenter, BTreeSet<ServiceName>> = BTreeMap::new();
+    let mut subscribed: BTreeMap<Datacenter, BTreeSet<ServiceName>> = BTreeMap::new();
     let others = view.datacenters();
-    for name in (!others.is_empty()).then(|| of_transparent_proxies(mesh, view)).into_iter().flatten() {
+    let transparently_called = if others.is_empty() { Vec::new() } else { of_transparent_proxies(mesh, view) };
+    for name in transparently_called {
         for datacenter in others.keys() {
-            found.entry(datacenter.clone()).or_default().insert(name.clone());
-            chains.extend((!name.is_wildcard()).then(|| (name.clone(), datacenter)));
+            subscribed.entry(datacenter.clone()).or_default().insert(name.clone());
+            if !name.is_wildcard() {
+                chains.insert((name.clone(), datacenter));
+            }
         }
     }
+
+    // Subscribe to the remote targets of these chains, and to the failover targets of prepared queries.
     for (service, datacenter) in chains {
         let chain = &mesh.chain_in(view, &service, datacenter).value;
         let targets = chain.requests.iter().chain(&chain.connections).flat_map(|routing| routing.all_targets());
         for target in targets.filter(|target| target.peer.is_empty() && target.datacenter != *local) {
-            found.entry(target.datacenter.clone()).or_default().insert(target.service.clone());
+            subscribed.entry(target.datacenter.clone()).or_default().insert(target.service.clone());
         }
     }
     let of_queries = to_queries.into_iter().filter_map(|upstream| queries::targets(view, local, upstream).ok());
     for target in of_queries.flat_map(|(_, failover)| failover).filter(|target| target.peer.is_empty()) {
-        found.entry(target.datacenter).or_default().insert(target.service);
+        subscribed.entry(target.datacenter).or_default().insert(target.service);
     }
-    found
+    subscribed
 }
 
 /// The services that the intentions allow some transparent proxy to call. An older datacenter does not understand `*`.
 fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName> {
     let mut callers = BTreeSet::new();
     for sidecar in view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy) {
-        let caller = sidecar.mesh_destination().filter(|name| !callers.contains(name));
-        callers.extend(caller.filter(|_| effective::is_transparent(view, sidecar)));
+        if let Some(caller) = sidecar.mesh_destination()
+            && !callers.contains(&caller)
+            && effective::is_transparent(view, sidecar)
+        {
+            callers.insert(caller);
+        }
     }
     if callers.is_empty() {
         return Vec::new();
     }
+
+    // Intentions treat all unnamed callers of a namespace alike, so it is enough to test one of them.
     let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
-    callers.iter().for_each(|caller| by_namespace.entry(caller.namespace()).or_default().push(*caller));
+    for caller in callers.iter() {
+        by_namespace.entry(caller.namespace()).or_default().push(*caller);
+    }
     let default = mesh.default_policy(view);
     // The list of the entries below stands for the topics of all their intentions.
     let untracked = StateView::untracked(view.state());
     let is_called = |to: &ServiceName| {
-        let named: BTreeSet<_> = untracked.enforced_intentions_to(to).into_iter().map(|one| one.source).collect();
-        let other = by_namespace.values().filter_map(|all| all.iter().copied().find(|from| !named.contains(*from)));
-        named
-            .iter()
-            .filter(|from| callers.contains(from))
-            .chain(other)
-            .any(|from| crate::authz::may_call(&untracked, default, from, to))
+        let intentions = untracked.enforced_intentions_to(to);
+        let named: BTreeSet<_> = intentions.into_iter().map(|intention| intention.source).collect();
+        let unnamed =
+            by_namespace.values().filter_map(|members| members.iter().copied().find(|from| !named.contains(*from)));
+        let mut candidates = named.iter().filter(|from| callers.contains(from)).chain(unnamed);
+        candidates.any(|from| crate::authz::may_call(&untracked, default, from, to))
     };
+
+    // Test each destination of an intention or grant, and the wildcards.
     let entries = [Kind::ServiceIntentions, Kind::Grant].map(|kind| view.config_entries(kind));
     let names = entries
         .iter()

@@ -43,13 +43,14 @@ pub(crate) fn revoked_callers(view: &StateView<'_>, service: &ServiceName, own: 
     let of_peers = peers
         .filter(|peer| peer.trust_domain != own)
         .map(|peer| (peer.trust_domain.clone(), Vec::from_iter(peer.revoked.clone())));
-    let mut all = Vec::from_iter(
+    let mut revoked = Vec::from_iter(
         std::iter::once((own.to_owned(), Vec::from_iter(view.revoked().keys().cloned()))).chain(of_peers),
     );
-    all.iter_mut()
+    revoked
+        .iter_mut()
         .for_each(|(_, keys)| keys.retain(|key| holder::is_valid(key) && !mutant::active(Mutant::RevocationIsIgnored)));
-    all.retain(|(_, holders)| !holders.is_empty());
-    all
+    revoked.retain(|(_, holders)| !holders.is_empty());
+    revoked
 }
 
 impl Trust {
@@ -57,7 +58,9 @@ impl Trust {
     #[must_use]
     pub fn of_peer(peer: &PeerCluster, own: &str) -> Self {
         let mut roots_pem: String = peer.roots.iter().flat_map(|root| [root.as_str(), "\n"]).collect();
-        roots_pem += &revoked_lines(&peer.trust_domain, peer.revoked.iter().filter(|_| peer.trust_domain != own));
+        if peer.trust_domain != own {
+            roots_pem += &revoked_lines(&peer.trust_domain, peer.revoked.iter());
+        }
         Self { domain: peer.trust_domain.clone(), roots_pem }
     }
 }

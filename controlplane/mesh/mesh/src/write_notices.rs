@@ -45,7 +45,7 @@ pub fn review(
     let mut notices = match written {
         Written::Instance { node, id } => instance(mesh, view, node, id, may_see),
         Written::Entry { kind, name } => {
-            [entry(mesh, view, *kind, name, may_see), for_peers(mesh, view, (*kind, name), may_see)].concat()
+            [entry(mesh, view, *kind, name, may_see), for_peers(mesh, view, *kind, name, may_see)].concat()
         }
         Written::Intention { source, destination } => {
             let about = authz::about(source, destination);
@@ -94,14 +94,14 @@ fn instance(
     id: &ServiceId,
     may_see: &dyn Fn(&ServiceName) -> bool,
 ) -> Vec<Notice> {
-    let Some(service) = view.own_service(node, id).map(|found| found.value) else { return Vec::new() };
-    let mut notices = match Replica::of((node, &service)).filter(|_| effective::is_transparent(view, &service)) {
-        Some(proxy) => {
+    let Some(service) = view.own_service(node, id).map(|instance| instance.value) else { return Vec::new() };
+    let mut notices = match Replica::of((node, &service)) {
+        Some(proxy) if effective::is_transparent(view, &service) => {
             let mut sample = DestinationSample::default();
             sample.add_configured(view, proxy);
             of_settings(&Mesh::sampling(mesh.scope(), sample), view, node, &service)
         }
-        None => of_settings(mesh, view, node, &service),
+        Some(_) | None => of_settings(mesh, view, node, &service),
     };
     notices.extend(Neighbours::of(view, node, &service, may_see).clashes(&service));
     notices.extend(view.node(node).and_then(|node| of_address(&node.value, &service)));
@@ -138,11 +138,13 @@ impl<'a> Neighbours<'a> {
     const CLASHES_MAX: usize = 3;
 
     pub fn new(services: impl Iterator<Item = &'a Service>) -> Self {
-        let mut all = ByPlace::default();
+        let mut by_place = ByPlace::default();
         for service in services {
-            listeners::of_sidecar(service).into_iter().for_each(|one| all.insert(one.place.clone(), (service, one)));
+            listeners::of_sidecar(service)
+                .into_iter()
+                .for_each(|listener| by_place.insert(listener.place.clone(), (service, listener)));
         }
-        Self(all)
+        Self(by_place)
     }
 
     /// Only the sidecars of a node that [`Self::clashes`] names for this one.
@@ -182,9 +184,9 @@ impl<'a> Neighbours<'a> {
 
 /// Transparent sidecars with addresses of their own are those of pods, unless they are on a transparent machine.
 fn may_clash(one: &Service, other: &Service) -> bool {
-    let is_pod = |it: &Service| {
-        let is_transparent = it.proxy.as_ref().is_some_and(|proxy| proxy.is_transparent());
-        is_transparent && !it.address.is_empty() && !it.meta.contains_key(DEFAULTS_META)
+    let is_pod = |sidecar: &Service| {
+        let is_transparent = sidecar.proxy.as_ref().is_some_and(|proxy| proxy.is_transparent());
+        is_transparent && !sidecar.address.is_empty() && !sidecar.meta.contains_key(DEFAULTS_META)
     };
     one.id != other.id && !(is_pod(one) && is_pod(other) && one.address != other.address)
 }
@@ -193,7 +195,8 @@ fn may_clash(one: &Service, other: &Service) -> bool {
 fn for_peers(
     mesh: &Mesh,
     view: &StateView<'_>,
-    (kind, name): (Kind, &str),
+    kind: Kind,
+    name: &str,
     may_see: &dyn Fn(&ServiceName) -> bool,
 ) -> Vec<Notice> {
     let local = &mesh.scope().datacenter;
@@ -206,6 +209,7 @@ fn for_peers(
     }
 }
 
+/// The notices about a config entry that was just written: its unsupported settings, and the checks for its kind.
 fn entry(
     mesh: &Mesh,
     view: &StateView<'_>,
@@ -223,35 +227,44 @@ fn entry(
         notices.extend(outside::notices(view, &entry.value, may_see));
         return notices;
     }
+
     let mut notices = no_effect::entry(&entry.value);
     let about = format!("{} {name}", kind.as_str());
     notices
         .extend(literal_matches::of_entry(&entry.value).into_iter().map(|reason| Notice::new(about.clone(), reason)));
     notices.extend(gateway::notices(mesh, view, &entry.value));
-    if matches!(kind, Kind::ServiceSplitter | Kind::ServiceResolver) {
-        let canary = view
-            .document::<Canary>(name)
-            .filter(|_| kind == Kind::ServiceSplitter || view.config_entry(Kind::ServiceSplitter, name).is_none());
-        let reason = canary.and_then(|canary| canary.unwritten(view.state().written_routes(name)));
-        notices.extend(reason.map(|reason| Notice::new(about.clone(), reason)));
+
+    // Report a canary's promotion that the splitter does not reflect yet, or the resolver if there is no splitter.
+    if matches!(kind, Kind::ServiceSplitter | Kind::ServiceResolver)
+        && let Some(canary) = view.document::<Canary>(name)
+        && (kind == Kind::ServiceSplitter || view.config_entry(Kind::ServiceSplitter, name).is_none())
+        && let Some(reason) = canary.unwritten(view.state().written_routes(name))
+    {
+        notices.push(Notice::new(about, reason));
     }
+
     if let Some(defaults) = entry.value.document::<ServiceDefaults>() {
         notices.extend(restrictions::on_tcp_ports(view, defaults));
         notices.extend(outside::notices(view, &entry.value, may_see));
-        if defaults.destination.as_ref().is_some_and(|it| !it.direct) && !view.is_linked(&name.into()) {
+        if defaults.destination.as_ref().is_some_and(|destination| !destination.direct) && !view.is_linked(&name.into())
+        {
             let reason = "no terminating-gateway entry has this service yet, so callers that the intentions allow \
                           connect to its Destination directly";
             notices.push(Notice::new(format!("service-defaults {name}"), reason));
         }
     }
+
     if kind == Kind::ServiceIntentions {
         notices.extend(permissions(mesh, view, &name.into()));
     }
-    if let Some(destination) = kind.destination(name).filter(|_| kind == Kind::Grant) {
+    if kind == Kind::Grant
+        && let Some(destination) = kind.destination(name)
+    {
         notices.extend(
             intentions(mesh, view, &destination).into_iter().filter(|notice| notice.about == format!("grant {name}")),
         );
     }
+
     // Intentions with permissions need an HTTP protocol, which `service-defaults` can change.
     if matches!(kind, Kind::ServiceIntentions | Kind::ServiceDefaults) {
         notices.extend(intentions(mesh, view, &name.into()));
@@ -268,10 +281,12 @@ fn intentions(mesh: &Mesh, view: &StateView<'_>, destination: &ServiceName) -> V
 /// Notices about conditions that miss their requests.
 fn permissions(mesh: &Mesh, view: &StateView<'_>, destination: &ServiceName) -> Vec<Notice> {
     let mut notices = Vec::new();
-    for intention in view.stored_intentions_to(destination).iter().filter(|one| one.destination == *destination) {
+    for intention in
+        view.stored_intentions_to(destination).iter().filter(|intention| intention.destination == *destination)
+    {
         let Rule::Permissions(permissions) = &intention.rule else { continue };
         let paths = mesh.settings(view).value.http.of_paths();
-        for http in permissions.iter().flat_map(|one| &one.http) {
+        for http in permissions.iter().flat_map(|permission| &permission.http) {
             let reasons =
                 http.unknown_methods().map(|(_, reason)| reason).chain(literal_matches::of_permission(http, paths));
             notices.extend(reasons.map(|reason| Notice::new(authz::about(&intention.source, destination), reason)));

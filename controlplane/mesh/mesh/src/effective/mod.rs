@@ -106,7 +106,7 @@ fn merged_with(view: &StateView<'_>, service: &Service, upstreams: Vec<Upstream>
 
 /// Some settings of the `Config` map that config entries give the sidecars of a service.
 pub(crate) fn central_config(view: &StateView<'_>, service: &str, keys: &[&str]) -> Map<String, Value> {
-    let general = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).into_iter().flat_map(|all| &all.config);
+    let general = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).into_iter().flat_map(|defaults| &defaults.config);
     let wanted = general.filter(|(key, _)| keys.iter().any(|wanted| is_same_setting(key, wanted)));
     config(view.document(service).unwrap_or(&ServiceDefaults::default()), wanted)
 }
@@ -121,14 +121,23 @@ pub fn protocol(view: &StateView<'_>, sidecar: &Proxy) -> Protocol {
 /// Whether the effective configuration of a sidecar has the transparent mode.
 #[must_use]
 pub fn is_transparent(view: &StateView<'_>, sidecar: &Service) -> bool {
-    let Some(proxy) = sidecar.proxy.as_deref().filter(|_| sidecar.kind == ServiceKind::ConnectProxy) else {
+    if sidecar.kind != ServiceKind::ConnectProxy {
         return false;
-    };
-    let is_set = |mode: &ProxyMode| *mode != ProxyMode::Default;
-    let own =
-        || view.document::<ServiceDefaults>(proxy.destination_service_name.as_str()).map(|it| it.mode).filter(is_set);
-    let general = || view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).map(|all| all.mode);
-    Some(proxy.mode).filter(is_set).or_else(own).or_else(general) == Some(ProxyMode::Transparent)
+    }
+    let Some(proxy) = sidecar.proxy.as_deref() else { return false };
+
+    let mut mode = proxy.mode;
+    if mode == ProxyMode::Default
+        && let Some(defaults) = view.document::<ServiceDefaults>(proxy.destination_service_name.as_str())
+    {
+        mode = defaults.mode;
+    }
+    if mode == ProxyMode::Default
+        && let Some(defaults) = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME)
+    {
+        mode = defaults.mode;
+    }
+    mode == ProxyMode::Transparent
 }
 
 /// The `Config` map of a proxy that results from the config entries, without the registration. `general` are the settings
@@ -155,30 +164,36 @@ pub(crate) fn is_ignored_protocol(key: &str) -> bool {
     key != "protocol" && is_same_setting(key, "protocol")
 }
 
+/// Fills the fields outside `Config` that a registration leaves unset: first from the `service-defaults` of the proxy's
+/// own service, then from `proxy-defaults`.
 fn fill_rest(proxy: &mut Proxy, own: &ServiceDefaults, proxy_defaults: &ProxyDefaults) {
     if proxy.mesh_gateway.mode.is_empty() {
         proxy.mesh_gateway.mode = first(&[&own.mesh_gateway.mode, &proxy_defaults.mesh_gateway.mode]);
     }
     let modes = [proxy.mode, own.mode, proxy_defaults.mode];
     proxy.mode = modes.into_iter().find(|mode| *mode != ProxyMode::Default).unwrap_or_default();
+
     for central in own.transparent_proxy.iter().chain(&proxy_defaults.transparent_proxy) {
-        let set = proxy.transparent_proxy.get_or_insert_default();
-        if set.outbound_listener_port == 0 {
-            set.outbound_listener_port = central.outbound_listener_port;
+        let transparent = proxy.transparent_proxy.get_or_insert_default();
+        if transparent.outbound_listener_port == 0 {
+            transparent.outbound_listener_port = central.outbound_listener_port;
         }
-        set.dialed_directly |= central.dialed_directly;
-        set.tproxy |= central.tproxy;
+        transparent.dialed_directly |= central.dialed_directly;
+        transparent.tproxy |= central.tproxy;
     }
+
     proxy.expose.checks |= own.expose.checks || proxy_defaults.expose.checks;
     for central in [&own.expose.paths, &proxy_defaults.expose.paths] {
         if proxy.expose.paths.is_empty() {
             proxy.expose.paths.clone_from(central);
         }
     }
+
     if proxy.access_logs.is_none() {
         // Serializing plain data cannot fail.
         proxy.access_logs = proxy_defaults.access_logs.as_ref().and_then(|logs| weft_codec::json::to_value(logs).ok());
     }
+
     // The extensions of a registration replace those of config entries, except the ones that no call may pass without.
     let registered = &proxy.envoy_extensions;
     let stays = |item: &&Value| registered.is_empty() || (EnvoyExtension::must_run(item) && !registered.contains(item));

@@ -45,10 +45,14 @@ impl Sources {
     pub(super) fn add_unregistered(&self, view: &StateView<'_>, proxy: &mut Proxy) {
         let services = proxy.upstreams.iter().filter(|upstream| upstream.destination_type == DestinationType::Service);
         let registered: BTreeSet<_> = services.map(|upstream| upstream.destination_name.clone()).collect();
-        let all = self.for_all().map(|_| ServiceName::from(ALL));
-        let overrides =
-            self.own.upstream_config.iter().flat_map(|config| &config.overrides).filter(|one| one.peer.is_empty());
-        let named = all.into_iter().chain(overrides.map(|one| ServiceName::from(one.name.as_str())));
+        let wildcard = self.for_all().map(|_| ServiceName::from(ALL));
+        let overrides = self
+            .own
+            .upstream_config
+            .iter()
+            .flat_map(|config| &config.overrides)
+            .filter(|upstream| upstream.peer.is_empty());
+        let named = wildcard.into_iter().chain(overrides.map(|upstream| ServiceName::from(upstream.name.as_str())));
         proxy.upstreams.extend(named.filter(|name| !registered.contains(name)).map(|name| Upstream {
             mesh_gateway: MeshGateway { mode: self.gateway(&name, "") },
             config: self.config(view, &name, ""),
@@ -62,7 +66,12 @@ impl Sources {
     }
 
     fn for_one(&self, name: &ServiceName, peer: &str) -> Option<&UpstreamDefaults> {
-        self.own.upstream_config.as_ref()?.overrides.iter().find(|one| one.name == name.as_str() && one.peer == peer)
+        self.own
+            .upstream_config
+            .as_ref()?
+            .overrides
+            .iter()
+            .find(|upstream| upstream.name == name.as_str() && upstream.peer == peer)
     }
 
     pub(super) fn gateway(&self, name: &ServiceName, peer: &str) -> MeshGatewayMode {
@@ -107,9 +116,13 @@ impl Sources {
 /// The protocol of a service's port, if a config entry sets it.
 #[must_use]
 pub fn declared_protocol(view: &StateView<'_>, service: &ServiceName, port: &str) -> Option<String> {
-    let defaults = view.service_defaults(service.as_str()).filter(|_| !port.is_empty());
-    let own = defaults.and_then(|defaults| defaults.port_protocol(port).map(str::to_owned));
-    own.or_else(|| set_protocol(view, service.as_str()))
+    if let Some(defaults) = view.service_defaults(service.as_str())
+        && !port.is_empty()
+        && let Some(protocol) = defaults.port_protocol(port)
+    {
+        return Some(protocol.to_owned());
+    }
+    set_protocol(view, service.as_str())
 }
 
 /// Converts the upstream settings of a config entry to the keys of an upstream's `Config` map.

@@ -28,7 +28,8 @@ pub fn exported_target(view: &StateView<'_>, local: &Datacenter, service: &Servi
 pub fn local_target(view: &StateView<'_>, local: &Datacenter, to: &RoutedTarget, port: &str) -> Target {
     let entry = view.config_entry(Kind::ServiceResolver, to.service.as_str());
     let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
-    let subset = resolver.map(|it| if it.subsets.contains_key(&to.subset) { &to.subset } else { &it.default_subset });
+    let subset = resolver
+        .map(|resolver| if resolver.subsets.contains_key(&to.subset) { &to.subset } else { &resolver.default_subset });
     let service = to.service.clone();
     let subset = subset.cloned().unwrap_or_default();
     Target { service, subset, datacenter: local.clone(), port: port.to_owned(), ..Target::default() }
@@ -55,12 +56,18 @@ fn is_exported(view: &StateView<'_>, peer: &str, service: &ServiceName) -> bool 
 fn allowed_peers(view: &StateView<'_>, service: &ServiceName) -> BTreeSet<String> {
     let allows = |rule: &Rule| match rule {
         Rule::Action(action) => *action == Action::Allow,
-        Rule::Permissions(all) => {
-            all.iter().any(|permission| permission.action == Some(Action::Allow) && !permission.audit)
+        Rule::Permissions(permissions) => {
+            permissions.iter().any(|permission| permission.action == Some(Action::Allow) && !permission.audit)
         }
     };
-    let own = view.intentions_to(service).into_iter().filter(|one| one.destination == *service && one.is_enforced());
-    own.filter(|one| !one.source_peer.is_empty() && allows(&one.rule)).map(|one| one.source_peer).collect()
+    let enforced = view
+        .intentions_to(service)
+        .into_iter()
+        .filter(|intention| intention.destination == *service && intention.is_enforced());
+    enforced
+        .filter(|intention| !intention.source_peer.is_empty() && allows(&intention.rule))
+        .map(|intention| intention.source_peer)
+        .collect()
 }
 
 /// The names of the peers whose certificates a service accepts, whether or not these peers exist: those to which it is
@@ -91,14 +98,18 @@ fn routed_names(view: &StateView<'_>) -> BTreeSet<ServiceName> {
 pub fn wanted_routes(view: &StateView<'_>, local: &Datacenter, peer: &str) -> BTreeMap<ServiceName, PublishedRoutes> {
     let exported = routed_names(view).into_iter().filter(|service| is_exported(view, peer, service));
     let routes = exported.filter_map(|service| Some((flatten(view, local, peer, &service).0?, service)));
-    routes.map(|(it, service)| (service, PublishedRoutes { routes: it.encode(), targets: it.targets() })).collect()
+    routes
+        .map(|(routes, service)| (service, PublishedRoutes { routes: routes.encode(), targets: routes.targets() }))
+        .collect()
 }
 
 /// The targets of the routes that a peer will get, has, or may still have.
 fn routed_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> impl Iterator<Item = RoutedTarget> {
     let mut published = view.peering(peer).map(|peering| peering.value.routes.clone()).unwrap_or_default();
     published.retain(|service, _| is_exported(view, peer, service));
-    published.values_mut().for_each(|routes| routes.targets.retain(|to| is_open(view, peer, &to.service)));
+    for routes in published.values_mut() {
+        routes.targets.retain(|to| is_open(view, peer, &to.service));
+    }
     // A search for a published target ends before any chain is compiled.
     let wanted = std::iter::once_with(move || wanted_routes(view, local, peer)).flat_map(BTreeMap::into_values);
     published.into_values().chain(wanted).flat_map(|routes| routes.targets)
@@ -139,8 +150,12 @@ pub fn default_targets(published: &PublishedRoutes) -> Vec<RoutedTarget> {
 
 /// The parts of the discovery chains that do not apply to the calls of peers, for the exported services that `shows` selects.
 pub fn notices(view: &StateView<'_>, local: &Datacenter, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Notice> {
+    if !view.has_exports() {
+        return Vec::new();
+    }
+
     let mut notices = Vec::new();
-    for service in view.has_exports().then(|| routed_names(view)).into_iter().flatten().filter(shows) {
+    for service in routed_names(view).into_iter().filter(shows) {
         for peer in view.consumers_of(&service) {
             let about = format!("calls of peer {peer} for {service}");
             let reasons = flatten(view, local, &peer, &service).1;

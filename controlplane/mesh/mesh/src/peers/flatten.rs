@@ -76,7 +76,8 @@ impl Flattener<'_> {
             return Some(FlatRoute { route, ..FlatRoute::default() });
         }
         if let Some(to) = &mut route.destination {
-            (to.service, to.service_subset) = (String::new(), String::new());
+            to.service = String::new();
+            to.service_subset = String::new();
             to.request_headers = to.request_headers.take().map(|edits| self.request_headers(edits));
             to.response_headers = to.response_headers.take().map(|edits| self.response_headers(edits));
             to.num_retries = to.num_retries.min(RETRIES_MAX);
@@ -93,16 +94,23 @@ impl Flattener<'_> {
     fn forward(&mut self, chain: &CompiledChain, next: &str, mut route: Route) -> FlatRoute {
         let splitter = chain.nodes.get(next).filter(|node| node.kind == NodeKind::Splitter);
         let parts: Vec<_> = match splitter {
-            Some(node) => node.splits.iter().map(|it| (&*it.next_node, it.weight, it.definition.clone())).collect(),
+            Some(node) => {
+                node.splits.iter().map(|split| (&*split.next_node, split.weight, split.definition.clone())).collect()
+            }
             None => vec![(next, 100.0, Split::default())],
         };
         let shares = routing::shares(&parts.iter().map(|(_, weight, _)| *weight).collect::<Vec<_>>());
+
         let mut splits = Vec::new();
         let mut has_target = false;
         for ((node, _, definition), share) in parts.into_iter().zip(shares) {
-            let target = self.target(chain, node);
-            has_target |= target.is_some();
-            let (to, definition) = target.map_or_else(|| (self.itself(), Split::default()), |to| (to, definition));
+            let (to, definition) = match self.target(chain, node) {
+                Some(target) => {
+                    has_target = true;
+                    (target, definition)
+                }
+                None => (self.itself(), Split::default()),
+            };
             splits.push(Split {
                 weight: f64::from(share) / 100.0,
                 service: to.service.to_string(),
@@ -112,8 +120,11 @@ impl Flattener<'_> {
                 ..definition
             });
         }
-        // The rewrites are meant for the target.
-        route.destination.take_if(|_| !has_target);
+
+        // The rewrites are meant for the targets, so drop them if the peer may reach none.
+        if !has_target {
+            route.destination = None;
+        }
         FlatRoute { route, splits, sticky: splitter.and_then(|node| node.sticky.clone()) }
     }
 
@@ -154,7 +165,8 @@ impl Flattener<'_> {
     /// The changes without the values that the peer does not get. These are often credentials.
     fn request_headers(&mut self, mut edits: HeaderModifiers) -> HeaderModifiers {
         let entries = self.view.config_entries(Kind::ExportedServices);
-        let is_exported = entries.iter().any(|it| it.value.meta().get(EXPORT_HEADERS).is_some_and(|set| set == "true"));
+        let is_exported =
+            entries.iter().any(|entry| entry.value.meta().get(EXPORT_HEADERS).is_some_and(|set| set == "true"));
         let mut is_withheld = |name: &String, value: &mut String| {
             let why = match (has_command(value), is_exported) {
                 (true, _) => "its value has a command".to_owned(),

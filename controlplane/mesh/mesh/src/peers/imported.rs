@@ -56,6 +56,7 @@ pub(crate) fn with_imported_routes(
     is_http: bool,
     reasons: &mut Vec<String>,
 ) -> Arc<Routing> {
+    // For each called service of a peer, find the target of its connections, and the routes of its requests.
     let mut redirects = BTreeMap::new();
     let mut inner = BTreeMap::new();
     let about = |called: &Target| format!("the routes of {} at peer {}", called.service, called.peer);
@@ -77,6 +78,7 @@ pub(crate) fn with_imported_routes(
     if redirects.is_empty() {
         return routing;
     }
+
     let redirected = routing.with_targets(|target| redirects.get(target).unwrap_or(target).clone());
     let (composed, partial) = compose(&redirected, &inner);
     reasons.extend(partial.iter().map(|called| {

@@ -106,6 +106,8 @@ impl Routes {
         let mut entries = FlatEntries { protocol, entries: BTreeMap::new(), targets: BTreeMap::new() };
         let (last, others) = self.requests.split_last().ok_or("they have no default route")?;
         entries.add_splitter(service.as_str(), last)?;
+
+        // Each other route that forwards gets a splitter with a generated name.
         let mut routes = Vec::new();
         for (position, flat) in others.iter().enumerate() {
             let mut route = Route { name: String::new(), ..flat.route.clone() };
@@ -122,6 +124,8 @@ impl Routes {
         if !routes.is_empty() {
             entries.add(ServiceRouter { name: service.to_string(), routes, ..ServiceRouter::default() }.into())?;
         }
+
+        // Compile these entries, and replace the generated names by the real targets.
         let service = service.to_string();
         let datacenter = Datacenter::default();
         let request = Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() };

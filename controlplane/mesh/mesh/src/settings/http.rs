@@ -68,11 +68,14 @@ impl HttpRules {
             forward_certificate: true,
             ..Self::default()
         };
-        let unset = Self { drop_client_cert_header, ..if mesh.consul_defaults { of_consul } else { Self::default() } };
-        let Some(normalization) = mesh.request_normalization() else { return unset };
+        let defaults =
+            Self { drop_client_cert_header, ..if mesh.consul_defaults { of_consul } else { Self::default() } };
+
+        // The entry's `RequestNormalization` block overrides these defaults.
+        let Some(normalization) = mesh.request_normalization() else { return defaults };
         Self {
             normalize_path: !normalization.insecure_disable_path_normalization,
-            guard_paths: unset.guard_paths && !normalization.insecure_disable_path_normalization,
+            guard_paths: defaults.guard_paths && !normalization.insecure_disable_path_normalization,
             merge_slashes: normalization.merge_slashes,
             escaped_slashes: match normalization.path_with_escaped_slashes_action {
                 EscapedSlashesAction::RejectRequest => EscapedSlashes::Reject,
@@ -87,9 +90,9 @@ impl HttpRules {
                 UnderscoresAction::Allow => Some(Underscores::Allow),
                 UnderscoresAction::RejectRequest => Some(Underscores::Reject),
                 UnderscoresAction::DropHeader => Some(Underscores::Drop),
-                UnderscoresAction::Unset | UnderscoresAction::Unknown(_) => unset.underscores,
+                UnderscoresAction::Unset | UnderscoresAction::Unknown(_) => defaults.underscores,
             },
-            ..unset
+            ..defaults
         }
     }
 }

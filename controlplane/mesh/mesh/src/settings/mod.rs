@@ -58,20 +58,22 @@ pub fn settings(view: &StateView<'_>) -> Settings {
     let mesh = view.mesh().unwrap_or_default();
     let entry = view.config_entry(Kind::Mesh, MESH_NAME);
     let mut notices = entry.map(|entry| no_effect::entry(&entry.value)).unwrap_or_default();
+
     let mut tls = mesh.tls.clone().unwrap_or_default();
-    for direction in [&mut tls.incoming, &mut tls.outgoing].into_iter().filter(|_| mesh.consul_defaults) {
-        let min = &mut direction.get_or_insert_default().tls_min_version;
-        if matches!(min.as_str(), "" | "TLS_AUTO") {
-            "TLSv1_2".clone_into(min);
+    if mesh.consul_defaults {
+        // Consul allows TLS 1.2 unless a minimum version is set.
+        for direction in [&mut tls.incoming, &mut tls.outgoing] {
+            let min = &mut direction.get_or_insert_default().tls_min_version;
+            if matches!(min.as_str(), "" | "TLS_AUTO") {
+                "TLSv1_2".clone_into(min);
+            }
         }
     }
     let incoming = TlsRules::read(tls.incoming.as_ref(), "mesh TLS.Incoming", &mut notices);
     let outgoing = TlsRules::read(tls.outgoing.as_ref(), "mesh TLS.Outgoing", &mut notices);
+
+    // Report the settings with which no handshake between proxies can succeed.
     for (about, direction) in [("mesh TLS.Incoming", &tls.incoming), ("mesh TLS.Outgoing", &tls.outgoing)] {
-        let needs_rsa = |tls: &TlsDirection| {
-            let suites = &tls.cipher_suites;
-            tls.tls_max_version == "TLSv1_2" && !suites.is_empty() && suites.iter().all(|name| name.contains("_RSA_"))
-        };
         if direction.as_ref().is_some_and(needs_rsa) {
             let reason = "all CipherSuites need RSA keys, but proxies have ECDSA keys: calls between them fail";
             notices.push(Notice::new(about, reason));
@@ -82,6 +84,7 @@ pub fn settings(view: &StateView<'_>) -> Settings {
                       to TLSv1_2 in both";
         notices.push(Notice::new("mesh TLS", reason));
     }
+
     let access_log = view.listener_defaults().access_logs.as_ref().and_then(AccessLog::read);
     Settings {
         retries_connects: retries_connects(view),
@@ -91,4 +94,10 @@ pub fn settings(view: &StateView<'_>) -> Settings {
         access_log,
         notices,
     }
+}
+
+/// Whether all handshakes that these settings allow need an RSA key.
+fn needs_rsa(tls: &TlsDirection) -> bool {
+    let suites = &tls.cipher_suites;
+    tls.tls_max_version == "TLSv1_2" && !suites.is_empty() && suites.iter().all(|name| name.contains("_RSA_"))
 }
