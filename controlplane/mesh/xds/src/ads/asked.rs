@@ -65,26 +65,35 @@ impl AskedAddresses {
 
     /// Takes the names of addresses out of a request.
     pub(super) fn take_from(&mut self, request: &mut Request) {
-        let Some(all) = self.all.as_mut().filter(|_| request.of.kind().wildcard) else { return };
+        if !request.of.kind().wildcard {
+            return;
+        }
+        let Some(asked) = &mut self.all else { return };
         let Change::Delta { subscribe, unsubscribe, initial } = &mut request.change else { return };
+
         let is_for_asking = |name: &String| name == INTERNAL_LISTENER || on_demand::address(name).is_some();
         if self.earlier == EarlierAsking::NotSeen && initial.keys().any(is_for_asking) {
-            (self.earlier, self.is_changed) = (EarlierAsking::Seen, true);
+            self.earlier = EarlierAsking::Seen;
+            self.is_changed = true;
         }
+
         for address in unsubscribe.iter().filter_map(|name| on_demand::address(name)) {
-            self.is_changed |= all.remove(&address);
+            self.is_changed |= asked.remove(&address);
         }
         subscribe.retain(|name| {
             let Some(address) = on_demand::address(name) else { return true };
-            self.is_changed |= all.len() < ANSWERS_MAX && all.insert(address);
+            self.is_changed |= asked.len() < ANSWERS_MAX && asked.insert(address);
             false
         });
     }
 
     /// The addresses, if they have changed since the last call, and whether the proxy has now shown that it asked before.
     pub(super) fn take_changed(&mut self, are_answered: impl FnOnce() -> bool) -> Option<(Asked, bool)> {
-        self.due().filter(|due| *due <= Instant::now() || are_answered())?;
-        (self.is_changed, self.batch_end) = (false, Instant::now() + BATCH_MAX);
+        if self.due()? > Instant::now() && !are_answered() {
+            return None;
+        }
+        self.is_changed = false;
+        self.batch_end = Instant::now() + BATCH_MAX;
         let resumes_asking = self.earlier == EarlierAsking::Seen;
         if resumes_asking {
             self.earlier = EarlierAsking::PassedOn;

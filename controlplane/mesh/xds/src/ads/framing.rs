@@ -69,7 +69,8 @@ impl<M: Message + Default> Requests<M> {
         let message = M::decode(bytes).map_err(|error| Status::internal(error.to_string()))?;
         self.consumed += PREFIX + length;
         if self.consumed == self.buffer.len() {
-            (self.buffer, self.consumed) = (Vec::new(), 0);
+            self.buffer = Vec::new();
+            self.consumed = 0;
         }
         Ok(Some(message))
     }

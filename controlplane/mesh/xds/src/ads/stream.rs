@@ -54,6 +54,7 @@ pub(super) struct Stream<'a> {
 }
 
 impl<'a> Stream<'a> {
+    /// Creates the session for the client's kind of proxy, and enters the stream in the ledger.
     pub(super) fn new<S>(
         shared: &'a Shared<S>,
         identity: Identity,
@@ -62,25 +63,28 @@ impl<'a> Stream<'a> {
     ) -> Self {
         let config = &shared.config;
         let number = shared.ledger.next_stream();
+        // The jitter keeps streams that were opened together from ending together.
         let age = config.age_max.map(|age| age.mul_f64(rand::random_range(0.9..1.1)));
-        let session = Session::new(identity.protocol, number, config.limits.clone());
+
         let is_built_in_proxy = identity.agent.split(' ').next() == Some("weft");
+        let session = Session::new(identity.protocol, number, config.limits.clone());
+        let session = if is_built_in_proxy {
+            // The versions that can ask for destinations also let a connection wait for its chain.
+            session.without_former_versions().with_warmed_chains(!asked.can_ask())
+        } else if config.serves_grpc_libraries {
+            session.of_grpc_library()
+        } else {
+            session.with_clusters_first(asked.can_ask()).with_isolated_certificates()
+        };
+
+        let node = identity.node.clone();
+        let entry = shared.ledger.enter(number, identity, subscription.freshness(), subscription.notices());
         Self {
             config,
-            node: identity.node.clone(),
+            node,
             is_built_in_proxy,
-            session: if is_built_in_proxy {
-                // The versions that can ask for destinations also let a connection wait for its chain.
-                session.without_former_versions().with_warmed_chains(!asked.can_ask())
-            } else if config.serves_grpc_libraries {
-                session.of_grpc_library()
-            } else {
-                session.with_clusters_first(asked.can_ask()).with_isolated_certificates()
-            },
-            entry: shared
-                .ledger
-                .enter(number, identity, subscription.freshness(), subscription.notices())
-                .with_certificate_fault(subscription.certificate_fault()),
+            session,
+            entry: entry.with_certificate_fault(subscription.certificate_fault()),
             asked,
             substitutes: Substitutes::default(),
             settled: PerType::default(),
@@ -89,6 +93,8 @@ impl<'a> Stream<'a> {
         }
     }
 
+    /// Serves the stream until it ends. Each round reads the requests that have arrived, sends the responses that are
+    /// due, and then waits for the next event.
     pub(super) async fn run<V: Variant>(
         &mut self,
         requests: &mut Requests<V::Request>,
@@ -99,7 +105,9 @@ impl<'a> Stream<'a> {
             if let Break(end) = self.read_ready_requests::<V>(requests) {
                 return end;
             }
-            // The former set would take from a reconnecting Envoy the destinations that it has just named.
+
+            // If the proxy has asked for other destinations, wait for a resource set that has them. The previous set
+            // would remove the destinations that a reconnecting Envoy has just named.
             if let Some((asked, resumes_asking)) =
                 self.asked.take_changed(|| self.is_built_in_proxy || self.session.is_settled(ResourceType::Cluster))
             {
@@ -109,14 +117,21 @@ impl<'a> Stream<'a> {
                     Err(refusal) => return Some(refused(&self.node, refusal)),
                 }
             }
-            if let Some(Break(end)) = self.substitutes.poll_retry(&self.session).map(|retry| self.receive(retry)) {
+
+            // Offer rejected certificates again when their retry is due.
+            if let Some(retry) = self.substitutes.poll_retry(&self.session)
+                && let Break(end) = self.receive(retry)
+            {
                 return end;
             }
-            let full = match self.send_ready::<V>(sender, subscription.may_be_stale()) {
-                Ok(full) => full,
+
+            let is_send_queue_full = match self.send_ready::<V>(sender, subscription.may_be_stale()) {
+                Ok(is_send_queue_full) => is_send_queue_full,
                 Err(refusal) => return Some(refused(&self.node, refusal)),
             };
             self.record_settled();
+
+            // Wait for a request, a new resource set, room to send, a query of the ledger, or a deadline.
             tokio::select! {
                 request = requests.message() => match self.receive_message::<V>(request) {
                     Continue(()) => {}
@@ -126,7 +141,7 @@ impl<'a> Stream<'a> {
                     Ok(offer) => self.offer(offer, subscription),
                     Err(refusal) => return Some(refused(&self.node, refusal)),
                 },
-                _ = sender.reserve(), if full => {}
+                _ = sender.reserve(), if is_send_queue_full => {}
                 inspections = self.entry.inspections() => for inspection in inspections {
                     drop(inspection.send(self.session.holdings()));
                 },

@@ -31,7 +31,10 @@ impl Substitutes {
     pub(super) fn note(&mut self, nack: &Nack, session: &Session) {
         // The relay of `weft connect envoy` rejects with this code, and has kept the secret from Envoy.
         let is_of_envoy = nack.error_detail.code != i32::from(tonic::Code::InvalidArgument);
-        let ([name], ResourceType::Secret, true) = (&nack.names[..], nack.of, is_of_envoy) else { return };
+        if !is_of_envoy || nack.of != ResourceType::Secret {
+            return;
+        }
+        let [name] = &nack.names[..] else { return };
         let Some((rejected, former)) = session.isolated_certificate(name) else { return };
         self.unsent = former.cloned().or_else(|| Some(Arc::new(Resource::of(&placeholder(rejected.body())?))));
         self.rejected.insert(name.clone());
@@ -72,9 +75,9 @@ pub fn placeholder(rejected: &[u8]) -> Option<Secret> {
     let source = |text| Some(DataSource { specifier: Some(InlineString(text)), ..DataSource::default() });
     let mut secret = Secret::from_slice(rejected).ok()?;
     match secret.r#type.as_mut()? {
-        secret::Type::TlsCertificate(own) => {
-            (own.certificate_chain, own.private_key) =
-                (source(made.cert.pem()), source(made.signing_key.serialize_pem()));
+        secret::Type::TlsCertificate(certificate) => {
+            certificate.certificate_chain = source(made.cert.pem());
+            certificate.private_key = source(made.signing_key.serialize_pem());
         }
         secret::Type::ValidationContext(context) => context.trusted_ca = source(made.cert.pem()),
         secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_) => return None,

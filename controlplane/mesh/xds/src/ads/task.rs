@@ -51,6 +51,8 @@ async fn serve<S: ResourceSource, V: Variant>(
     stream.run::<V>(&mut requests, subscription, sender).await
 }
 
+/// Opens a stream: reads the first request, subscribes to the client's resources, and handles the request. Breaks with
+/// the final status if the client is refused or goes away.
 async fn open<'a, S: ResourceSource, V: Variant>(
     shared: &'a Shared<S>,
     caller: Caller,
@@ -63,6 +65,8 @@ async fn open<'a, S: ResourceSource, V: Variant>(
     let id = node.id.clone();
     let cluster = node.cluster.clone();
     let asked = AskedAddresses::new(&node, V::PROTOCOL);
+
+    // The source authorizes the client, and then provides its first resource set.
     let mut subscription = match Box::pin(shared.source.open(caller.open::<V>(node, resumes))).await {
         Ok(subscription) => subscription,
         Err(refusal) => return Break(Some(refused(&id, refusal))),
@@ -71,10 +75,13 @@ async fn open<'a, S: ResourceSource, V: Variant>(
         Ok(offer) => offer,
         Err(refusal) => return Break(Some(refused(&id, refusal))),
     };
+
     let node_name = subscription.node_name();
     let reports_plain_callers = subscription.reports_plain_callers();
     let identity = Identity { agent, node: id, node_name, cluster, peer, protocol: V::PROTOCOL, reports_plain_callers };
     let mut opened = Box::new((Stream::new(shared, identity, asked, &subscription), subscription));
+
+    // A reconnecting client sends one request for each resource type. Read them all before the first response.
     let (stream, subscription) = &mut *opened;
     stream.offer(offer, subscription);
     stream.handle(first)?;

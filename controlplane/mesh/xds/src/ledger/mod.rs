@@ -88,7 +88,8 @@ impl Proxy {
     fn current_record(&self) -> MutexGuard<'_, ProxyRecord> {
         let (fault, leaf_roots) = self.certificate_fault.get().map(|fault| fault()).unwrap_or_default();
         let mut record = self.record.lock();
-        (record.certificate_fault, record.leaf_roots) = (fault, leaf_roots);
+        record.certificate_fault = fault;
+        record.leaf_roots = leaf_roots;
         record
     }
 
@@ -251,11 +252,11 @@ impl Ledger {
 
     /// The number and the resources of each stream.
     pub async fn all_holdings(&self) -> Vec<(u64, Vec<Holding>)> {
-        let mut all = Vec::new();
+        let mut by_stream = Vec::new();
         for (stream, proxy) in self.streams(None) {
-            all.extend(proxy.holdings().await.map(|holdings| (stream, holdings)));
+            by_stream.extend(proxy.holdings().await.map(|holdings| (stream, holdings)));
         }
-        all
+        by_stream
     }
 
     /// The numbers of ADS streams and xDS responses since the server started.
@@ -337,7 +338,8 @@ impl Entry {
     /// Records the service of which the proxy is a sidecar in its next resource set.
     pub fn represents(&mut self, service: Option<&ServiceName>) {
         let is_new = std::mem::take(&mut self.is_new);
-        let service = service.filter(|_| is_new || service == self.service.as_ref());
+        // A sidecar whose service changes is listed under `None` from then on, so that every change concerns it.
+        let service = if is_new || service == self.service.as_ref() { service } else { None };
         if service != self.service.as_ref() {
             let mut by_service = self.ledger.shared.by_service.write();
             by_service.remove(&(std::mem::replace(&mut self.service, service.cloned()), self.stream));

@@ -216,7 +216,8 @@ impl ProxyRecord {
             names.push(name.to_string());
         }
         if !names.is_empty() {
-            (nack.names, nack.message) = (names, messages.join("; "));
+            nack.names = names;
+            nack.message = messages.join("; ");
         }
     }
 

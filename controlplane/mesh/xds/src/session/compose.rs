@@ -53,12 +53,15 @@ impl Composer<'_> {
     /// Composes an incremental xDS response: changed and removed resources.
     pub(super) fn delta(&self) -> Composed {
         let (mut composed, soon) = self.parts(Message::remove);
-        let response_due = self.state.response_due();
-        let message = composed.message.take();
-        let message = message.or_else(|| response_due.then(Message::default));
-        // The client takes the first response of a resource type as complete, so wait for resources that can be sent
-        // soon.
-        composed.message = message.filter(|_| !(response_due && soon));
+        if self.state.response_due() {
+            // The client takes the first response of a resource type as complete, so wait for resources that can be
+            // sent soon. Otherwise it needs a response, even an empty one.
+            if soon {
+                composed.message = None;
+            } else {
+                composed.message.get_or_insert_default();
+            }
+        }
         self.stamp(composed)
     }
 
@@ -86,14 +89,17 @@ impl Composer<'_> {
         let mut message = Message::default();
         let mut bytes = 0;
         let mut soon = false;
-        let dirty = self.state.dirty();
-        let isolated = self.state.isolated();
-        let names = dirty.map(|name| (name, false));
-        for (name, is_isolated) in names.chain(isolated.map(|name| (name, true))) {
-            let is_alone = |name: &Name| self.state.is_sent_alone(name);
-            if message.items.first().is_some_and(|(first, _)| is_isolated || is_alone(first) || is_alone(name)) {
+
+        let dirty = self.state.dirty().map(|name| (name, false));
+        let isolated = self.state.isolated().map(|name| (name, true));
+        for (name, is_isolated) in dirty.chain(isolated) {
+            // Stop if this resource, or the one that is already in the response, has to be sent alone.
+            if let Some((first, _)) = message.items.first()
+                && (is_isolated || self.state.is_sent_alone(first) || self.state.is_sent_alone(name))
+            {
                 break;
             }
+
             match self.due(name) {
                 Due::Nothing => composed.clean.push(name.clone()),
                 Due::Wait(readiness) => soon |= readiness == Readiness::Soon,
@@ -114,6 +120,7 @@ impl Composer<'_> {
                 }
             }
         }
+
         composed.message = (!message.items.is_empty()).then_some(message);
         (composed, soon)
     }
@@ -135,12 +142,18 @@ impl Composer<'_> {
                 }
             }
         }
+
+        // The client takes its first response as complete, so that one waits for resources that can be sent soon.
         if !due || (self.state.response_due() && soon) {
             return composed;
         }
+
         self.add_subscribed(&mut message);
         self.add_removed(&mut message);
-        let bytes: usize = message.resources.iter().map(|r| r.any.len()).sum();
+
+        // Send nothing if the response is too large, or if the client has exactly these resources from an earlier
+        // stream.
+        let bytes: usize = message.resources.iter().map(|resource| resource.any.len()).sum();
         if bytes > self.limits.message_bytes_max {
             composed.oversized = message.renewed;
         } else if self.state.kept_version() == Some(message.version) && message.removes_nothing() {
@@ -154,7 +167,7 @@ impl Composer<'_> {
 
     fn add_subscribed(&self, message: &mut Message) {
         let offered = self.set.iter(self.of);
-        for resource in offered.filter(|r| self.state.subscription.covers(r.name())) {
+        for resource in offered.filter(|resource| self.state.subscription.covers(resource.name())) {
             let name = resource.name();
             match self.state.due(name, Some(resource), &self.push_order) {
                 Due::Put(resource) => message.put_whole(self.state, resource),
@@ -171,8 +184,8 @@ impl Composer<'_> {
         let mut names: Vec<_> = self.state.held_names().filter(gone).collect();
         names.sort();
         for name in names {
-            let wait = self.push_order.removal() != Readiness::Ready;
-            message.keep_last(name, self.state.last(name).filter(|_| wait));
+            let must_wait = self.push_order.removal() != Readiness::Ready;
+            message.keep_last(name, if must_wait { self.state.last(name) } else { None });
         }
     }
 

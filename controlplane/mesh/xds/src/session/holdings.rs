@@ -28,7 +28,9 @@ impl Session {
     pub(crate) fn changes_rules(&self, Response { of, resources, removed, .. }: &Response) -> bool {
         let state = &self.types[*of];
         let is_listener = |name: &Name| *of == ResourceType::Listener && on_demand::address(name).is_none();
-        let is_change = |one: &Arc<Resource>| !state.has(one) && (state.holds(one.name()) || is_listener(one.name()));
+        let is_change = |resource: &Arc<Resource>| {
+            !state.has(resource) && (state.holds(resource.name()) || is_listener(resource.name()))
+        };
         !matches!(of, ResourceType::Runtime | ResourceType::ClusterLoadAssignment)
             && (resources.iter().any(is_change) || removed.iter().any(is_listener))
     }
@@ -43,7 +45,7 @@ impl Session {
             for name in subscribed.chain(state.held_names()).collect::<BTreeSet<_>>() {
                 let offered = offer.set.get(of, name).cloned();
                 let held = state.held_version(name);
-                let acked = state.last(name).filter(|_| held.is_some()).cloned();
+                let acked = if held.is_some() { state.last(name).cloned() } else { None };
                 let is_rejected = offered.as_ref().is_some_and(|offered| state.has_rejected(offered));
                 holdings.push(Holding { of, name: name.clone(), offered, held, acked, is_rejected });
             }

@@ -87,7 +87,9 @@ impl Session {
     /// former version again if the change is taken back.
     #[must_use]
     pub fn without_former_versions(mut self) -> Self {
-        ResourceType::all().for_each(|of| self.types[of].drops_former_versions = true);
+        for of in ResourceType::all() {
+            self.types[of].drops_former_versions = true;
+        }
         self
     }
 
@@ -182,7 +184,9 @@ impl Session {
             if self.backlog() == backlog {
                 self.is_idle = true;
                 self.forget_unneeded();
-                ResourceType::all().for_each(|of| self.types[of].shrink());
+                for of in ResourceType::all() {
+                    self.types[of].shrink();
+                }
                 return None;
             }
         }
@@ -209,11 +213,13 @@ impl Session {
         let Some(offer) = &self.offer else {
             return changes;
         };
+
         // If no response can be sent and none is pending, the due changes wait for a resource that the client has
         // rejected.
         let is_blocked = self.is_idle && !self.is_awaiting();
         let refusal = self.types.iter().find_map(|(_, state)| state.unsettled.first_refusal());
-        let blocker = refusal.filter(|_| is_blocked);
+        let blocker = if is_blocked { refusal } else { None };
+
         for (of, state) in self.types.iter() {
             changes.add(&state.unsettled, blocker, |name| state.is_due(name));
             let unrequested = of.kind().wildcard && !state.subscription.started() && !self.is_grpc_library;
@@ -227,9 +233,9 @@ impl Session {
 
     /// Whether the client has rejected the current version of a resource of this type.
     pub(crate) fn has_rejections(&self, of: ResourceType) -> bool {
-        self.offer
-            .as_ref()
-            .is_some_and(|offer| self.types[of].rejects_any(|name| offer.set.get(of, name).map(|it| it.version())))
+        self.offer.as_ref().is_some_and(|offer| {
+            self.types[of].rejects_any(|name| offer.set.get(of, name).map(|resource| resource.version()))
+        })
     }
 
     /// The current version of a subscribed secret that is sent alone, and another version if the client has acknowledged one.
@@ -259,11 +265,13 @@ impl Session {
         self.types.iter().map(|(_, state)| state.backlog()).sum()
     }
 
+    /// Composes the next response of one resource type, and records it as sent. `None` if there is nothing to send now.
     fn poll_type(&mut self, of: ResourceType) -> Option<Response> {
         let offer = self.offer.as_ref()?;
         if !self.types[of].may_send() {
             return None;
         }
+
         let composer = Composer {
             of,
             state: &self.types[of],
@@ -276,16 +284,20 @@ impl Session {
             Protocol::Sotw if of.kind().wildcard => composer.whole(),
             Protocol::Sotw => composer.partial(),
         };
+
+        // Record what needs no response or is too large, even if there is no message.
         let index = offer.index;
         let state = &mut self.types[of];
         state.note(&composed);
         self.oversized.extend(Oversized::of(of, &composed.oversized));
         let message = composed.message?;
+
         self.nonces += 1;
         let nonce = weft_names::nonce::of(self.stream, self.nonces, index);
         state.note_sent_changes(of, &message, &offer.set);
         state.sent(&nonce, &message);
         self.resend_children(of, &message.renewed, index);
+
         Some(Response {
             of,
             nonce,
@@ -315,9 +327,11 @@ impl Session {
     /// no parent (cluster or listener) that refers to them. While a response is pending, the client may still get such
     /// a parent.
     fn forget_unneeded(&mut self) {
-        let Some(offer) = self.offer.as_ref().filter(|_| !self.is_awaiting()) else {
+        let Some(offer) = &self.offer else { return };
+        if self.is_awaiting() {
             return;
-        };
+        }
+
         for of in ResourceType::all() {
             if !self.types[of].has_unsubscribed_changes() {
                 continue;

@@ -80,8 +80,9 @@ impl<'a> PushOrder<'a> {
         let resource = self.set.get(to.of, &to.name);
         !matches!(to.of, ResourceType::Secret | ResourceType::Listener)
             && !self.types.iter().any(|(_, state)| state.has_failed())
-            && resource
-                .is_some_and(|it| !self.types[to.of].holds(&to.name) || it.refs().iter().any(|to| self.is_awaited(to)))
+            && resource.is_some_and(|resource| {
+                !self.types[to.of].holds(&to.name) || resource.refs().iter().any(|to| self.is_awaited(to))
+            })
     }
 
     /// Whether a resource of this type can be removed: the client must have acknowledged the latest version of all
@@ -120,7 +121,7 @@ impl<'a> PushOrder<'a> {
         // routes to these clusters fail.
         let is_rejected_listener = |to: &Ref| {
             to.of == ResourceType::Listener
-                && self.set.get(to.of, &to.name).is_some_and(|it| self.types[to.of].has_rejected(it))
+                && self.set.get(to.of, &to.name).is_some_and(|listener| self.types[to.of].has_rejected(listener))
         };
         if !state.subscription.covers(&pointer.name) || resource.refs().iter().any(is_rejected_listener) {
             Readiness::Ready

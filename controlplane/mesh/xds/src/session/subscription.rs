@@ -60,14 +60,16 @@ impl TypeSubscription {
     ) -> SubscriptionDiff {
         let mut diff = self.begin();
         let had_wildcard = self.wildcard;
-        let wildcards = of.kind().wildcard;
-        if diff.first && subscribe.is_empty() && wildcards {
+        let supports_wildcard = of.kind().wildcard;
+
+        // A first request without names subscribes to all resources.
+        if diff.first && subscribe.is_empty() && supports_wildcard {
             self.wildcard = true;
             diff.wildcard_on = true;
         }
         for name in subscribe {
             self.named = true;
-            if wildcards && &*name == WILDCARD {
+            if supports_wildcard && &*name == WILDCARD {
                 self.wildcard = true;
                 diff.wildcard_on = true;
             } else {
@@ -75,13 +77,16 @@ impl TypeSubscription {
                 diff.added.push(name);
             }
         }
+
         for name in unsubscribe {
-            if wildcards && name == WILDCARD {
+            if supports_wildcard && name == WILDCARD {
                 self.wildcard = false;
             } else if let Some(name) = self.names.take(name.as_str()) {
                 diff.dropped.push(name);
             }
         }
+
+        // If the request both subscribes to a name and unsubscribes from it, the latter wins.
         diff.wildcard_on &= self.wildcard;
         diff.wildcard_off = had_wildcard && !self.wildcard;
         diff.added.retain(|name| self.names.contains(name));
@@ -93,10 +98,10 @@ impl TypeSubscription {
     pub(super) fn apply_sotw(&mut self, of: ResourceType, names: Vec<Name>) -> SubscriptionDiff {
         let mut diff = self.begin();
         let had_wildcard = self.wildcard;
-        let wildcards = of.kind().wildcard;
+        let supports_wildcard = of.kind().wildcard;
         self.named |= !names.is_empty();
         let mut now: HashSet<Name> = names.into_iter().collect();
-        self.wildcard = wildcards && (now.remove(WILDCARD) || !self.named);
+        self.wildcard = supports_wildcard && (now.remove(WILDCARD) || !self.named);
         diff.wildcard_on = self.wildcard && !had_wildcard;
         diff.wildcard_off = had_wildcard && !self.wildcard;
         diff.added = now.difference(&self.names).cloned().collect();

@@ -69,7 +69,9 @@ impl Spans {
     }
 
     fn append(&mut self, other: Self) {
-        other.0.into_iter().for_each(|span| self.add(span));
+        for span in other.0 {
+            self.add(span);
+        }
     }
 }
 
@@ -115,7 +117,9 @@ impl UnsettledNames {
     pub(super) fn narrow(&mut self, name: &str, had: bool) {
         let Some(Changes { unsent: Spans(spans), .. }) = self.0.get_mut(name) else { return };
         spans.retain(|span| !had || span.first > 0);
-        spans.iter_mut().filter(|span| span.first == 0).for_each(|span| span.first = span.last);
+        for span in spans.iter_mut().filter(|span| span.first == 0) {
+            span.first = span.last;
+        }
     }
 
     /// Records that a resource was changed within a span of Raft indexes.
@@ -139,7 +143,9 @@ impl UnsettledNames {
     /// Records that the changes of a cluster or listener, the parent, count as enforced only when the client also has
     /// this resource.
     pub(super) fn inherit(&mut self, name: &Name, parent: &Spans) {
-        parent.0.iter().for_each(|span| self.change(name, *span));
+        for span in &parent.0 {
+            self.change(name, *span);
+        }
     }
 
     /// Like [`Self::inherit`], for a resource that the client has not requested yet. Its own changes since the first
@@ -248,8 +254,10 @@ impl UnsettledChanges {
     /// rejected resource for which the due resources wait: their changes then count as rejected with the same text.
     pub(super) fn add(&mut self, names: &UnsettledNames, blocker: Option<&Arc<str>>, is_due: impl Fn(&Name) -> bool) {
         for (name, changes) in &names.0 {
-            let waits = || is_due(name) || **name == *EARLIER_RESOURCES;
-            let refusal = changes.refusal.as_ref().or_else(|| blocker.filter(|_| waits()));
+            let mut refusal = changes.refusal.as_ref();
+            if refusal.is_none() && blocker.is_some() && (is_due(name) || **name == *EARLIER_RESOURCES) {
+                refusal = blocker;
+            }
             let spans = changes.unsent.0.iter().chain(&changes.sent.0).copied();
             match refusal {
                 Some(error) => self.refused.extend(spans.map(|span| (span, Arc::clone(error)))),
@@ -285,7 +293,9 @@ mod tests {
 
     fn spans(added: &[(u64, u64)]) -> Vec<(u64, u64)> {
         let mut spans = Spans::default();
-        added.iter().for_each(|(first, last)| spans.add(Span { first: *first, last: *last }));
+        for (first, last) in added.iter() {
+            spans.add(Span { first: *first, last: *last });
+        }
         spans.0.iter().map(|span| (span.first, span.last)).collect()
     }
 

@@ -98,7 +98,7 @@ impl Body for Cluster {
             let members = members.and_then(|config| ClusterConfig::from_slice(&config.value).ok());
             return members
                 .iter()
-                .flat_map(|all| &all.clusters)
+                .flat_map(|split| &split.clusters)
                 .map(|name| pointer(ResourceType::Cluster, name))
                 .collect();
         }

@@ -30,6 +30,9 @@ impl TypeState {
             self.ack(pending);
             return Some(Acknowledgement::Ack { of, nonce });
         };
+
+        // The NACK is about the resources that its message names, or else about all of the response. Keep a bounded
+        // report.
         let sent = || pending.items.iter().map(|(name, _)| name);
         let named_resources = nack::named_resources(&error_detail.message, sent());
         let mut names: Vec<Name> = if named_resources.is_empty() {
@@ -41,54 +44,70 @@ impl TypeState {
         names.truncate(nack::KEPT_NAMES);
         let kept = error_detail.message.floor_char_boundary(nack::KEPT_BYTES);
         error_detail.message.truncate(kept);
+
         // Envoy drops the secrets after an invalid one in a response, and has listeners that wait for them.
         let retries_at_once = of == ResourceType::Secret && pending.items.len() > 1;
         self.nack(of, pending, &named_resources, &error_detail.message.as_str().into());
-        let whole = of.kind().wildcard && matches!(request.change, Change::Sotw { .. });
-        self.isolate = retries_at_once || (named_resources.is_empty() && !whole);
+
+        // To find the invalid resource, the others are sent again one by one. A full SotW response cannot be divided.
+        let is_full_response = of.kind().wildcard && matches!(request.change, Change::Sotw { .. });
+        self.isolate = retries_at_once || (named_resources.is_empty() && !is_full_response);
         if self.changed_since_sent || retries_at_once {
             self.retry_deferred();
         }
         Some(Acknowledgement::Nack(Nack { of, nonce, error_detail, names }))
     }
 
+    /// Records that the client has applied all changes and removals of a response.
     fn ack(&mut self, pending: PendingResponse) {
         self.resumed = false;
         self.unsettled.settle(EARLIER_RESOURCES);
+
         for (name, item) in pending.items {
             self.deferred.remove(&name);
             self.isolated.remove(&name);
-            let covers = self.subscription.covers(&name);
-            if covers {
+
+            // A client that has unsubscribed meanwhile does not keep the resource.
+            let is_subscribed = self.subscription.covers(&name);
+            if is_subscribed {
                 self.unsettled.ack(&name)
             } else {
                 self.unsettled.resend(&name)
             }
+
             if item.as_ref().is_some_and(|resource| resource.is_first()) {
-                // Now the client gets the newest version.
+                // This was a preliminary version of the resource, so the final one is due now.
                 self.dirty.insert(name.clone());
             }
+            // Keep any other version in `rejected` despite the ACK: a full response may have repeated the version
+            // before the rejected one.
             if item.as_ref().is_some_and(|resource| self.has_rejected(resource)) {
                 self.rejected.remove(&name);
             }
-            match item.filter(|_| covers) {
-                // Keep another version in `rejected` despite the ACK: a full response may have repeated the version before
-                // the rejected one.
-                Some(resource) => self.copies.insert(name, Held::Acked(resource)),
-                None => self.copies.remove(&name),
-            };
+
+            if is_subscribed && let Some(resource) = item {
+                self.copies.insert(name, Held::Acked(resource));
+            } else {
+                self.copies.remove(&name);
+            }
         }
     }
 
-    /// After a NACK, a client has either the valid changes of the response or none of them. The server cannot tell
-    /// which, except for resources that the client had before and those that the error message names.
+    /// Records a rejected response. Afterwards, the client has either the valid changes of the response or none of
+    /// them. The server cannot tell which, except for resources that the client had before and those that the error
+    /// message names.
     fn nack(&mut self, of: ResourceType, pending: PendingResponse, named_resources: &HashSet<Name>, error: &Arc<str>) {
         let alone = pending.items.len() == 1;
         for (name, item) in pending.items {
+            let is_named = named_resources.contains(&name);
+            let is_secret = of == ResourceType::Secret;
+            let is_certificate = is_secret && is_users_secret(&name);
+
+            // A version that the client already had stays valid. Secrets are the exception, because the files that they
+            // name can become unusable after the ACK.
             let had = item.as_ref().is_some_and(|resource| self.has(resource));
-            // The files that a secret names can become unusable after its ACK.
-            let is_certificate = of == ResourceType::Secret && is_users_secret(&name);
-            if had && !(of == ResourceType::Secret && named_resources.contains(&name) || is_certificate && alone) {
+            let is_broken_secret = (is_secret && is_named) || (is_certificate && alone);
+            if had && !is_broken_secret {
                 self.unsettled.ack(&name);
                 continue;
             }
@@ -96,10 +115,11 @@ impl TypeState {
                 self.unsettled.resend(&name);
                 continue;
             }
+
             // Ignore the rejection of a resource that has changed since the rejected response: its new version is sent
             // anyway.
-            let touched = self.dirty.contains(&name);
-            if touched {
+            let has_changed = self.dirty.contains(&name);
+            if has_changed {
                 self.unsettled.resend(&name)
             } else {
                 self.unsettled.refuse(&name, error)
@@ -107,17 +127,20 @@ impl TypeState {
             if is_certificate {
                 self.unsettled.narrow(&name, had);
             }
+
+            // A resource that has surely caused the NACK is not sent again in this version. The others are retried
+            // later.
             match item {
-                Some(resource) if alone || named_resources.contains(&name) => {
+                Some(resource) if alone || is_named => {
                     if self.drops_former_versions {
                         self.copies.insert(name.clone(), Held::Unknown(Some(Arc::clone(&resource))));
                     }
-                    if !touched {
+                    if !has_changed {
                         self.rejected.insert(name, resource.version());
                     }
                 }
                 item => {
-                    if !touched {
+                    if !has_changed {
                         self.deferred.insert(name.clone());
                     }
                     self.copies.insert(name, Held::Unknown(item));

@@ -15,7 +15,9 @@ impl TypeState {
     /// `span`; `None`: no commit has caused it.
     pub(in crate::session) fn resource_changed(&mut self, name: &Name, span: Option<Span>) {
         let covers = self.subscription.covers(name);
-        if let Some(span) = span.filter(|_| covers || self.unsettled.contains(name)) {
+        if let Some(span) = span
+            && (covers || self.unsettled.contains(name))
+        {
             self.unsettled.change(name, span);
         }
         if covers {
@@ -56,7 +58,9 @@ impl TypeState {
     /// changed.
     pub(super) fn retry_deferred(&mut self) {
         self.response_due |= self.resumed && self.pending.is_none();
-        self.deferred.iter().for_each(|name| self.unsettled.retry(name));
+        for name in &self.deferred {
+            self.unsettled.retry(name);
+        }
         if self.isolate { self.isolated.append(&mut self.deferred) } else { self.dirty.append(&mut self.deferred) }
     }
 
@@ -117,7 +121,9 @@ impl TypeState {
 
     /// Records that an xDS response was sent to the client.
     pub(in crate::session) fn sent(&mut self, nonce: &str, message: &Message) {
-        message.done.iter().for_each(|name| self.mark_clean(name));
+        for name in &message.done {
+            self.mark_clean(name);
+        }
         self.response_due = false;
         self.kept_version = None;
         self.changed_since_sent = false;

@@ -179,7 +179,7 @@ impl TypeState {
 
     /// Whether the client has any version of this resource, and no pending response removes it.
     pub(super) fn holds(&self, name: &str) -> bool {
-        let leaving = self.pending.as_ref().is_some_and(|f| f.gone.contains(name));
+        let leaving = self.pending.as_ref().is_some_and(|pending| pending.gone.contains(name));
         match self.copies.get(name) {
             Some(Held::Acked(_) | Held::Kept(_) | Held::Unknown(Some(_))) => !leaving,
             Some(Held::Unknown(None)) | None => false,
@@ -230,8 +230,9 @@ impl TypeState {
         match offered {
             Some(resource) if !forced && (self.has(resource) || self.has_rejected(resource)) => Due::Nothing,
             Some(resource) => match push_order.put(resource) {
-                Readiness::Ready => self.warm(resource, push_order).unwrap_or_else(|| {
-                    Due::Put(resource.first().filter(|_| !self.holds(name)).unwrap_or(resource).clone())
+                Readiness::Ready => self.warm(resource, push_order).unwrap_or_else(|| match resource.first() {
+                    Some(preliminary) if !self.holds(name) => Due::Put(Arc::clone(preliminary)),
+                    Some(_) | None => Due::Put(Arc::clone(resource)),
                 }),
                 readiness @ (Readiness::Soon | Readiness::Later) => Due::Wait(readiness),
             },

@@ -65,6 +65,8 @@ impl TypeState {
         }
     }
 
+    /// Applies an incremental request to the subscription, and schedules the resources that the client then needs.
+    /// `initial` has the versions that it has kept from an earlier stream.
     fn subscribe_delta(
         &mut self,
         of: ResourceType,
@@ -77,14 +79,21 @@ impl TypeState {
         if diff.first {
             self.record_initial_versions(initial);
         }
+
         // An incremental client with resources from an earlier stream does not wait for a first response.
         let kept_something = diff.first && !initial.is_empty();
         self.response_due |= diff.wildcard_on && !kept_something;
+
         if self.subscription.wildcard() {
             // The client deletes an unsubscribed resource even if its wildcard subscription still includes it, so send
             // it again.
-            diff.dropped.iter().for_each(|name| self.force(name));
+            for name in &diff.dropped {
+                self.force(name);
+            }
         }
+
+        // A requested resource is sent even if it is unchanged, unless the client has kept it and has no new cluster or
+        // listener that waits for it.
         for name in &diff.added {
             let kept = diff.first && initial.contains_key(&**name);
             if !kept || self.parent_sent.contains(name) {
@@ -104,7 +113,9 @@ impl TypeState {
         }
         let wants = diff.first || diff.wildcard_on || !diff.added.is_empty();
         self.response_due |= whole && wants;
-        diff.added.iter().for_each(|name| self.force(name));
+        for name in &diff.added {
+            self.force(name);
+        }
         diff
     }
 
@@ -118,10 +129,13 @@ impl TypeState {
         }
     }
 
+    /// Forgets the state of the resources that the subscription no longer covers.
     fn remove_unsubscribed(&mut self, diff: &SubscriptionDiff) {
         let deferred_before = self.deferred.len();
         let Self { subscription, copies, rejected, dirty, deferred, isolated, forced, .. } = self;
         let covers = |name: &Name| subscription.covers(name);
+
+        // The end of the wildcard can affect any resource. Otherwise only the dropped names are affected.
         if diff.wildcard_off {
             copies.retain(|name, _| covers(name));
             rejected.retain(|name, _| covers(name));
@@ -138,6 +152,7 @@ impl TypeState {
             isolated.remove(name);
             forced.remove(name);
         }
+
         // The client may have unsubscribed from the resource that it had rejected. The resources that were deferred
         // because of this rejection can then succeed.
         self.changed_since_sent |= diff.wildcard_off || !diff.dropped.is_empty();

@@ -13,7 +13,12 @@ use crate::set::{Resource, ResourceSet, ResourceType};
 impl TypeState {
     /// What is due before this version of a listener; `None` if it can be sent.
     pub(super) fn warm(&self, new: &Resource, push_order: &PushOrder<'_>) -> Option<Due> {
-        let Held::Acked(held) = self.copies.get(new.name()).filter(|_| self.warms_chains)? else { return None };
+        if !self.warms_chains {
+            return None;
+        }
+        let Held::Acked(held) = self.copies.get(new.name())? else { return None };
+
+        // Nothing needs warming if the client has all that the new version refers to. If it is already warming, wait.
         let awaited: Vec<_> = new.refs().iter().filter(|pointer| push_order.is_awaited(pointer)).collect();
         if awaited.is_empty() {
             return None;
@@ -21,7 +26,11 @@ impl TypeState {
         if held.is_first() && awaited.iter().any(|pointer| held.refs().contains(pointer)) {
             return Some(Due::Wait(Readiness::Later));
         }
-        let mut both = Listener::from_slice(held.body()).ok().filter(|it| it.filter_chain_matcher.is_some())?;
+
+        // Send a preliminary listener with the new chains, but the previous matcher, so that no address leads to them
+        // yet.
+        let mut both =
+            Listener::from_slice(held.body()).ok().filter(|listener| listener.filter_chain_matcher.is_some())?;
         let mut added = Listener::from_slice(new.body()).ok()?.filter_chains;
         added.retain(|chain| both.filter_chains.iter().all(|former| former.name != chain.name));
         if added.is_empty() {
