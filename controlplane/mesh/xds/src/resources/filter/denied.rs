@@ -32,6 +32,7 @@ pub(in crate::resources) fn connections(form: ListenerForm, settings: &Settings)
     network(tcp_proxy::NAME, any(&proxy))
 }
 
+/// An HTTP connection manager that refuses every request, names `rule` in its reply, and reports the refusal.
 pub(in crate::resources) fn requests(rule: &str, form: ListenerForm, settings: &Settings) -> Filter {
     let filters =
         [(rule::NAME, any(&rule::filter(None))), (rbac::HTTP, rbac::nobody()), (router::NAME, any(&Router::default()))];
@@ -40,6 +41,7 @@ pub(in crate::resources) fn requests(rule: &str, form: ListenerForm, settings: &
         config_type: Some(http_filter::ConfigType::TypedConfig(config)),
         ..HttpFilter::default()
     });
+
     let manager = HttpConnectionManager {
         stat_prefix: STAT_PREFIX.to_owned(),
         route_specifier: Some(RouteSpecifier::Rds(Rds {

@@ -34,16 +34,15 @@ pub(in crate::resources) fn settings(authorizer: &Authorizer) -> Resource {
     Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(config) })
 }
 
-/// The HTTP filter.
+/// The HTTP filter that asks an authorization service about each request.
 pub(super) fn of_requests(service: &AuthorizationService) -> Any {
     // By default, an HTTP service gets few headers. One that looks at another header would allow every request.
     let sent = list(&service.headers.sent).unwrap_or_else(|| ListStringMatcher { patterns: vec![matching(".*")] });
+    let services =
+        if service.is_grpc { Services::GrpcService(grpc(service)) } else { Services::HttpService(http(service)) };
+
     any(&ExtAuthz {
-        services: Some(if service.is_grpc {
-            Services::GrpcService(grpc(service))
-        } else {
-            Services::HttpService(http(service))
-        }),
+        services: Some(services),
         transport_api_version: ApiVersion::V3.into(),
         failure_mode_allow: service.fails_open,
         status_on_error: Some(HttpStatus { code: service.error_status.into() }),

@@ -29,7 +29,7 @@ use super::{ext_authz, local_ratelimit, ratelimit};
 use crate::resources::common::{ads, grpc_service, millis};
 use crate::set::Resource;
 
-/// The filter in a listener.
+/// The HTTP filter of an extension in a listener. It only refers to the settings, which Envoy fetches over ADS.
 pub(super) fn filter(extension: &ExtensionFilterRef) -> HttpFilter {
     let type_url = match extension.kind {
         ExtensionKind::Lua => Lua::type_url(),
@@ -39,15 +39,17 @@ pub(super) fn filter(extension: &ExtensionFilterRef) -> HttpFilter {
         ExtensionKind::RateLimits => LocalRateLimit::type_url(),
         ExtensionKind::SharedLimit => RateLimit::type_url(),
     };
+
     // If Envoy refuses the settings of an extension that is not required, this filter takes its place and allows all
     // requests. Without a default, Envoy would answer all requests with an error.
-    let idle = (!extension.is_required).then(|| any(&Rbac::default()));
+    let fallback = (!extension.is_required).then(|| any(&Rbac::default()));
     let source = ExtensionConfigSource {
         config_source: Some(ads()),
-        type_urls: std::iter::once(type_url).chain(idle.is_some().then(Rbac::type_url)).collect(),
-        default_config: idle,
+        type_urls: std::iter::once(type_url).chain(fallback.is_some().then(Rbac::type_url)).collect(),
+        default_config: fallback,
         ..ExtensionConfigSource::default()
     };
+
     HttpFilter {
         name: extension.name.clone(),
         is_optional: !extension.is_required,
@@ -58,12 +60,12 @@ pub(super) fn filter(extension: &ExtensionFilterRef) -> HttpFilter {
 
 /// The filter of a WebAssembly module in a TCP listener. Without settings and without a default, Envoy closes connections.
 pub(super) fn of_connections(module: &ExtensionFilterRef) -> Filter {
-    let idle =
+    let fallback =
         (!module.is_required).then(|| any(&NetworkRbac { stat_prefix: "idle".to_owned(), ..NetworkRbac::default() }));
     let source = ExtensionConfigSource {
         config_source: Some(ads()),
         type_urls: vec![NetworkWasm::type_url(), NetworkRbac::type_url()],
-        default_config: idle,
+        default_config: fallback,
         ..ExtensionConfigSource::default()
     };
     Filter { name: module.name.clone(), config_type: Some(ConfigType::ConfigDiscovery(source)) }

@@ -118,8 +118,13 @@ pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
     })
 }
 
+/// The settings that all HTTP connection managers share. `routes` is the name of the route table.
 fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConnectionManager {
     let websocket = UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() };
+    let mut access_log = access_log::of_filter(settings.access_log.as_ref());
+    access_log.extend(access_logs_to_agent(&listener));
+    access_log.extend(access_logs_of_user(&listener));
+
     HttpConnectionManager {
         route_specifier: Some(RouteSpecifier::Rds(Rds {
             config_source: Some(ads()),
@@ -133,12 +138,7 @@ fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConn
         upgrade_configs: vec![websocket],
         http_protocol_options: http1_options(&listener),
         http2_protocol_options: http2_protocol_options(listener.protocol()),
-        access_log: [
-            access_log::of_filter(settings.access_log.as_ref()),
-            access_logs_to_agent(&listener),
-            access_logs_of_user(&listener),
-        ]
-        .concat(),
+        access_log,
         tracing: tracing(&listener),
         ..HttpConnectionManager::default()
     }

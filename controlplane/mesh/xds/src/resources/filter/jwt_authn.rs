@@ -43,60 +43,88 @@ struct Unit {
     shared: Option<usize>,
 }
 
-/// The settings of the filter.
+/// The providers of the filter, and the requirements that each request has to meet, in order.
+#[derive(Default)]
+struct Verification {
+    providers: HashMap<String, JwtProvider>,
+    requirements: Vec<JwtRequirement>,
+}
+
+impl Verification {
+    /// Adds named providers, and requires a token of one of them, or else `otherwise`.
+    fn require(&mut self, choices: Vec<(String, JwtProvider)>, otherwise: fn(Empty) -> RequiresType) {
+        self.requirements.push(one_of(choices.iter().map(|(name, _)| name.clone()), otherwise(Empty {})));
+        self.providers.extend(choices);
+    }
+
+    /// The filter that applies all requirements to all paths.
+    fn into_filter(self) -> JwtAuthentication {
+        let Self { providers, mut requirements } = self;
+        let requirement = if requirements.len() > 1 {
+            let requires_all = RequiresType::RequiresAll(JwtRequirementAndList { requirements });
+            Some(JwtRequirement { requires_type: Some(requires_all) })
+        } else {
+            requirements.pop()
+        };
+
+        let any_path =
+            RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())), ..RouteMatch::default() };
+        let rule =
+            RequirementRule { r#match: Some(any_path), requirement_type: requirement.map(RequirementType::Requires) };
+        let rules = if providers.is_empty() { Vec::new() } else { vec![rule] };
+        JwtAuthentication { providers, rules, ..JwtAuthentication::default() }
+    }
+}
+
+/// The settings of the filter on a public listener: requests may lack tokens, but invalid tokens are refused. Providers
+/// that share a claim header or a token location need extra requirements, so that they do not undo each other's work.
 pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
     // The built-in proxy finds shared locations and headers itself, and its version 0.1.0 would reject their requirements.
-    let is_plain = tokens.0.iter().any(|spec| spec.is_for_built_in_proxy);
-    let shared = if is_plain { BTreeMap::new() } else { shared_locations(tokens) };
+    let is_built_in = tokens.0.iter().any(|spec| spec.is_for_built_in_proxy);
+    let shared = if is_built_in { BTreeMap::new() } else { shared_locations(tokens) };
     let units = units(tokens, &shared);
-    let chains = if is_plain { BTreeMap::new() } else { shared_headers(&units) };
-    let mut providers = HashMap::new();
-    let mut requirements = Vec::new();
-    let mut require = |choices: Vec<(String, JwtProvider)>, otherwise: fn(Empty) -> RequiresType| {
-        requirements.push(one_of(choices.iter().map(|(name, _)| name.clone()), otherwise(Empty {})));
-        providers.extend(choices);
-    };
+    let headers_by_setters = if is_built_in { BTreeMap::new() } else { shared_headers(&units) };
+    let mut verification = Verification::default();
+
     // Envoy removes the claim headers of each provider that it tries, also if another provider has just set them. So the
     // first unit with a valid token sets a shared header, and no other one is tried for it.
-    for (position, (setters, headers)) in chains.iter().enumerate() {
+    for (position, (setters, headers)) in headers_by_setters.iter().enumerate() {
         let setter = |unit: &Unit| {
             let provider = with_headers(&unit.provider, |name| headers.contains(name));
             let provider = JwtProvider { forward: true, payload_in_metadata: String::new(), ..provider };
             (format!("{}*headers{position}", unit.name), provider)
         };
-        require(setters.iter().map(|unit| setter(&units[*unit])).collect(), RequiresType::AllowMissingOrFailed);
+        verification
+            .require(setters.iter().map(|unit| setter(&units[*unit])).collect(), RequiresType::AllowMissingOrFailed);
     }
-    let rest = |unit: &Unit| with_headers(&unit.provider, |name| !chains.values().any(|all| all.contains(name)));
+
+    let without_shared_headers = |unit: &Unit| {
+        with_headers(&unit.provider, |name| !headers_by_setters.values().any(|headers| headers.contains(name)))
+    };
     // Each provider has a requirement of its own: a request may have the tokens of several, and Envoy only removes the
     // headers of providers that it has tried. A request with an invalid token is refused, also if it needs none.
     for unit in units.iter().filter(|unit| unit.shared.is_none()) {
-        require(vec![(unit.name.clone(), rest(unit))], RequiresType::AllowMissing);
+        verification.require(vec![(unit.name.clone(), without_shared_headers(unit))], RequiresType::AllowMissing);
     }
+
     // Such a requirement would refuse the tokens of other providers in a shared location. There, each provider first takes
     // the claims of a token that is valid for it. Then one of them has to accept the token, and removes it.
     for position in 0..shared.len() {
         let sharing = || units.iter().filter(move |unit| unit.shared == Some(position));
         for unit in sharing() {
-            let claims = (format!("{}*claims", unit.name), JwtProvider { forward: true, ..rest(unit) });
-            require(vec![claims], RequiresType::AllowMissingOrFailed);
+            let claims =
+                (format!("{}*claims", unit.name), JwtProvider { forward: true, ..without_shared_headers(unit) });
+            verification.require(vec![claims], RequiresType::AllowMissingOrFailed);
         }
         let check = |unit: &Unit| {
             let provider =
                 JwtProvider { payload_in_metadata: String::new(), ..with_headers(&unit.provider, |_| false) };
             (unit.name.clone(), provider)
         };
-        require(sharing().map(check).collect(), RequiresType::AllowMissing);
+        verification.require(sharing().map(check).collect(), RequiresType::AllowMissing);
     }
-    let of = |requirement| JwtRequirement { requires_type: Some(requirement) };
-    let requirement = match requirements.len() {
-        0 | 1 => requirements.pop(),
-        _ => Some(of(RequiresType::RequiresAll(JwtRequirementAndList { requirements }))),
-    };
-    let any_path = RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())), ..RouteMatch::default() };
-    let rule =
-        RequirementRule { r#match: Some(any_path), requirement_type: requirement.map(RequirementType::Requires) };
-    let rules = if providers.is_empty() { Vec::new() } else { vec![rule] };
-    let filter = JwtAuthentication { providers, rules, ..JwtAuthentication::default() };
+
+    let filter = verification.into_filter();
     Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })
 }
 
@@ -104,10 +132,10 @@ pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
 fn units(tokens: &Tokens, shared: &BTreeMap<TokenLocation, Vec<&TokenProvider>>) -> Vec<Unit> {
     let mut units = Vec::new();
     for spec in &tokens.0 {
-        let mut own = locations(spec);
-        own.retain(|location| !shared.contains_key(location));
-        if !own.is_empty() {
-            units.push(Unit { name: spec.name.clone(), provider: provider(spec, &own), shared: None });
+        let mut exclusive = locations(spec);
+        exclusive.retain(|location| !shared.contains_key(location));
+        if !exclusive.is_empty() {
+            units.push(Unit { name: spec.name.clone(), provider: provider(spec, &exclusive), shared: None });
         }
     }
     for (position, (location, specs)) in shared.iter().enumerate() {
@@ -148,28 +176,28 @@ fn with_headers(provider: &JwtProvider, stays: impl Fn(&str) -> bool) -> JwtProv
 
 /// The locations that several providers have, each with these providers.
 fn shared_locations(tokens: &Tokens) -> BTreeMap<TokenLocation, Vec<&TokenProvider>> {
-    let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut providers: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for spec in &tokens.0 {
         for location in BTreeSet::from_iter(locations(spec)) {
-            all.entry(location).or_default().push(spec);
+            providers.entry(location).or_default().push(spec);
         }
     }
-    all.retain(|_, specs| specs.len() > 1);
-    all
+    providers.retain(|_, specs| specs.len() > 1);
+    providers
 }
 
 /// The locations of a provider's tokens, with the names of headers in lower case.
 fn locations(spec: &TokenProvider) -> Vec<TokenLocation> {
-    let mut all = spec.locations.clone();
-    if all.is_empty() {
-        all.push(TokenLocation::Header { name: "authorization".to_owned(), prefix: "Bearer ".to_owned() });
+    let mut locations = spec.locations.clone();
+    if locations.is_empty() {
+        locations.push(TokenLocation::Header { name: "authorization".to_owned(), prefix: "Bearer ".to_owned() });
     }
-    for location in &mut all {
+    for location in &mut locations {
         if let TokenLocation::Header { name, .. } = location {
             name.make_ascii_lowercase();
         }
     }
-    all
+    locations
 }
 
 /// Requires a token of one of these providers, or else `otherwise`.
@@ -182,7 +210,7 @@ fn one_of(providers: impl IntoIterator<Item = String>, otherwise: RequiresType) 
 /// The settings of the filter on an API gateway. It verifies only the requests of routes that name a requirement.
 pub(in crate::resources) fn of_gateway(tokens: &EdgeTokens) -> Resource {
     let providers: HashMap<_, _> =
-        tokens.providers.0.iter().map(|one| (one.name.clone(), provider(one, &locations(one)))).collect();
+        tokens.providers.0.iter().map(|spec| (spec.name.clone(), provider(spec, &locations(spec)))).collect();
     let of = |requirement| JwtRequirement { requires_type: Some(requirement) };
     let any_of = |names: &BTreeSet<String>| {
         let known = names.iter().filter(|name| providers.contains_key(*name));
@@ -208,6 +236,7 @@ fn requirement_name(providers: &BTreeSet<String>) -> String {
     format!("any of {providers:?}")
 }
 
+/// Envoy's settings for a JWT provider that looks for its tokens in these locations.
 fn provider(spec: &TokenProvider, locations: &[TokenLocation]) -> JwtProvider {
     let keys = match &spec.keys {
         VerificationKeys::Set(text) => data_source::Specifier::InlineString(text.clone()),
@@ -220,6 +249,7 @@ fn provider(spec: &TokenProvider, locations: &[TokenLocation]) -> JwtProvider {
         ..JwtClaimToHeader::default()
     };
     let (payload_header, is_padded) = spec.payload_header.clone().unwrap_or_default();
+
     let mut provider = JwtProvider {
         issuer: spec.issuer.clone(),
         audiences: spec.audiences.clone(),
@@ -236,6 +266,7 @@ fn provider(spec: &TokenProvider, locations: &[TokenLocation]) -> JwtProvider {
         jwks_source_specifier: Some(JwksSourceSpecifier::LocalJwks(keys)),
         ..JwtProvider::default()
     };
+
     for location in locations {
         match location {
             TokenLocation::Header { name, prefix } => {

@@ -40,34 +40,35 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
         .then(|| FilterSettings::Separate { type_urls: vec![LocalRateLimit::type_url()] })
 }
 
-/// The settings of the filter with this name.
+/// The settings of the filter with this name: a token bucket for each limit, and the actions that choose the buckets of
+/// a request. Without limits, the filter is disabled.
 pub(in crate::resources) fn settings(
     name: &str,
     limits: &RateLimits,
     datacenter: &Datacenter,
     trust_domain: &str,
 ) -> Resource {
+    let mut descriptors = Vec::new();
+    let mut rate_limits = Vec::new();
+    for (position, limit) in limits.0.iter().enumerate() {
+        let (entry, action) = descriptor(position, &limit.limited, datacenter, trust_domain);
+        descriptors.push(LocalRateLimitDescriptor {
+            entries: vec![entry],
+            token_bucket: Some(bucket(limit.per_second, limit.burst)),
+            ..LocalRateLimitDescriptor::default()
+        });
+
+        // The limits of several callers have the same action.
+        let selector =
+            Descriptors { actions: vec![Action { action_specifier: Some(action) }], ..Descriptors::default() };
+        if !rate_limits.contains(&selector) {
+            rate_limits.push(selector);
+        }
+    }
+
     let share = if limits.0.is_empty() { 0 } else { MILLION };
     let share = RuntimeFractionalPercent { default_value: Some(millionths(share)), ..Default::default() };
     let header = HeaderValue { key: "retry-after".to_owned(), value: "1".to_owned(), ..HeaderValue::default() };
-    let both = limits.0.iter().enumerate().map(|(position, limit)| {
-        let (key, value, action) = descriptor(position, &limit.limited, datacenter, trust_domain);
-        let bucket = LocalRateLimitDescriptor {
-            entries: vec![Entry { key, value }],
-            token_bucket: Some(bucket(limit.per_second, limit.burst)),
-            ..LocalRateLimitDescriptor::default()
-        };
-        (bucket, action)
-    });
-    let (descriptors, actions): (Vec<_>, Vec<_>) = both.unzip();
-    let mut rate_limits: Vec<Descriptors> = Vec::new();
-    for action in actions {
-        let one = Descriptors { actions: vec![action], ..Descriptors::default() };
-        // The limits of several callers have the same action.
-        if !rate_limits.contains(&one) {
-            rate_limits.push(one);
-        }
-    }
     let filter = LocalRateLimit {
         stat_prefix: "rate_limit".to_owned(),
         // Envoy requires this bucket. Only requests to which no limit applies take tokens from it.
@@ -103,35 +104,21 @@ fn descriptor(
     limited: &Limited,
     datacenter: &Datacenter,
     trust_domain: &str,
-) -> (String, String, Action) {
-    let (key, value, action) = match limited {
+) -> (Entry, ActionSpecifier) {
+    match limited {
         Limited::Path { path, others } => {
-            let key = "path".to_owned();
-            let value = position.to_string();
-            let headers: Vec<_> = path
-                .iter()
-                .map(|path| matcher(path, false))
-                .chain(others.iter().map(|other| matcher(other, true)))
-                .collect();
-            let action = if headers.is_empty() {
-                let descriptor_key = key.clone();
-                let descriptor_value = value.clone();
-                ActionSpecifier::GenericKey(GenericKey { descriptor_key, descriptor_value, ..GenericKey::default() })
-            } else {
-                ActionSpecifier::HeaderValueMatch(HeaderValueMatch {
-                    descriptor_key: key.clone(),
-                    descriptor_value: value.clone(),
-                    headers,
-                    ..HeaderValueMatch::default()
-                })
-            };
-            (key, value, action)
+            let entry = Entry { key: "path".to_owned(), value: position.to_string() };
+            let action = path_action(&entry, path.as_ref(), others);
+            (entry, action)
         }
+
         Limited::Caller(service, key) => {
             let datacenter = if *key == CallerKey::SpiffeId { datacenter.as_str() } else { "" };
-            (CALLER.to_owned(), spiffe::service_id(service.as_str(), datacenter, trust_domain), caller(*key))
+            let value = spiffe::service_id(service.as_str(), datacenter, trust_domain);
+            (Entry { key: CALLER.to_owned(), value }, caller(*key))
         }
-        Limited::EachCaller(key) => (CALLER.to_owned(), String::new(), caller(*key)),
+        Limited::EachCaller(key) => (Entry { key: CALLER.to_owned(), value: String::new() }, caller(*key)),
+
         Limited::EachValue { header } => {
             let key = format!("header {header}");
             let action = RequestHeaders {
@@ -139,10 +126,27 @@ fn descriptor(
                 descriptor_key: key.clone(),
                 ..RequestHeaders::default()
             };
-            (key, String::new(), ActionSpecifier::RequestHeaders(action))
+            (Entry { key, value: String::new() }, ActionSpecifier::RequestHeaders(action))
         }
-    };
-    (key, value, Action { action_specifier: Some(action) })
+    }
+}
+
+/// The action that gives `entry` to the requests whose path matches `path`, but none of `others`.
+fn path_action(entry: &Entry, path: Option<&Text>, others: &[Text]) -> ActionSpecifier {
+    let mut headers = Vec::from_iter(path.map(|path| matcher(path, false)));
+    headers.extend(others.iter().map(|other| matcher(other, true)));
+
+    let descriptor_key = entry.key.clone();
+    let descriptor_value = entry.value.clone();
+    if headers.is_empty() {
+        return ActionSpecifier::GenericKey(GenericKey { descriptor_key, descriptor_value, ..GenericKey::default() });
+    }
+    ActionSpecifier::HeaderValueMatch(HeaderValueMatch {
+        descriptor_key,
+        descriptor_value,
+        headers,
+        ..HeaderValueMatch::default()
+    })
 }
 
 /// The SPIFFE ID of the caller. No other action of Envoy gives it.

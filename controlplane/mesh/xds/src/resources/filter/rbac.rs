@@ -98,6 +98,8 @@ pub(in crate::resources) fn network(authorization: &Authorization, form: Listene
     })
 }
 
+/// Converts compiled intentions into RBAC policies. All policies have the same action, and other requests get the
+/// opposite one.
 fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     let caller = |caller: &Caller| principal(caller, &authorization.trust_domain);
     let mut policies = HashMap::new();
@@ -111,19 +113,26 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
         let permissions = policy.rules.iter().map(permission).collect();
         policies.insert(format!("{LAYER7}-{position}"), Policy { principals, permissions, ..Policy::default() });
     }
+
+    // Grants allow, so policies that deny have to be inverted before grants can join them.
     let mut listed = authorization.listed;
     if listed == intention::Action::Deny && !authorization.grants.is_empty() {
-        (listed, policies) = (intention::Action::Allow, complement(policies));
+        listed = intention::Action::Allow;
+        policies = complement(policies);
     }
-    policies
-        .extend(authorization.grants.iter().map(|one| super::grant::policy(one, &authorization.trust_domain, form)));
+    policies.extend(
+        authorization.grants.iter().map(|grant| super::grant::policy(grant, &authorization.trust_domain, form)),
+    );
+
+    // Certificates with names in several trust domains, and revoked ones, are denied whatever the other policies say.
     if let Some(forged) = of_several_domains(&authorization.trust_domains().collect::<Vec<_>>()) {
-        deny(&mut policies, (SEVERAL_DOMAINS, listed), forged);
+        deny(&mut policies, SEVERAL_DOMAINS, listed, forged);
     }
     // The built-in proxy gets the holders with its roots, and gRPC matches no subject.
     if !authorization.revoked.is_empty() && !matches!(form, ListenerForm::BuiltInProxy | ListenerForm::Proxyless) {
-        deny(&mut policies, (REVOKED, listed), any_of(authorization.revoked.iter().map(revoked).collect()));
+        deny(&mut policies, REVOKED, listed, any_of(authorization.revoked.iter().map(revoked).collect()));
     }
+
     let action = match listed {
         intention::Action::Allow => Action::Allow,
         intention::Action::Deny => Action::Deny,
@@ -176,7 +185,7 @@ fn revoked((domain, holders): &(String, Vec<String>)) -> Principal {
 }
 
 /// Makes policies with the action `listed` deny all requests of some callers.
-fn deny(policies: &mut HashMap<String, Policy>, (name, listed): (&str, intention::Action), callers: Principal) {
+fn deny(policies: &mut HashMap<String, Policy>, name: &str, listed: intention::Action, callers: Principal) {
     match listed {
         intention::Action::Deny => {
             let principals = vec![callers];
@@ -246,9 +255,9 @@ fn token(provider: &str, claim: Option<&RequiredClaim>) -> SourcedMetadata {
     let value = match claim {
         None => of(MatchPattern::PresentMatch(true)),
         Some(claim) => {
-            let one = of(MatchPattern::StringMatch(exact(&claim.value)));
-            let list = ListMatcher { match_pattern: Some(list_matcher::MatchPattern::OneOf(Box::new(one.clone()))) };
-            let either = vec![one, of(MatchPattern::ListMatch(Box::new(list)))];
+            let single = of(MatchPattern::StringMatch(exact(&claim.value)));
+            let list = ListMatcher { match_pattern: Some(list_matcher::MatchPattern::OneOf(Box::new(single.clone()))) };
+            let either = vec![single, of(MatchPattern::ListMatch(Box::new(list)))];
             of(MatchPattern::OrMatch(OrMatcher { value_matchers: either }))
         }
     };

@@ -22,7 +22,8 @@ const EARLY_BYTES_MAX: u32 = 64 << 10;
 /// The TCP proxy filter of a public listener, which forwards to the local application.
 pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &Settings) -> TcpProxy {
     let idle_timeout = spec.limits.idle_ms.map(millis);
-    let hashes_source = spec.linked.iter().flat_map(|linked| &linked.hash).any(|it| it.hashed == Hashed::Connection);
+    let hashes_source =
+        spec.linked.iter().flat_map(|linked| &linked.hash).any(|policy| policy.hashed == Hashed::Connection);
     let hash_policy = (hashes_source && spec.form.hashes_source()).then(source_ip).into_iter().collect();
     TcpProxy { idle_timeout, hash_policy, ..after(filters, proxy(inbound_stat_prefix(spec), spec.cluster(), settings)) }
 }
@@ -52,18 +53,26 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
 /// The filter for several upstreams, each with its weight. It has the statistics of the `first` one.
 pub(super) fn split(first: &Outbound, legs: &[(Arc<Outbound>, u32)], trust_domain: &str, settings: &Settings) -> Any {
     let total: u64 = legs.iter().map(|(_, weight)| u64::from(*weight)).sum();
-    let clusters = legs.iter().flat_map(|(leg, weight)| {
-        let only = leg.cluster.iter().filter(|_| leg.split.is_empty()).map(|cluster| (cluster, SHARES));
-        only.chain(leg.split.iter().map(|(cluster, share)| (cluster, *share))).map(move |(cluster, share)| {
+    let mut clusters = Vec::new();
+    for (leg, weight) in legs {
+        let weighted = |name, share: u32| {
             // The product of a weight and a share may not fit into Envoy's field.
             let scaled = (u64::from(*weight) * u64::from(share) * u64::from(SHARES)).div_ceil(total.max(1));
             let weight = u32::try_from(scaled).unwrap_or(u32::MAX);
-            weighted_cluster::ClusterWeight { name: cluster.name(trust_domain), weight, metadata_match: None }
-        })
-    });
-    let raised = legs.iter().fold(first.raised, |all, (leg, _)| all.max_with(leg.raised));
+            weighted_cluster::ClusterWeight { name, weight, metadata_match: None }
+        };
+
+        // An upstream with backends divides its weight among them.
+        if !leg.split.is_empty() {
+            clusters.extend(leg.split.iter().map(|(cluster, share)| weighted(cluster.name(trust_domain), *share)));
+        } else if let Some(cluster) = &leg.cluster {
+            clusters.push(weighted(cluster.name(trust_domain), SHARES));
+        }
+    }
+
+    let raised = legs.iter().fold(first.raised, |highest, (leg, _)| highest.max_with(leg.raised));
     any(&TcpProxy {
-        cluster_specifier: Some(ClusterSpecifier::WeightedClusters(WeightedCluster { clusters: clusters.collect() })),
+        cluster_specifier: Some(ClusterSpecifier::WeightedClusters(WeightedCluster { clusters })),
         idle_timeout: raised.idle_ms.map(millis),
         hash_policy: legs.iter().any(|(leg, _)| leg.hashes_source).then(source_ip).into_iter().collect(),
         ..after(&first.connection_filters, proxy(first.stat_prefix.clone(), String::new(), settings))

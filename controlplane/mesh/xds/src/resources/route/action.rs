@@ -48,19 +48,23 @@ pub(in crate::resources) struct Clusters<'a> {
 /// methods for all other retries. So the first of two routes matches the methods whose requests may be sent again, and the
 /// second one only retries requests that were never sent. The built-in proxy does that without a policy.
 pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route> {
-    let all = route(spec, to);
-    let (Some(Action::Route(action)), routing::Action::Forward(forward)) = (&all.action, &spec.action) else {
-        return vec![all];
-    };
-    let Some(policy) = action.retry_policy.as_ref().filter(|policy| !policy.retriable_request_headers.is_empty())
-    else {
-        return vec![all];
-    };
-    let unsent =
-        forward.retries.as_ref().filter(|_| !to.is_for_built_in_proxy).map(Retries::of_unsent).unwrap_or_default();
-    if unsent.is_empty() && action.hedge_policy.is_none() {
-        return vec![all];
+    let whole = route(spec, to);
+    let Some(Action::Route(action)) = &whole.action else { return vec![whole] };
+    let routing::Action::Forward(forward) = &spec.action else { return vec![whole] };
+    let Some(policy) = &action.retry_policy else { return vec![whole] };
+
+    // One route is enough if all methods are retried alike, or if the other methods need no policy of their own.
+    if policy.retriable_request_headers.is_empty() {
+        return vec![whole];
     }
+    let unsent = match &forward.retries {
+        Some(retries) if !to.is_for_built_in_proxy => retries.of_unsent(),
+        Some(_) | None => Vec::new(),
+    };
+    if unsent.is_empty() && action.hedge_policy.is_none() {
+        return vec![whole];
+    }
+
     let retry_policy = (!unsent.is_empty()).then(|| RetryPolicy {
         retry_on: unsent.join(","),
         per_try_timeout: to.default_timeout.for_route(forward, to.protocol).try_ms.map(millis),
@@ -68,16 +72,21 @@ pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route>
         retriable_request_headers: Vec::new(),
         ..policy.clone()
     });
-    let mut repeatable = all.clone();
-    let mut rest = all.clone();
-    repeatable.r#match.iter_mut().for_each(|matched| matched.headers.extend(policy.retriable_request_headers.clone()));
-    rest.action = Some(Action::Route(RouteAction { hedge_policy: None, retry_policy, ..action.clone() }));
+    let rest_action = Action::Route(RouteAction { hedge_policy: None, retry_policy, ..action.clone() });
+    let rest = Route { action: Some(rest_action), ..whole.clone() };
+
+    let mut repeatable = whole.clone();
+    if let Some(criteria) = &mut repeatable.r#match {
+        criteria.headers.extend(policy.retriable_request_headers.clone());
+    }
     vec![repeatable, rest]
 }
 
+/// Converts a route that forwards, redirects or answers requests into one Envoy route.
 fn route(route: &Spec, to: &Clusters<'_>) -> Route {
     let plain =
         Route { name: route.name.clone(), r#match: Some(criteria::matching(&route.criteria)), ..Route::default() };
+
     match &route.action {
         routing::Action::Forward(forward) => Route {
             action: Some(Action::Route(forwarding(forward, to))),
@@ -110,13 +119,15 @@ fn route(route: &Spec, to: &Clusters<'_>) -> Route {
     }
 }
 
+/// The action of a route that forwards requests: clusters, rewrites, timeouts, retries, hash policies and mirrors.
 fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
-    let rewritten = |rewrite: &Rewrite| match rewrite {
-        Rewrite::Prefix(prefix) => (prefix.clone(), None),
-        Rewrite::Regex { pattern, substitution } => (String::new(), Some(regex_rewrite(pattern, substitution))),
+    let (prefix_rewrite, regex_rewrite) = match &forward.rewrite {
+        Some(Rewrite::Prefix(prefix)) => (prefix.clone(), None),
+        Some(Rewrite::Regex { pattern, substitution }) => (String::new(), Some(regex_rewrite(pattern, substitution))),
+        None => (String::new(), None),
     };
-    let (prefix_rewrite, regex_rewrite) = forward.rewrite.as_ref().map(rewritten).unwrap_or_default();
     let host = (!forward.host.is_empty()).then(|| HostRewriteSpecifier::HostRewriteLiteral(forward.host.clone()));
+
     let mirror = |mirror: &Mirror| RequestMirrorPolicy {
         cluster: (to.name)(&mirror.target),
         runtime_fraction: Some(RuntimeFractionalPercent {
@@ -127,7 +138,16 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
         disable_shadow_host_suffix_append: true,
         ..RequestMirrorPolicy::default()
     };
+
     let timeouts = to.default_timeout.for_route(forward, to.protocol);
+    let retry_policy = match &forward.retries {
+        Some(retries) => Some(retry_policy(retries, timeouts, to.protocol)),
+        // The built-in proxy retries failed connections without a policy.
+        None if to.retries_connects && !to.is_for_built_in_proxy => Some(connect_retries(timeouts)),
+        None => one_try(timeouts),
+    };
+    let is_hedged = forward.retries.as_ref().is_some_and(|retries| retries.hedge_ms.is_some());
+
     RouteAction {
         cluster_specifier: Some(clusters(forward, to)),
         prefix_rewrite,
@@ -136,17 +156,8 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
         timeout: timeouts.request_ms.map(millis),
         idle_timeout: timeouts.idle_ms.map(millis),
         max_stream_duration: deadlines(to.protocol, timeouts.request_ms, to.is_for_built_in_proxy),
-        retry_policy: forward
-            .retries
-            .as_ref()
-            .map(|retries| retry_policy(retries, timeouts, to.protocol))
-            .or_else(|| (to.retries_connects && !to.is_for_built_in_proxy).then(|| connect_retries(timeouts)))
-            .or_else(|| one_try(timeouts)),
-        hedge_policy: forward
-            .retries
-            .as_ref()
-            .and_then(|retries| retries.hedge_ms)
-            .map(|_| HedgePolicy { hedge_on_per_try_timeout: true, ..HedgePolicy::default() }),
+        retry_policy,
+        hedge_policy: is_hedged.then(|| HedgePolicy { hedge_on_per_try_timeout: true, ..HedgePolicy::default() }),
         hash_policy: forward.hash.iter().map(|policy| hash_policy(policy, to.is_for_built_in_proxy)).collect(),
         request_mirror_policies: forward.mirrors.iter().map(mirror).collect(),
         ..RouteAction::default()

@@ -20,49 +20,54 @@ use crate::set::Resource;
 
 /// The routes of the public listener: all allowed requests go to the local application, or to the linked service.
 pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorization, http: HttpRules) -> Resource {
-    let linked = inbound.linked.as_ref();
+    let route = Route {
+        r#match: Some(criteria::matching(&Criteria::any())),
+        action: Some(Action::Route(inbound_action(inbound))),
+        ..Route::default()
+    };
+    let mut host = host("public_listener", vec![route]);
+    host.typed_per_filter_config.insert(rbac::HTTP.to_owned(), rbac::http_rules(authorization, inbound.form));
+
+    // A refusal names its rule in a header, which the application must not set. The built-in proxy removes it from the
+    // application's responses without a setting.
+    if inbound.form.reports() {
+        host.typed_per_filter_config.extend(rule::of_host(authorization));
+        if inbound.form != ListenerForm::BuiltInProxy {
+            host.response_headers_to_remove.push(RULE_HEADER.to_owned());
+        }
+    }
+    if http.drop_client_cert_header && inbound.form.is_tolerant() {
+        host.request_headers_to_remove.push("x-forwarded-client-cert".to_owned());
+    }
+
+    Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host], ..Default::default() })
+}
+
+/// Forwards the requests of a public listener to its cluster, with the service's timeouts and shared rate limit.
+fn inbound_action(inbound: &Inbound) -> RouteAction {
+    let is_for_built_in_proxy = inbound.form == ListenerForm::BuiltInProxy;
     let has_shared_limit =
         inbound.has_rate_limits || inbound.extensions.iter().any(|filter| filter.kind == ExtensionKind::SharedLimit);
-    let action = RouteAction {
+    let mut action = RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(inbound.cluster())),
-        host_rewrite_specifier: linked
-            .filter(|linked| linked.rewrites_host)
-            .map(|_| HostRewriteSpecifier::AutoHostRewrite(boolean(true))),
-        hash_policy: linked
-            .iter()
-            .flat_map(|linked| &linked.hash)
-            .map(|it| action::hash_policy(it, inbound.form == ListenerForm::BuiltInProxy))
-            .collect(),
         // The caller's proxy limits the time of a request. A second limit here would end requests for which the caller
         // allows more time.
         timeout: Some(inbound.request_timeout_ms.map(millis).unwrap_or_default()),
         idle_timeout: inbound.limits.idle_ms.map(millis),
-        max_stream_duration: deadlines(
-            inbound.protocol,
-            inbound.request_timeout_ms,
-            inbound.form == ListenerForm::BuiltInProxy,
-        ),
+        max_stream_duration: deadlines(inbound.protocol, inbound.request_timeout_ms, is_for_built_in_proxy),
         rate_limits: if has_shared_limit { vec![ratelimit::of_route()] } else { Vec::new() },
         ..RouteAction::default()
     };
-    let route = Route {
-        r#match: Some(criteria::matching(&Criteria::any())),
-        action: Some(Action::Route(action)),
-        ..Route::default()
-    };
-    let decides = (rbac::HTTP.to_owned(), rbac::http_rules(authorization, inbound.form));
-    let names = rule::of_host(authorization).filter(|_| inbound.form.reports());
-    // The header of the application's responses is removed. The built-in proxy does that without a setting.
-    let removed =
-        (inbound.form.reports() && inbound.form != ListenerForm::BuiltInProxy).then(|| RULE_HEADER.to_owned());
-    let drops_identity = http.drop_client_cert_header && inbound.form.is_tolerant();
-    let host = VirtualHost {
-        request_headers_to_remove: drops_identity.then(|| "x-forwarded-client-cert".to_owned()).into_iter().collect(),
-        typed_per_filter_config: std::iter::once(decides).chain(names).collect(),
-        response_headers_to_remove: removed.into_iter().collect(),
-        ..host("public_listener", vec![route])
-    };
-    Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host], ..Default::default() })
+
+    // A terminating gateway also chooses the instance of the service.
+    if let Some(linked) = &inbound.linked {
+        action.hash_policy =
+            linked.hash.iter().map(|policy| action::hash_policy(policy, is_for_built_in_proxy)).collect();
+        if linked.rewrites_host {
+            action.host_rewrite_specifier = Some(HostRewriteSpecifier::AutoHostRewrite(boolean(true)));
+        }
+    }
+    action
 }
 
 /// The routes of exposed paths. Requests for other paths get status 404.
@@ -128,7 +133,7 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
 fn deadlines(protocol: Protocol, limit_ms: Option<u64>, is_for_built_in_proxy: bool) -> Option<MaxStreamDuration> {
     let limit = limit_ms.filter(|ms| *ms > 0).map(millis);
     (protocol == Protocol::Grpc).then(|| MaxStreamDuration {
-        max_stream_duration: limit.filter(|_| !is_for_built_in_proxy),
+        max_stream_duration: if is_for_built_in_proxy { None } else { limit },
         grpc_timeout_header_max: Some(limit.unwrap_or_default()),
         ..MaxStreamDuration::default()
     })
