@@ -95,18 +95,21 @@ pub(super) fn with_outside(mut proxy: TcpProxy, is_allowed: bool) -> TcpProxy {
     proxy
 }
 
+/// Adds the access log `name`, which reports each connection to the agent when it opens and periodically afterwards.
 fn with_open_connections(mut proxy: TcpProxy, name: &str, form: ListenerForm) -> TcpProxy {
     let of_types = |types: &[AccessLogType]| {
         let filter = LogTypeFilter { types: types.iter().map(|kind| (*kind).into()).collect(), exclude: false };
         AccessLogFilter { filter_specifier: Some(FilterSpecifier::LogTypeFilter(filter)) }
     };
+
     // The built-in proxy needs no options, and its earlier versions would reject them.
     if form != ListenerForm::BuiltInProxy {
+        // The options below apply to all logs, so restrict the existing ones to the end of a connection.
         for log in &mut proxy.access_log {
             let at_end = of_types(&[AccessLogType::TcpConnectionEnd]);
             log.filter = Some(match log.filter.take() {
-                Some(own) => AccessLogFilter {
-                    filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters: vec![own, at_end] })),
+                Some(existing) => AccessLogFilter {
+                    filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters: vec![existing, at_end] })),
                 },
                 None => at_end,
             });
@@ -118,6 +121,7 @@ fn with_open_connections(mut proxy: TcpProxy, name: &str, form: ListenerForm) ->
             ..Default::default()
         });
     }
+
     let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(name)) };
     let while_open = of_types(&[AccessLogType::TcpUpstreamConnected, AccessLogType::TcpPeriodic]);
     proxy.access_log.push(log("envoy.access_loggers.tcp_grpc", any(&config), while_open));

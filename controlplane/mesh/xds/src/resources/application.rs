@@ -73,7 +73,7 @@ fn named(name: &str, app: &LocalApp) -> Resource {
 
 /// The cluster that connects to this port at the address from [`pass_caller`].
 fn to_caller(cluster: Cluster, own: Option<IpAddr>, port: u16) -> Cluster {
-    let source = |any: IpAddr| own.filter(|own| own.is_ipv4() == any.is_ipv4()).unwrap_or(any);
+    let source = |any: IpAddr| own.filter(|ip| ip.is_ipv4() == any.is_ipv4()).unwrap_or(any);
     let of_ipv4 = bound(source(Ipv4Addr::UNSPECIFIED.into()), &[(IP_TTL, HOP_LIMIT), (IP_MINTTL, REPLY_HOP_LIMIT)]);
     let options = [(IPV6_UNICAST_HOPS, HOP_LIMIT), (IPV6_MINHOPCOUNT, REPLY_HOP_LIMIT)];
     let of_ipv6 = bound(source(Ipv6Addr::UNSPECIFIED.into()), &options);

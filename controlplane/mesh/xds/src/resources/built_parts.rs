@@ -15,7 +15,10 @@ use super::topics::TopicSet;
 use crate::set::{Resource, ResourceSet};
 
 /// The parts of a new plan, and the topics that it has read.
-pub(super) type Planned = (BTreeSet<Part>, BTreeSet<Topic>);
+pub(super) struct Planned {
+    pub(super) parts: BTreeSet<Part>,
+    pub(super) topics: BTreeSet<Topic>,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct BuiltParts {
@@ -52,7 +55,8 @@ impl BuiltParts {
         self.parts.iter().flat_map(|(_, built)| &built.value.notices)
     }
 
-    /// Builds the parts that are new in `planned`, and those that have read a topic of `fired`.
+    /// Brings the resources up to date, and returns what has changed. Builds the parts that are new in `planned`, and
+    /// rebuilds those that have read a topic of `fired`. `planned` is `None` if the plan is unchanged.
     pub(super) fn update(
         &mut self,
         cache: &SharedResources,
@@ -62,28 +66,25 @@ impl BuiltParts {
     ) -> Difference {
         let mut difference = Difference::default();
         let had_names = self.with_names();
-        let mut added = Vec::new();
-        if let Some((mut parts, topics)) = planned {
-            let gone = self.parts.extract_if(.., |(part, _)| !parts.remove(&**part));
-            difference.old.extend(gone.map(|(_, built)| built));
-            added.extend(parts.into_iter().map(|part| cache.intern(part)));
-            difference.has_other_topics = !difference.old.is_empty() || !added.is_empty();
-            if !topics.iter().eq(self.plan_topics.iter()) {
-                (self.plan_topics, difference.has_other_topics) = (topics.into_iter().collect(), true);
-            }
-        }
-        // Clusters come last, because they depend on whether their endpoints have host names.
+        let added = match planned {
+            Some(planned) => self.adopt_plan(cache, planned, &mut difference),
+            None => Vec::new(),
+        };
+        let is_unsorted = !added.is_empty();
+
+        // Clusters are built in a second pass, because their type depends on whether their endpoints have host names.
         let (clusters, others): (Vec<_>, Vec<_>) = added.into_iter().partition(|part| part.cluster().is_some());
-        let is_unsorted = !clusters.is_empty() || !others.is_empty();
         for (added, are_clusters) in [(others, false), (clusters, true)] {
             let names = self.with_names();
             for (part, built) in self.parts.iter_mut().filter(|(part, _)| part.cluster().is_some() == are_clusters) {
-                let has_other_type =
-                    part.cluster().is_some_and(|it| names.contains(&it.id) != had_names.contains(&it.id));
+                let has_other_type = part
+                    .cluster()
+                    .is_some_and(|cluster| names.contains(&cluster.id) != had_names.contains(&cluster.id));
                 if has_other_type || !built.reads.topics.is_disjoint(fired) {
                     difference.replace(built, build(cache, state, part, &names));
                 }
             }
+
             self.parts.reserve_exact(added.len());
             for part in added {
                 let built = build(cache, state, &part, &names);
@@ -91,13 +92,30 @@ impl BuiltParts {
                 self.parts.push((part, built));
             }
         }
+
         if is_unsorted {
-            self.parts.sort_by(|(one, _), (other, _)| one.cmp(other));
+            self.parts.sort_by(|(left, _), (right, _)| left.cmp(right));
         }
         if difference.has_other_topics {
             self.update_topics();
         }
         difference
+    }
+
+    /// Drops the parts that a new plan no longer has, and returns those that still have to be built.
+    fn adopt_plan(&mut self, cache: &SharedResources, planned: Planned, difference: &mut Difference) -> Vec<Arc<Part>> {
+        let Planned { mut parts, topics } = planned;
+
+        // This also removes the known parts from `parts`, which leaves the new ones.
+        let gone = self.parts.extract_if(.., |(part, _)| !parts.remove(&**part));
+        difference.old.extend(gone.map(|(_, built)| built));
+        difference.has_other_topics = !difference.old.is_empty() || !parts.is_empty();
+
+        if !topics.iter().eq(self.plan_topics.iter()) {
+            self.plan_topics = topics.into_iter().collect();
+            difference.has_other_topics = true;
+        }
+        parts.into_iter().map(|part| cache.intern(part)).collect()
     }
 
     /// The clusters with an endpoint that has a host name.

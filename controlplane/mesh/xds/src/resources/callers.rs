@@ -21,8 +21,10 @@ use crate::set::Resource;
 pub(super) fn separate(
     mesh: &Mesh,
     view: &StateView<'_>,
-    (chain, key): (&mut FilterChain, &str),
-    (inbound, authorization): (&Inbound, &Authorization),
+    chain: &mut FilterChain,
+    key: &str,
+    inbound: &Inbound,
+    authorization: &Authorization,
     settings: &Settings,
 ) -> Vec<Resource> {
     // Exports and peerings also decide about the callers of an exported service, and record no revocation.
@@ -30,9 +32,10 @@ pub(super) fn separate(
         return Vec::new();
     }
     let trust = mesh.trust(view);
-    let (Some(trust), Some(revoked)) = (&trust.value, view.last_revocation(&inbound.service)) else {
-        return Vec::new();
-    };
+    let Some(revoked) = view.last_revocation(&inbound.service) else { return Vec::new() };
+    let Some(trust) = &trust.value else { return Vec::new() };
+
+    // Replace the inline RBAC filter by a reference to a resource of its own.
     let name = format!("callers:{key}");
     let rules = rbac::network(authorization, inbound.form);
     let type_urls = vec![rules.type_url.clone()];
@@ -40,12 +43,15 @@ pub(super) fn separate(
     if let Some(filter) = chain.filters.iter_mut().find(|filter| filter.name == rbac::NETWORK) {
         *filter = Filter { name: name.clone(), config_type: Some(ConfigType::ConfigDiscovery(source)) };
     }
-    // A new default policy of the cluster is a recorded write, but not that of a server's configuration.
-    let configured = view.default_policy().map_or(authorization.listed.as_str(), |_| "");
+
+    // The name of the chain changes with each revocation, which closes its connections. A new default policy in the
+    // state is recorded as one, but a new one in the server's configuration is not.
+    let configured = if view.default_policy().is_none() { authorization.listed.as_str() } else { "" };
     chain.name = format!("{key}@{}-{}", revoked.max(inbound.cut), digest(&format!("{configured} {}", trust.domain)));
+
     // A new chain waits for a secret of its own. With the former one, it could admit the denied caller, and keep the connection.
-    let own = format!("callers:{}", chain.name);
-    chain.transport_socket = Some(tls::downstream_with(&settings.incoming, inbound, Vec::new(), &own));
-    let callers = secret::roots_for(own, &trust.roots_pem, tls::callers(inbound, authorization));
+    let secret_name = format!("callers:{}", chain.name);
+    chain.transport_socket = Some(tls::downstream_with(&settings.incoming, inbound, Vec::new(), &secret_name));
+    let callers = secret::roots_for(secret_name, &trust.roots_pem, tls::callers(inbound, authorization));
     vec![callers, Resource::of(&TypedExtensionConfig { name, typed_config: Some(rules) })]
 }

@@ -75,6 +75,7 @@ pub(super) fn authorizer(spec: &LocalAuthorizer) -> Resource {
     Resource::of(&local(&spec.cluster(), &LocalApp::at(address, protocol)))
 }
 
+/// A cluster without TLS whose only endpoint is the address of an application.
 pub(super) fn local(name: &str, app: &LocalApp) -> Cluster {
     let discovery = if app.local.is_name() { DiscoveryType::StrictDns } else { DiscoveryType::Static };
     // Envoy's default limits of 1024 connections and requests per cluster are too low for some applications, which have
@@ -85,10 +86,12 @@ pub(super) fn local(name: &str, app: &LocalApp) -> Cluster {
         max_requests: Some(uint(u32::MAX)),
         ..Thresholds::default()
     };
+
     let host = Endpoint { address: Some(local_address(&app.local)), ..Endpoint::default() };
     let host =
         LbEndpoint { host_identifier: Some(lb_endpoint::HostIdentifier::Endpoint(host)), ..LbEndpoint::default() };
     let locality = LocalityLbEndpoints { lb_endpoints: vec![host], ..LocalityLbEndpoints::default() };
+
     Cluster {
         name: name.to_owned(),
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(discovery.into())),
@@ -124,13 +127,14 @@ fn without_checks_first(cluster: Cluster) -> Resource {
     resource.after(Resource::of(&Cluster { health_checks: Vec::new(), ..cluster }))
 }
 
-/// An unhealthy endpoint is healthy again after one check that succeeds.
+/// The active health check of a cluster. An unhealthy endpoint is healthy again after one check that succeeds.
 fn health_check(check: &plan::HealthCheck, spec: &Spec) -> HealthCheck {
     let service = spec.id.target.service.as_str();
     let codec = match spec.protocol {
         Protocol::Tcp | Protocol::Http => CodecClientType::Http1,
         Protocol::Http2 | Protocol::Grpc => CodecClientType::Http2,
     };
+
     let checker = match &check.request {
         HealthRequest::Http(path) => HealthChecker::HttpHealthCheck(HttpHealthCheck {
             host: service.to_owned(),
@@ -149,6 +153,7 @@ fn health_check(check: &plan::HealthCheck, spec: &Spec) -> HealthCheck {
         }),
         HealthRequest::Connect => HealthChecker::TcpHealthCheck(TcpHealthCheck::default()),
     };
+
     HealthCheck {
         timeout: Some(millis(check.timeout_ms)),
         interval: Some(millis(check.interval_ms)),
@@ -177,49 +182,44 @@ pub(super) fn target_by_name(spec: &Spec, rules: &TlsRules, trust_domain: &str, 
 /// because the kernel redirects connections there, too.
 pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str) -> Resource {
     let name = names::passthrough(to, trust_domain);
-    let cluster = Cluster {
+    let mut cluster = Cluster {
         connect_timeout: Some(millis(5000)),
         circuit_breakers: Some(circuit_breakers(&Limits::default(), RetryBudget::default())),
         name: name.clone(),
         ..Cluster::default()
     };
-    let target = match to {
-        Passthrough::Anywhere => None,
-        Passthrough::Instance(target) | Passthrough::Sidecar(target, _) => Some(target),
-        Passthrough::Requests(to) => Some(&to.target),
+
+    // Choose the endpoint: the address that the application has called, a fixed one, or none.
+    match to {
+        Passthrough::Anywhere | Passthrough::Instance(_) => {
+            cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into()));
+            cluster.lb_policy = LbPolicy::ClusterProvided.into();
+        }
+        Passthrough::Sidecar(_, address) => cluster.load_assignment = Some(endpoint::single(&name, *address)),
+        Passthrough::Requests(to) => {
+            let pool = ConnectionPool::default();
+            cluster.load_assignment = Some(endpoint::single(&name, to.listener));
+            cluster.typed_extension_protocol_options = protocol_options(to.protocol, to.keeps_header_case, &pool);
+            cluster.upstream_connection_options = Some(connection_options(&pool));
+        }
         Passthrough::Loopback(port) => {
-            let assignment = endpoint::single(&name, ([127, 0, 0, 1], *port).into());
-            return Resource::of(&Cluster { load_assignment: Some(assignment), ..cluster });
+            cluster.load_assignment = Some(endpoint::single(&name, ([127, 0, 0, 1], *port).into()));
         }
         // A cluster without endpoints closes its connections.
         Passthrough::Nowhere => {
-            let assignment = ClusterLoadAssignment { cluster_name: name, ..ClusterLoadAssignment::default() };
-            return Resource::of(&Cluster { load_assignment: Some(assignment), ..cluster });
+            cluster.load_assignment = Some(ClusterLoadAssignment { cluster_name: name, ..Default::default() });
         }
+    }
+
+    // Only connections to instances of the mesh use mutual TLS.
+    let (target, protocol) = match to {
+        Passthrough::Instance(target) | Passthrough::Sidecar(target, _) => (target, Protocol::Tcp),
+        Passthrough::Requests(to) => (&to.target, to.protocol),
+        Passthrough::Anywhere | Passthrough::Loopback(_) | Passthrough::Nowhere => return Resource::of(&cluster),
     };
-    let mut protocol = Protocol::Tcp;
-    let pool = ConnectionPool::default();
-    let cluster = if let Passthrough::Sidecar(_, address) = to {
-        Cluster { load_assignment: Some(endpoint::single(&name, *address)), ..cluster }
-    } else if let Passthrough::Requests(to) = to {
-        protocol = to.protocol;
-        Cluster {
-            load_assignment: Some(endpoint::single(&name, to.listener)),
-            typed_extension_protocol_options: protocol_options(protocol, to.keeps_header_case, &pool),
-            upstream_connection_options: Some(connection_options(&pool)),
-            ..cluster
-        }
-    } else {
-        let cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into()));
-        Cluster { cluster_discovery_type, lb_policy: LbPolicy::ClusterProvided.into(), ..cluster }
-    };
-    Resource::of(&Cluster {
-        transport_socket: target.map(|target| {
-            let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
-            tls::upstream(rules, protocol, &target.sni(trust_domain), &identity)
-        }),
-        ..cluster
-    })
+    let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
+    cluster.transport_socket = Some(tls::upstream(rules, protocol, &target.sni(trust_domain), &identity));
+    Resource::of(&cluster)
 }
 
 /// The type of a gateway's cluster that resolves host names. Envoy rejects `LOGICAL_DNS` with several endpoints.
@@ -275,10 +275,27 @@ pub(super) fn aggregate_of(clusters: Vec<String>) -> ClusterDiscoveryType {
     ClusterDiscoveryType::ClusterType(kind)
 }
 
+/// The cluster of a target without its endpoints: load balancing, limits, health checks and mutual TLS.
 fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
     let name = spec.id.name(trust_domain);
     let target = &spec.id.target;
-    let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
+
+    // Backends without a sidecar are called without TLS.
+    let transport_socket = if target.is_plain() {
+        None
+    } else if let Some(service) = &spec.peer {
+        Some(tls::to_peer(rules, spec.protocol, &target.peer, service))
+    } else {
+        let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
+        Some(tls::upstream(rules, spec.protocol, &target.sni(trust_domain), &identity))
+    };
+
+    // HTTP/2 clusters have their pings in the protocol options instead.
+    let metadata = match spec.protocol {
+        Protocol::Tcp | Protocol::Http => spec.pings.map(built_in_proxy_pings),
+        Protocol::Http2 | Protocol::Grpc => None,
+    };
+
     let (lb_policy, lb_config) = balancer(spec.balance);
     let only_connects = spec.health_check.as_ref().is_some_and(|check| check.request == HealthRequest::Connect);
     Cluster {
@@ -303,14 +320,8 @@ fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
             &spec.pool,
             spec.pings,
         ),
-        metadata: spec
-            .pings
-            .filter(|_| matches!(spec.protocol, Protocol::Tcp | Protocol::Http))
-            .map(built_in_proxy_pings),
-        transport_socket: (!target.is_plain()).then(|| match &spec.peer {
-            Some(service) => tls::to_peer(rules, spec.protocol, &target.peer, service),
-            None => tls::upstream(rules, spec.protocol, &target.sni(trust_domain), &identity),
-        }),
+        metadata,
+        transport_socket,
         name,
         ..Cluster::default()
     }
@@ -329,8 +340,10 @@ fn connection_options(pool: &ConnectionPool) -> UpstreamConnectionOptions {
     UpstreamConnectionOptions { tcp_keepalive: Some(keepalive(pool)), ..UpstreamConnectionOptions::default() }
 }
 
+/// Envoy's load balancing policy, with its configuration if it needs one.
 pub(super) fn balancer(balance: Balance) -> (LbPolicy, Option<LbConfig>) {
     let size = |value| UInt64Value { value };
+
     match balance {
         Balance::LeastRequest { choices, slow_start } => {
             let config = LeastRequestLbConfig {
@@ -433,6 +446,7 @@ fn built_in_proxy_pings(pings: Pings) -> Metadata {
     Metadata { filter_metadata: [(PINGS_METADATA.to_owned(), Struct { fields })].into(), ..Metadata::default() }
 }
 
+/// The HTTP options of a cluster: its HTTP version, the limits of its connections, and HTTP/2 pings. Empty for TCP.
 fn protocol_options_with_pings(
     protocol: Protocol,
     keeps_header_case: bool,
@@ -451,12 +465,14 @@ fn protocol_options_with_pings(
             ..Http2ProtocolOptions::default()
         }),
     };
+
     let common = core::HttpProtocolOptions {
         idle_timeout: pool.idle_ms.map(millis),
         max_connection_duration: pool.age_ms.map(millis),
         max_requests_per_connection: pool.max_requests.map(uint),
         ..core::HttpProtocolOptions::default()
     };
+
     let options = HttpProtocolOptions {
         common_http_protocol_options: Some(common).filter(|common| *common != core::HttpProtocolOptions::default()),
         upstream_protocol_options: Some(UpstreamProtocolOptions::ExplicitHttpConfig(ExplicitHttpConfig {

@@ -122,7 +122,8 @@ pub(super) fn bind_address(bind: &Bind) -> Address {
 
 /// The further address of a listener: this one of IPv6, if it has one, at the same port.
 pub(super) fn with_ipv6(bind: &Bind, ip: Option<Ipv6Addr>) -> Vec<AdditionalAddress> {
-    let (Bind::Tcp { port, .. }, Some(ip)) = (bind, ip) else { return Vec::new() };
+    let Bind::Tcp { port, .. } = bind else { return Vec::new() };
+    let Some(ip) = ip else { return Vec::new() };
     vec![AdditionalAddress { address: Some(ip_address(ip.into(), *port)), ..AdditionalAddress::default() }]
 }
 

@@ -132,10 +132,13 @@ impl ProxyCompiler {
         let was_sharing = self.is_sharing;
         let needs_plan = std::mem::take(&mut self.needs_plan);
         self.update_group(state, fired, needs_plan);
+
         let template = |resources: &GroupResources| resources.template.as_ref().map(Arc::as_ptr);
         let is_stale = needs_plan || template(&former) != template(&self.of_group) || self.own.is_plan_stale(fired);
         let planned = is_stale.then(|| self.plan(state));
         let difference = self.own.update(&self.shared, state, fired, planned);
+
+        // A proxy that shares resources starts from the set of its group. Any other one updates its set in place.
         if !self.is_sharing && !was_sharing {
             difference.apply_to(&mut self.set);
         } else if !difference.is_empty() || !Arc::ptr_eq(&former, &self.of_group) || self.is_sharing != was_sharing {
@@ -143,6 +146,7 @@ impl ProxyCompiler {
             let leaves = self.leaf.iter().map(|(_, leaf)| leaf).chain(self.requested_leaves.values());
             self.set.extend(self.own.resources().chain(leaves).cloned());
         }
+
         self.trusted = StateView::new(state).trust_domain().is_some();
         self.offer()
     }
@@ -197,13 +201,16 @@ impl ProxyCompiler {
             }
             needed.insert(request.secret());
         }
+
         for (name, _) in self.requested_leaves.extract_if(.., |name, _| !needed.contains(name)) {
             self.set.remove(ResourceType::Secret, &name);
         }
+
         if withheld == self.withheld {
             return self.offer();
         }
-        (self.withheld, self.needs_plan) = (withheld, true);
+        self.withheld = withheld;
+        self.needs_plan = true;
         self.update(state, &BTreeSet::new())
     }
 
@@ -223,7 +230,7 @@ impl ProxyCompiler {
     /// The service of the proxy, if it is a sidecar.
     #[must_use]
     pub fn sidecar_of(&self) -> Option<&ServiceName> {
-        self.service().filter(|_| self.group.is_some())
+        if self.group.is_some() { self.service() } else { None }
     }
 
     /// Whether the proxy's resource set can be compiled. Even if it can, the certificate may be missing.
@@ -258,10 +265,14 @@ impl ProxyCompiler {
     /// Notices about settings of the proxy that are ignored or applied differently, sorted and without duplicates.
     #[must_use]
     pub fn notices(&self) -> Vec<Notice> {
-        let own = self.plan.iter().flat_map(|plan| plan.notices.iter().chain(&plan.of_entries));
-        let of_parts = self.own.notices().chain(self.of_group.parts.notices().filter(|_| self.is_sharing));
-        let all: BTreeSet<&Notice> = own.chain(of_parts).collect();
-        all.into_iter().cloned().collect()
+        let mut notices: BTreeSet<&Notice> = self.own.notices().collect();
+        if let Some(plan) = &self.plan {
+            notices.extend(plan.notices.iter().chain(&plan.of_entries));
+        }
+        if self.is_sharing {
+            notices.extend(self.of_group.parts.notices());
+        }
+        notices.into_iter().cloned().collect()
     }
 
     /// Finds the proxy's group if its registration has changed, and takes the group's resources for `state`.
@@ -270,31 +281,47 @@ impl ProxyCompiler {
         let former = self.group.clone();
         let is_new = is_new || fired.contains(&Topic::Instance(node.clone(), id.clone()));
         if is_new || (self.asked.is_some() && self.of_group.parts.is_plan_stale(fired)) {
-            let view = StateView::untracked(state);
-            let service = view.own_service(node, id).map(|service| service.value);
-            let asks = |it: &Service| {
-                is_on_demand(&view, it) && !(self.has_all_destinations && is_on_demand_after_restart(&view, it))
-            };
-            let asked = self.asked.as_ref().filter(|_| service.as_deref().is_some_and(asks));
-            if let Some(service) = service.as_ref().filter(|_| self.listeners != ListenerForm::BuiltInProxy) {
-                self.has_all_destinations = asked.is_none() && is_transparent(&view, service);
-            }
-            if std::mem::replace(&mut self.is_on_demand, asked.is_some()) != asked.is_some() || is_new {
-                self.group = service.and_then(|service| self.shared.group(state, &service, self.listeners, asked));
-            }
+            self.choose_group(state, is_new);
         }
+
         let is_member = former.as_ref().map(Arc::as_ptr) == self.group.as_ref().map(Arc::as_ptr);
         if !is_member || self.of_group.parts.is_stale(fired) {
-            let of = |group: &Derived<Group>| {
-                group.value.resources(&self.shared, state, (&self.of_group, fired), self.answered(), is_member)
+            self.of_group = match &self.group {
+                Some(group) => {
+                    group.value.resources(&self.shared, state, &self.of_group, fired, self.answered(), is_member)
+                }
+                None => Arc::default(),
             };
-            self.of_group = self.group.as_deref().map(of).unwrap_or_default();
+        }
+    }
+
+    /// Decides whether the proxy gets its destinations on demand, and looks up its group if that has changed or
+    /// `is_new`.
+    fn choose_group(&mut self, state: &State, is_new: bool) {
+        let view = StateView::untracked(state);
+        let service = view.own_service(&self.proxy.node, &self.proxy.id).map(|service| service.value);
+
+        // An Envoy that has all destinations may have to keep them until it restarts.
+        let asks = |sidecar: &Service| {
+            is_on_demand(&view, sidecar) && !(self.has_all_destinations && is_on_demand_after_restart(&view, sidecar))
+        };
+        let was_on_demand = self.is_on_demand;
+        self.is_on_demand = self.asked.is_some() && service.as_deref().is_some_and(asks);
+        if let Some(service) = &service
+            && self.listeners != ListenerForm::BuiltInProxy
+        {
+            self.has_all_destinations = !self.is_on_demand && is_transparent(&view, service);
+        }
+
+        if is_new || self.is_on_demand != was_on_demand {
+            self.group =
+                service.and_then(|service| self.shared.group(state, &service, self.listeners, self.answered()));
         }
     }
 
     /// The addresses for which the plan answers.
     fn answered(&self) -> Option<&Asked> {
-        self.asked.as_ref().filter(|_| self.is_on_demand)
+        if self.is_on_demand { self.asked.as_ref() } else { None }
     }
 
     /// Plans the parts that the group does not have.
@@ -307,20 +334,25 @@ impl ProxyCompiler {
             self.shared.count_plan();
             plan_without(mesh, &view, &self.proxy, self.listeners, &self.withheld, self.answered())
         });
-        (self.plan.as_mut().map(|plan| std::mem::take(&mut plan.parts)).unwrap_or_default(), view.into_topics())
+
+        let parts = self.plan.as_mut().map(|plan| std::mem::take(&mut plan.parts)).unwrap_or_default();
+        Planned { parts, topics: view.into_topics() }
     }
 
+    /// Publishes the topics, and the resource set if it is complete. Returns which of them have changed.
     fn offer(&mut self) -> Update {
         let sets = [&self.own.topics, &self.of_group.parts.topics];
         let topics = sets.map(Arc::as_ptr) != self.topics.0.each_ref().map(Arc::as_ptr);
         self.topics = Topics(sets.map(Arc::clone));
+
         let own_leaf = self.leaf.as_ref().is_some_and(|(service, _)| Some(service) == self.service());
         let is_withheld =
-            |request: &LeafRequest| matches!(request, LeafRequest::Linked(it) if self.withheld.contains(it));
+            |request: &LeafRequest| matches!(request, LeafRequest::Linked(service) if self.withheld.contains(service));
         let mut requests = self.plan.iter().flat_map(|plan| &plan.leaves);
         let has_leaves =
             requests.all(|request| is_withheld(request) || self.requested_leaves.contains_key(&request.secret()));
         let complete = (own_leaf || !self.needs_leaf) && has_leaves && self.readiness() == Readiness::Ready;
+
         let resources = complete && self.offered.as_ref() != Some(&self.set);
         if resources {
             self.offered = Some(self.set.clone());

@@ -17,7 +17,7 @@ use weft_proto::envoy::listener::filter::ConfigType;
 use weft_proto::envoy::listener::{FilterChain, Listener};
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::ClusterSpecifier as To;
-use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration};
+use weft_proto::envoy::route::{RouteAction, RouteConfiguration};
 use weft_proto::google::protobuf::Duration;
 use weft_proto::{Any, Name, any};
 
@@ -33,15 +33,15 @@ use crate::set::{Resource, ResourceType};
 pub(super) fn replace(built: &mut Built, json: &str) -> Result<(), String> {
     let of_type = |wanted: ResourceType| built.resources.iter().position(|resource| resource.resource_type() == wanted);
     if let Some(position) = of_type(ResourceType::Cluster) {
-        let own = decode::<Cluster>(built.resources[position].body())?;
+        let generated = decode::<Cluster>(built.resources[position].body())?;
         let custom = read::<Cluster>(json)?;
-        built.resources[position] = Arc::new(Resource::of(&cluster(custom, own)));
+        built.resources[position] = Arc::new(Resource::of(&cluster(custom, generated)));
     } else if let Some(position) = of_type(ResourceType::Listener) {
-        let own = decode::<Listener>(built.resources[position].body())?;
+        let generated = decode::<Listener>(built.resources[position].body())?;
         let routes = of_type(ResourceType::RouteConfiguration);
         let routes =
             routes.map(|position| decode::<RouteConfiguration>(built.resources[position].body())).transpose()?;
-        let listener = listener(read::<Listener>(json)?, &own, routes.as_ref())?;
+        let listener = listener(read::<Listener>(json)?, &generated, routes.as_ref())?;
         built.resources[position] = Arc::new(Resource::of(&listener));
     }
     Ok(())
@@ -66,41 +66,49 @@ fn decode<M: Decode>(bytes: &[u8]) -> Result<M, String> {
     M::from_slice(bytes).map_err(|error| error.to_string())
 }
 
-fn cluster(mut custom: Cluster, own: Cluster) -> Cluster {
-    let socket = own.transport_socket.or(custom.transport_socket.take());
+/// Merges the user's cluster with the generated one. The generated name and TLS always win. Generated limits, protocol
+/// options and endpoints apply only if the user has set none.
+fn cluster(mut custom: Cluster, generated: Cluster) -> Cluster {
+    let socket = generated.transport_socket.or(custom.transport_socket.take());
     // Without them, an HTTP/2 service would be called by HTTP/1.1.
-    for (name, options) in own.typed_extension_protocol_options {
+    for (name, options) in generated.typed_extension_protocol_options {
         custom.typed_extension_protocol_options.entry(name).or_insert(options);
     }
     let custom = Cluster {
-        name: own.name,
-        alt_stat_name: own.alt_stat_name,
+        name: generated.name,
+        alt_stat_name: generated.alt_stat_name,
         transport_socket: socket,
-        circuit_breakers: custom.circuit_breakers.or(own.circuit_breakers),
-        connect_timeout: custom.connect_timeout.or(own.connect_timeout),
+        circuit_breakers: custom.circuit_breakers.or(generated.circuit_breakers),
+        connect_timeout: custom.connect_timeout.or(generated.connect_timeout),
         ..custom
     };
+
     if custom.load_assignment.is_some() {
         return custom;
     }
+
     // Without endpoints of its own, the cluster gets those of the service.
     Cluster {
-        cluster_discovery_type: own.cluster_discovery_type,
-        eds_cluster_config: own.eds_cluster_config,
-        load_assignment: own.load_assignment,
+        cluster_discovery_type: generated.cluster_discovery_type,
+        eds_cluster_config: generated.eds_cluster_config,
+        load_assignment: generated.load_assignment,
         ..custom
     }
 }
 
-fn listener(mut custom: Listener, own: &Listener, routes: Option<&RouteConfiguration>) -> Result<Listener, String> {
-    let address = custom.address.take().or_else(|| own.address.clone());
-    let direction = own.traffic_direction;
-    let mut listener = Listener { name: own.name.clone(), address, traffic_direction: direction, ..custom };
+fn listener(
+    mut custom: Listener,
+    generated: &Listener,
+    routes: Option<&RouteConfiguration>,
+) -> Result<Listener, String> {
+    let address = custom.address.take().or_else(|| generated.address.clone());
+    let direction = generated.traffic_direction;
+    let mut listener = Listener { name: generated.name.clone(), address, traffic_direction: direction, ..custom };
     if listener.filter_chains.is_empty() && listener.default_filter_chain.is_none() {
-        listener.filter_chains.clone_from(&own.filter_chains);
+        listener.filter_chains.clone_from(&generated.filter_chains);
         return Ok(listener);
     }
-    let Some(secured) = own.filter_chains.first().filter(|chain| is_guarded(chain)) else {
+    let Some(secured) = generated.filter_chains.first().filter(|chain| is_guarded(chain)) else {
         return Ok(listener);
     };
     for chain in listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain) {
@@ -122,37 +130,39 @@ fn last<M: Decode + Name>(chain: &FilterChain) -> Option<M> {
 }
 
 /// Gives a filter chain what decides about the calls of weft's own chain. Only a public HTTP listener has `routes`.
-fn secure(chain: &mut FilterChain, own: &FilterChain, routes: Option<&RouteConfiguration>) -> Result<(), String> {
-    if own.transport_socket.is_some() {
-        chain.transport_socket.clone_from(&own.transport_socket);
+fn secure(chain: &mut FilterChain, generated: &FilterChain, routes: Option<&RouteConfiguration>) -> Result<(), String> {
+    if generated.transport_socket.is_some() {
+        chain.transport_socket.clone_from(&generated.transport_socket);
     }
-    let config = if let Some(manager) = last::<HttpConnectionManager>(own) {
+    let config = if let Some(manager) = last::<HttpConnectionManager>(generated) {
         let custom =
             last(chain).ok_or("the last filter of an HTTP service's listener must be an HTTP connection manager")?;
         Some(any(&guarded(custom, manager, routes)?))
     } else {
-        last::<TcpProxy>(chain).zip(last::<TcpProxy>(own)).map(|(custom, own)| any(&limited(custom, &own)))
+        last::<TcpProxy>(chain)
+            .zip(last::<TcpProxy>(generated))
+            .map(|(custom, generated)| any(&limited(custom, &generated)))
     };
     if let Some((config, last)) = config.zip(chain.filters.last_mut()) {
         last.config_type = Some(ConfigType::TypedConfig(config));
     }
-    chain.filters.splice(..0, own.filters.split_last().map_or(&[][..], |(_, before)| before).iter().cloned());
+    chain.filters.splice(..0, generated.filters.split_last().map_or(&[][..], |(_, before)| before).iter().cloned());
     Ok(())
 }
 
 /// The TCP proxy of the user, which waits for an authorization service and ends idle connections as weft's own does.
-fn limited(mut custom: TcpProxy, own: &TcpProxy) -> TcpProxy {
-    if own.max_early_data_bytes.is_some() {
-        (custom.upstream_connect_mode, custom.max_early_data_bytes) =
-            (own.upstream_connect_mode, own.max_early_data_bytes);
+fn limited(mut custom: TcpProxy, generated: &TcpProxy) -> TcpProxy {
+    if generated.max_early_data_bytes.is_some() {
+        custom.upstream_connect_mode = generated.upstream_connect_mode;
+        custom.max_early_data_bytes = generated.max_early_data_bytes;
     }
-    TcpProxy { idle_timeout: shorter(custom.idle_timeout, own.idle_timeout), ..custom }
+    TcpProxy { idle_timeout: shorter(custom.idle_timeout, generated.idle_timeout), ..custom }
 }
 
 /// The user's time limit, unless weft's own is shorter. 0 is no limit.
-fn shorter(custom: Option<Duration>, own: Option<Duration>) -> Option<Duration> {
-    let Some(own) = own.filter(|limit| *limit != Duration::default()) else { return custom };
-    let limits = custom.into_iter().filter(|limit| *limit != Duration::default()).chain([own]);
+fn shorter(custom: Option<Duration>, generated: Option<Duration>) -> Option<Duration> {
+    let Some(generated) = generated.filter(|limit| *limit != Duration::default()) else { return custom };
+    let limits = custom.into_iter().filter(|limit| *limit != Duration::default()).chain([generated]);
     limits.min_by_key(|limit| (limit.seconds, limit.nanos))
 }
 
@@ -168,6 +178,8 @@ fn check_manager(custom: &HttpConnectionManager, guards: &[HttpFilter]) -> Resul
     if custom.upgrade_configs.iter().any(|upgrade| !upgrade.filters.is_empty()) {
         return Err("upgrade_configs cannot have filters".to_owned());
     }
+
+    // The routes must come from this server, or be inline in a form that can be checked.
     let routes = match &custom.route_specifier {
         Some(RouteSpecifier::RouteConfig(routes)) => routes,
         Some(RouteSpecifier::Rds(rds)) => {
@@ -180,56 +192,69 @@ fn check_manager(custom: &HttpConnectionManager, guards: &[HttpFilter]) -> Resul
     if routes.vhds.is_some() || routes.virtual_hosts.iter().any(|host| host.matcher.is_some()) {
         return Err("vhds and matcher are not possible in route_config".to_owned());
     }
-    let weighted = |route: &Route| match &route.action {
-        Some(Action::Route(RouteAction { cluster_specifier: Some(To::WeightedClusters(split)), .. })) => {
-            split.clusters.iter().flat_map(|cluster| cluster.typed_per_filter_config.keys().cloned()).collect()
-        }
-        _ => Vec::new(),
-    };
-    let all = routes.virtual_hosts.iter().flat_map(|host| &host.routes);
-    let changed = all.clone().flat_map(|route| route.typed_per_filter_config.keys().cloned());
-    let of_hosts = routes.virtual_hosts.iter().flat_map(|host| host.typed_per_filter_config.keys().cloned());
-    let of_table = routes.typed_per_filter_config.keys().cloned();
-    let mut changed = changed.chain(of_hosts).chain(of_table).chain(all.flat_map(weighted));
-    match changed.find(|name| guards.iter().any(|guard| guard.name == *name)) {
+
+    match overridden_filters(routes).find(|name| guards.iter().any(|guard| guard.name == **name)) {
         Some(name) => Err(format!("typed_per_filter_config cannot change {name}")),
         None => Ok(()),
     }
+}
+
+/// The names of the filters whose settings a route table overrides at any level.
+fn overridden_filters(table: &RouteConfiguration) -> impl Iterator<Item = &String> {
+    let routes = table.virtual_hosts.iter().flat_map(|host| &host.routes);
+    let weighted_clusters = routes.clone().flat_map(|route| match &route.action {
+        Some(Action::Route(RouteAction { cluster_specifier: Some(To::WeightedClusters(split)), .. })) => {
+            split.clusters.as_slice()
+        }
+        _ => &[],
+    });
+
+    let of_routes = routes.flat_map(|route| route.typed_per_filter_config.keys());
+    let of_hosts = table.virtual_hosts.iter().flat_map(|host| host.typed_per_filter_config.keys());
+    let of_clusters = weighted_clusters.flat_map(|cluster| cluster.typed_per_filter_config.keys());
+    of_routes.chain(of_hosts).chain(table.typed_per_filter_config.keys()).chain(of_clusters)
 }
 
 /// The connection manager of the user with the filters that protect the service. That of a public listener also gets the
 /// service's limits, and all settings on which its intentions depend.
 fn guarded(
     mut custom: HttpConnectionManager,
-    own: HttpConnectionManager,
+    generated: HttpConnectionManager,
     routes: Option<&RouteConfiguration>,
 ) -> Result<HttpConnectionManager, String> {
-    let mut guards: Vec<_> = own.http_filters.into_iter().filter(filter::protects).collect();
+    let mut guards: Vec<_> = generated.http_filters.into_iter().filter(filter::protects).collect();
     for guard in &guards {
         rename(&mut custom, &guard.name);
     }
     check_manager(&custom, &guards)?;
-    for (guard, routes) in guards.iter_mut().filter(|guard| guard.name == rbac::HTTP).zip(routes) {
+
+    // The user's routes do not carry the intentions, so put them into the RBAC filter. The guards run first.
+    if let Some(routes) = routes
+        && let Some(guard) = guards.iter_mut().find(|guard| guard.name == rbac::HTTP)
+    {
         guard.config_type = Some(http_filter::ConfigType::TypedConfig(intentions(routes)?));
     }
     custom.http_filters.splice(..0, guards);
+
+    // Only a public listener has `routes`.
     let Some(routes) = routes else { return Ok(custom) };
     if let Some(RouteSpecifier::RouteConfig(table)) = &mut custom.route_specifier {
         limit_routes(table, routes);
     }
-    let own_options = own.common_http_protocol_options.unwrap_or_default();
+
+    let own_options = generated.common_http_protocol_options.unwrap_or_default();
     let mut options = custom.common_http_protocol_options.unwrap_or_default();
     options.headers_with_underscores_action = own_options.headers_with_underscores_action;
-    let sizes = [custom.max_request_headers_kb, own.max_request_headers_kb];
+    let sizes = [custom.max_request_headers_kb, generated.max_request_headers_kb];
     Ok(HttpConnectionManager {
         common_http_protocol_options: Some(options),
         max_request_headers_kb: sizes.into_iter().flatten().min_by_key(|size| size.value),
-        normalize_path: own.normalize_path,
-        merge_slashes: own.merge_slashes,
-        path_with_escaped_slashes_action: own.path_with_escaped_slashes_action,
-        early_header_mutation_extensions: own.early_header_mutation_extensions,
-        forward_client_cert_details: own.forward_client_cert_details,
-        set_current_client_cert_details: own.set_current_client_cert_details,
+        normalize_path: generated.normalize_path,
+        merge_slashes: generated.merge_slashes,
+        path_with_escaped_slashes_action: generated.path_with_escaped_slashes_action,
+        early_header_mutation_extensions: generated.early_header_mutation_extensions,
+        forward_client_cert_details: generated.forward_client_cert_details,
+        set_current_client_cert_details: generated.set_current_client_cert_details,
         ..custom
     })
 }
@@ -240,7 +265,9 @@ fn rename(custom: &mut HttpConnectionManager, name: &str) {
         return;
     }
     let new = format!("custom.{name}");
-    custom.http_filters.iter_mut().filter(|filter| filter.name == name).for_each(|filter| filter.name.clone_from(&new));
+    for filter in custom.http_filters.iter_mut().filter(|filter| filter.name == name) {
+        filter.name.clone_from(&new);
+    }
     let Some(RouteSpecifier::RouteConfig(table)) = &mut custom.route_specifier else { return };
     let hosts = table.virtual_hosts.iter_mut().flat_map(|host| {
         let routes = host.routes.iter_mut().map(|route| &mut route.typed_per_filter_config);
@@ -254,20 +281,24 @@ fn rename(custom: &mut HttpConnectionManager, name: &str) {
 }
 
 /// Gives the routes of the user the timeouts of the public listener's route, and counts their requests for a shared limit.
-fn limit_routes(table: &mut RouteConfiguration, own: &RouteConfiguration) {
-    let own = own.virtual_hosts.iter().flat_map(|host| &host.routes).find_map(|route| route.action.as_ref());
-    let Some(Action::Route(own)) = own else { return };
+fn limit_routes(table: &mut RouteConfiguration, generated: &RouteConfiguration) {
+    let generated =
+        generated.virtual_hosts.iter().flat_map(|host| &host.routes).find_map(|route| route.action.as_ref());
+    let Some(Action::Route(generated)) = generated else { return };
     for route in table.virtual_hosts.iter_mut().flat_map(|host| &mut host.routes) {
         if let Some(Action::Route(action)) = &mut route.action {
-            action.timeout = shorter(action.timeout, own.timeout);
-            action.idle_timeout = shorter(action.idle_timeout, own.idle_timeout);
+            action.timeout = shorter(action.timeout, generated.timeout);
+            action.idle_timeout = shorter(action.idle_timeout, generated.idle_timeout);
             // The timeout of gRPC services is the duration of the stream.
-            if let Some(own) = own.max_stream_duration.as_ref().filter(|own| own.max_stream_duration.is_some()) {
+            if let Some(generated) =
+                generated.max_stream_duration.as_ref().filter(|generated| generated.max_stream_duration.is_some())
+            {
                 let limits = action.max_stream_duration.get_or_insert_default();
-                limits.max_stream_duration = shorter(limits.max_stream_duration, own.max_stream_duration);
-                limits.grpc_timeout_header_max = shorter(limits.grpc_timeout_header_max, own.grpc_timeout_header_max);
+                limits.max_stream_duration = shorter(limits.max_stream_duration, generated.max_stream_duration);
+                limits.grpc_timeout_header_max =
+                    shorter(limits.grpc_timeout_header_max, generated.grpc_timeout_header_max);
             }
-            action.rate_limits.extend(own.rate_limits.iter().cloned());
+            action.rate_limits.extend(generated.rate_limits.iter().cloned());
         }
     }
 }

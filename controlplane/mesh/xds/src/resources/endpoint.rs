@@ -47,7 +47,8 @@ fn all_hosts(endpoints: &Endpoints) -> impl Iterator<Item = (Option<&Locality>, 
     endpoints.list.iter().map(host).chain(named)
 }
 
-/// Groups the endpoints by their distance from the proxy, if the nearest ones get the requests.
+/// Sorts the endpoints of a cluster into priorities: by their distance from the proxy if the nearest ones get the
+/// requests, and then by the caller's affinity if it has one.
 fn load_assignment<'a>(
     cluster: Option<&ClusterId>,
     name: &str,
@@ -62,12 +63,14 @@ fn load_assignment<'a>(
     if let Some(source) = cluster.and_then(|cluster| cluster.source.as_deref()) {
         groups = groups.into_iter().flat_map(|hosts| by_affinity(hosts, source)).collect();
     }
+
     // Envoy refuses priorities with a gap.
     let endpoints = (0..).zip(groups).map(|(priority, lb_endpoints)| LocalityLbEndpoints {
         lb_endpoints,
         priority,
         ..LocalityLbEndpoints::default()
     });
+
     // By default, Envoy sends some requests to the failover target as soon as 29 % of the endpoints are not healthy.
     let policy = cluster
         .is_some_and(|cluster| cluster.is_member)
@@ -85,7 +88,9 @@ fn load_assignment<'a>(
 fn by_affinity(mut hosts: Vec<LbEndpoint>, source: &str) -> impl Iterator<Item = Vec<LbEndpoint>> + use<> {
     hosts.sort_by_cached_key(|host| {
         let mut bytes = source.as_bytes().to_vec();
-        host.host_identifier.iter().for_each(|address| address.encode(&mut bytes));
+        if let Some(address) = &host.host_identifier {
+            address.encode(&mut bytes);
+        }
         Version::of(&bytes)
     });
     let others = hosts.split_off(hosts.len().min(2));

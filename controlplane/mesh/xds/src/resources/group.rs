@@ -11,7 +11,7 @@ use weft_model::ca::Leaf;
 use weft_model::catalog::Service;
 use weft_state::{State, StateView};
 
-use super::built_parts::BuiltParts;
+use super::built_parts::{BuiltParts, Planned};
 use super::secret;
 use super::shared::SharedResources;
 use super::topics::Indexes;
@@ -47,10 +47,12 @@ impl Group {
         &self,
         cache: &SharedResources,
         state: &State,
-        (former, fired): (&GroupResources, &BTreeSet<Topic>),
+        former: &GroupResources,
+        fired: &BTreeSet<Topic>,
         asked: Option<&Asked>,
         is_member: bool,
     ) -> Arc<GroupResources> {
+        // Another stream of the group may already have compiled this state. The lock makes the others wait for it.
         let mut last = self.last.lock();
         if let Some((known, at)) = &*last
             && let Some(known) = known.upgrade()
@@ -58,15 +60,18 @@ impl Group {
         {
             return known;
         }
+
         let mut next = former.clone();
-        let planned = (!is_member || former.parts.is_plan_stale(fired)).then(|| {
+        let mut planned = None;
+        if !is_member || former.parts.is_plan_stale(fired) {
             cache.count_plan();
             let view = StateView::new(state);
             let (template, parts) = Template::plan(cache.mesh(), &view, &self.registration, self.form, asked).unzip();
             next.template = template.map(Arc::new);
-            (parts.unwrap_or_default(), view.into_topics())
-        });
+            planned = Some(Planned { parts: parts.unwrap_or_default(), topics: view.into_topics() });
+        }
         next.parts.update(cache, state, fired, planned).apply_to(&mut next.set);
+
         let next = Arc::new(next);
         *last = Some((Arc::downgrade(&next), next.parts.topics.indexes(state)));
         next

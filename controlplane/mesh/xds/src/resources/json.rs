@@ -61,7 +61,9 @@ fn shown(types: &DescriptorPool, type_url: &str, body: &[u8]) -> Option<Value> {
 fn decode(types: &DescriptorPool, type_url: &str, body: &[u8]) -> Option<DynamicMessage> {
     let of = types.get_message_by_name(type_url.rsplit('/').next()?)?;
     let mut message = DynamicMessage::decode(of, body).ok()?;
-    message.fields_mut().for_each(|(_, field)| replace_unknown(types, field));
+    for (_, field) in message.fields_mut() {
+        replace_unknown(types, field);
+    }
     Some(message)
 }
 
@@ -69,9 +71,13 @@ fn decode(types: &DescriptorPool, type_url: &str, body: &[u8]) -> Option<Dynamic
 /// make the whole resource fail to serialize.
 fn replace_unknown(types: &DescriptorPool, field: &mut Field) {
     if let Field::List(items) = field {
-        items.iter_mut().for_each(|item| replace_unknown(types, item));
+        for item in items.iter_mut() {
+            replace_unknown(types, item);
+        }
     } else if let Field::Map(items) = field {
-        items.values_mut().for_each(|item| replace_unknown(types, item));
+        for item in items.values_mut() {
+            replace_unknown(types, item);
+        }
     } else if let Field::Message(message) = field {
         if message.descriptor().full_name() != "google.protobuf.Any" {
             return message.fields_mut().for_each(|(_, field)| replace_unknown(types, field));

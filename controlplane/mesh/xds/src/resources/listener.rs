@@ -71,7 +71,9 @@ fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, keeps_called_po
     let transport = |protocol: &str| {
         Some(FilterChainMatch { transport_protocol: protocol.to_owned(), ..FilterChainMatch::default() })
     };
-    listener.filter_chains.iter_mut().for_each(|chain| chain.filter_chain_match = transport("tls"));
+    for chain in &mut listener.filter_chains {
+        chain.filter_chain_match = transport("tls");
+    }
     let filter_chain_match = transport("raw_buffer");
     let metadata = keeps_called_port.then(|| marked(weft_names::caller_address::CALLED_PORT_METADATA));
     listener.filter_chains.push(FilterChain { filter_chain_match, filters, metadata, ..FilterChain::default() });
@@ -85,10 +87,13 @@ fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, keeps_called_po
 /// application's own TLS. A strict listener has the same filters, so that a change of the mode closes no connection of the mesh.
 fn by_called_port(listener: &mut Listener, inbound: &Inbound, settings: &Settings) {
     const PLAIN: &str = "plain text";
-    let (Bind::Tcp { port, .. }, Some(secured)) = (&inbound.bind, listener.filter_chains.first_mut()) else { return };
+    let Bind::Tcp { port, .. } = &inbound.bind else { return };
+    let Some(secured) = listener.filter_chains.first_mut() else { return };
     if secured.name.is_empty() {
         secured.name.clone_from(&listener.name);
     }
+
+    // A connection comes from the mesh if it has TLS, and calls the listener's own port or a server name of the mesh.
     let is_of_mesh = matcher::all(vec![
         matcher::is(&TransportProtocolInput::default(), MatchPattern::Exact("tls".to_owned())),
         matcher::any(vec![
@@ -101,6 +106,7 @@ fn by_called_port(listener: &mut Listener, inbound: &Inbound, settings: &Setting
     let plain =
         || FilterChain { name: PLAIN.to_owned(), filters: filter::plain_text(inbound, settings), ..Default::default() };
     listener.filter_chains.extend(inbound.is_permissive.then(plain));
+
     listener.listener_filters = vec![original_dst(), tls_inspector()];
     listener.listener_filters_timeout = Some(millis(INSPECTION_MS));
     listener.continue_on_listener_filters_timeout = true;
@@ -154,7 +160,9 @@ pub(super) fn outbound(outbound: &Outbound, trust_domain: &str, settings: &Setti
         traffic_direction: TrafficDirection::Outbound.into(),
         ..listener(&name, &outbound.bind, outbound.balance, filters, None)
     };
-    listener.filter_chains.iter_mut().for_each(|chain| chain.metadata = outbound.detects_protocol.then(detecting));
+    for chain in &mut listener.filter_chains {
+        chain.metadata = outbound.detects_protocol.then(detecting);
+    }
     Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
 }
 
@@ -175,7 +183,9 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPort, settings: &Settings) ->
         let single = single.map(|ip| range(&ip.to_string(), if ip.is_ipv4() { 32 } else { 128 }));
         let source_prefix_ranges = single.chain([range("127.0.0.0", 8), range("::1", 128)]).collect();
         let from = FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() };
-        listener.filter_chains.iter_mut().for_each(|chain| chain.filter_chain_match = Some(from.clone()));
+        for chain in &mut listener.filter_chains {
+            chain.filter_chain_match = Some(from.clone());
+        }
     }
     Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
 }

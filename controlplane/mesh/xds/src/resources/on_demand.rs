@@ -48,42 +48,53 @@ pub const INTERNAL_LISTENER: &str = "outbound_first_connections";
 /// The name in the statistics of the chain and of its clusters.
 const STATS: &str = "on-demand";
 
-/// The listener of a transparent proxy, with all that it needs to ask.
+/// The listener of a transparent proxy, with the resources that it needs to ask for further destinations.
 pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
     let mut listener = transparent::listener(spec, trust_domain, settings);
-    let mut found = Vec::new();
+    let mut resources = Vec::new();
+
+    // The weights of backends become a resource of their own, so that Envoy closes no connection when they change.
     for (chain, planned) in listener.filter_chains.iter_mut().zip(spec.chains.values()) {
         let has_backends = matches!(planned, TransparentChain::Upstream(to) if !to.split.is_empty());
         if has_backends && spec.form != ListenerForm::BuiltInProxy {
-            found.extend(separate(chain, format!("tcp_proxy:{}", chain.name)));
+            resources.extend(separate(chain, format!("tcp_proxy:{}", chain.name)));
         }
     }
+
     match &spec.coverage {
         Coverage::All => {}
+
+        // The built-in proxy asks through a listener filter, and gets each answer as a listener for one address.
         Coverage::Outside { networks, idle_timeout_ms } => {
-            listener.listener_filters.push(own_filter(networks, *idle_timeout_ms));
+            listener.listener_filters.push(asking_filter(networks, *idle_timeout_ms));
         }
         Coverage::Address(address) => {
-            (listener.name, listener.default_filter_chain) = (on_demand::resource(address), None);
+            listener.name = on_demand::resource(address);
+            listener.default_filter_chain = None;
             listener.listener_filters = vec![ListenerFilter { name: ANSWER_FILTER.to_owned(), ..Default::default() }];
         }
+
+        // Envoy sends unknown addresses to a chain that asks for a cluster, which leads to a copy of the listener.
         Coverage::Asked { networks, asked } => {
-            if let Some(matcher) = listener.filter_chain_matcher.as_mut().filter(|_| !networks.is_empty()) {
+            if !networks.is_empty()
+                && let Some(matcher) = &mut listener.filter_chain_matcher
+            {
                 matcher.on_no_match = Some(Box::new(unknown(spec, networks, asked, matcher.on_no_match.take())));
             }
-            found.push(Resource::of(&internal(listener.clone())));
-            found.extend(asked.iter().copied().map(cluster));
+            resources.push(Resource::of(&internal(listener.clone())));
+            resources.extend(asked.iter().copied().map(cluster));
             listener.filter_chains.push(asking_chain());
         }
     }
-    found.push(Resource::of(&listener));
-    found
+
+    resources.push(Resource::of(&listener));
+    resources
 }
 
-fn own_filter(networks: &BTreeSet<Network>, idle_timeout_ms: u64) -> ListenerFilter {
+fn asking_filter(networks: &BTreeSet<Network>, idle_timeout_ms: u64) -> ListenerFilter {
     let first_bytes = (0..=u8::MAX).filter(|first| {
         let wide = Network::around([*first, 0, 0, 0].into(), 8);
-        networks.iter().any(|one| wide.contains(one.address()) || one.contains(wide.address()))
+        networks.iter().any(|network| wide.contains(network.address()) || network.contains(wide.address()))
     });
     let fields = [
         (NETWORKS, on_demand::list(networks)),
@@ -103,12 +114,12 @@ fn unknown(
     others: Option<Box<OnMatch>>,
 ) -> OnMatch {
     let called = |pattern| matcher::is(&DestinationIpInput::default(), pattern);
-    let mut all = vec![matcher::in_networks(networks, STATS)];
+    let mut conditions = vec![matcher::in_networks(networks, STATS)];
     // An address with a chain for all ports does not get here.
     for address in asked.iter().filter(|ip| spec.addresses.get(*ip).is_none_or(|called| called.others.is_none())) {
-        all.push(matcher::not(called(MatchPattern::Exact(address.to_string()))));
+        conditions.push(matcher::not(called(MatchPattern::Exact(address.to_string()))));
     }
-    let matcher = matcher::either(matcher::all(all), select(CHAIN), others);
+    let matcher = matcher::either(matcher::all(conditions), select(CHAIN), others);
     OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weft_mesh::plan::{Cluster, Passthrough};
+use weft_mesh::plan::{Cluster, Inbound, Passthrough};
 use weft_mesh::{Mesh, Notice, Part, names};
 use weft_state::StateView;
 
@@ -28,6 +28,7 @@ pub struct Built {
 #[must_use]
 pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
     let Some(domain) = view.trust_domain() else { return Built::default() };
+
     match part {
         Part::Roots => {
             let roots = mesh.trust(view).value.as_ref().map(|trust| secret::roots(&trust.roots_pem));
@@ -43,6 +44,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             let clusters = exposed.clusters().map(|(name, path)| application::exposed(&name, exposed, path));
             Built::of(clusters.chain([listener::exposed(&name, exposed, &settings), route::exposed(&name, exposed)]))
         }
+
         Part::RateLimits(limits) => {
             Built::of([local_ratelimit::settings(local_ratelimit::NAME, limits, &mesh.scope().datacenter, domain)])
         }
@@ -53,23 +55,9 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         Part::Extension(spec) => Built::of([extension::settings(spec, &mesh.scope().datacenter, domain)]),
         Part::Collector(collector) => Built::of([cluster::collector(collector)]),
         Part::CustomTracing(json) => Built { notices: Vec::from_iter(spans::check(json)), ..Built::default() },
-        Part::Inbound(inbound) => {
-            let settings = mesh.listener_settings(view, inbound.form);
-            let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
-            // Before the certificate authority exists there are no authorization rules, and the proxy gets no public
-            // listener.
-            let Some(authorization) = authorization.value.as_ref() else { return Built::default() };
-            let name = names::public_listener(&inbound.bind);
-            let mut chain = listener::inbound_chain(&name, inbound, authorization, &settings);
-            let callers = callers::separate(mesh, view, (&mut chain, &name), (inbound, authorization), &settings);
-            let listener = listener::inbound(&name, inbound, chain, &settings);
-            let routes = inbound
-                .protocol
-                .is_http()
-                .then(|| route::inbound(&name, inbound, authorization, mesh.settings(view).value.http));
-            let notices = settings.notices.iter().chain(&authorization.notices).cloned().collect();
-            Built { notices, ..Built::of(std::iter::once(listener).chain(routes).chain(callers)) }
-        }
+
+        Part::Inbound(inbound) => public_listener(mesh, view, inbound),
+
         Part::Outbound(outbound) => {
             let settings = mesh.listener_settings(view, outbound.form);
             Built::of([listener::outbound(outbound, domain, &settings)])
@@ -88,6 +76,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             let routes = requests.map(|requests| route::to_instance(requests, names::passthrough(to, domain)));
             Built::of(std::iter::once(cluster::passthrough(to, &settings.value.outgoing, domain)).chain(routes))
         }
+
         Part::DeniedRoutes(rule) => Built::of([denied::routes(rule)]),
         Part::Routes(table) => Built::of([route::outbound(table, domain)]),
         Part::Aggregate(spec) => Built::of([cluster::aggregate(spec, domain)]),
@@ -95,12 +84,14 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             let settings = mesh.settings(view);
             Built::of([cluster::target(spec, &settings.value.outgoing, domain)])
         }
+
         Part::Gateway(part) => gateway::build(mesh, view, part, domain),
         Part::MeshGateway(spec) => Built::of([mesh_gateway::listener(spec, &mesh.listener_settings(view, spec.form))]),
         Part::Hop(hop) => {
             let endpoints = hop.to.endpoints(mesh, view);
             Built { notices: endpoints.notices.clone(), ..Built::of(mesh_gateway::hop(hop, &endpoints)) }
         }
+
         Part::Proxyless(part) => super::proxyless::build(mesh, view, part, domain),
         Part::Patched(patched) => property_override::apply(&build(mesh, view, &patched.part), patched),
         Part::Endpoints(cluster) => {
@@ -114,6 +105,24 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             }
         }
     }
+}
+
+/// Builds a public listener with its intentions. These are in its route table for HTTP, and may be separate for TCP.
+fn public_listener(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Built {
+    let settings = mesh.listener_settings(view, inbound.form);
+    let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
+    // Before the certificate authority exists there are no authorization rules, and the proxy gets no public listener.
+    let Some(authorization) = authorization.value.as_ref() else { return Built::default() };
+
+    let name = names::public_listener(&inbound.bind);
+    let mut chain = listener::inbound_chain(&name, inbound, authorization, &settings);
+    let callers = callers::separate(mesh, view, &mut chain, &name, inbound, authorization, &settings);
+    let listener = listener::inbound(&name, inbound, chain, &settings);
+    let is_http = inbound.protocol.is_http();
+    let routes = is_http.then(|| route::inbound(&name, inbound, authorization, mesh.settings(view).value.http));
+
+    let notices = settings.notices.iter().chain(&authorization.notices).cloned().collect();
+    Built { notices, ..Built::of(std::iter::once(listener).chain(routes).chain(callers)) }
 }
 
 /// Builds the cluster for a target with instances whose address is a host name.

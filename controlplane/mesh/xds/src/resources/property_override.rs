@@ -34,19 +34,12 @@ pub(super) fn apply(built: &Built, part: &PatchedPart) -> Built {
         && let Err(reason) = custom_json::replace(&mut built, json)
     {
         let names: Vec<_> = built.resources.iter().map(|resource| resource.name().to_string()).collect();
-        let setting = if matches!(part.part, Part::Inbound(_)) {
-            "envoy_public_listener_json"
-        } else if matches!(part.part, Part::LocalApp(_)) {
-            "envoy_local_cluster_json"
-        } else if matches!(part.part, Part::Outbound(_)) {
-            "envoy_listener_json"
-        } else {
-            "envoy_cluster_json"
-        };
-        let about = format!("{setting} for {}", names.join(", "));
+        let about = format!("{} for {}", replacing_setting(&part.part), names.join(", "));
         built.notices.push(Notice::new(about, format!("{reason}; {CLOSED}")));
         return closed(built);
     }
+
+    // Apply each patch to all resources of its type.
     let mut is_closed = false;
     for patch in &part.patches {
         for resource in &mut built.resources {
@@ -69,7 +62,21 @@ pub(super) fn apply(built: &Built, part: &PatchedPart) -> Built {
             }
         }
     }
+
     if is_closed { closed(built) } else { built }
+}
+
+/// The name of the setting with which users replace the listener or cluster of this part.
+fn replacing_setting(part: &Part) -> &'static str {
+    if matches!(part, Part::Inbound(_)) {
+        "envoy_public_listener_json"
+    } else if matches!(part, Part::LocalApp(_)) {
+        "envoy_local_cluster_json"
+    } else if matches!(part, Part::Outbound(_)) {
+        "envoy_listener_json"
+    } else {
+        "envoy_cluster_json"
+    }
 }
 
 /// The resources of a part that serves no calls. Its clusters and route tables stay, because other resources name them.
@@ -85,7 +92,9 @@ fn closed(built: Built) -> Built {
             Some(Resource::of(&Cluster { transport_socket, typed_extension_protocol_options, ..empty }))
         } else if kind == ResourceType::RouteConfiguration {
             let mut table = RouteConfiguration::from_slice(body).ok()?;
-            table.virtual_hosts.iter_mut().for_each(|host| host.routes.clear());
+            for host in &mut table.virtual_hosts {
+                host.routes.clear();
+            }
             Some(Resource::of(&table))
         } else {
             None
@@ -105,7 +114,7 @@ fn changed<M: Body>(resource: &Resource, patch: &PropertyPatch) -> Result<Resour
     Ok(Resource::of(&message))
 }
 
-/// Sets the field at a path, or removes it without a value.
+/// Sets the field at a path, or clears it if there is no value. An object sets only the nested fields that it has.
 fn change(message: &mut DynamicMessage, path: &[String], value: Option<&serde_json::Value>) -> Result<(), String> {
     let Some((name, rest)) = path.split_first() else { return Ok(()) };
     let of = message.descriptor();
@@ -114,17 +123,23 @@ fn change(message: &mut DynamicMessage, path: &[String], value: Option<&serde_js
     if field.is_list() || field.is_map() || inner.is_some_and(|inner| inner.full_name() == "google.protobuf.Any") {
         return Err(format!("{name} is a list, a map or an extension, which cannot be changed"));
     }
-    if rest.is_empty() && value.is_none() {
-        message.clear_field(&field);
-        return Ok(());
+
+    // At the end of the path, anything but an object completes the change.
+    let mut fields = None;
+    if rest.is_empty() {
+        let Some(value) = value else {
+            message.clear_field(&field);
+            return Ok(());
+        };
+        fields = value.as_object();
+        if fields.is_none() {
+            let value = read(&field, value).map_err(|error| format!("{name} cannot have this value: {error}"))?;
+            message.set_field(&field, value);
+            return Ok(());
+        }
     }
-    let fields = value.and_then(serde_json::Value::as_object).filter(|_| rest.is_empty());
-    if rest.is_empty() && fields.is_none() {
-        let read = read(&field, value.unwrap_or(&serde_json::Value::Null));
-        message.set_field(&field, read.map_err(|error| format!("{name} cannot have this value: {error}"))?);
-        return Ok(());
-    }
-    // An absent message would appear if a change below it fails, so the message is changed aside.
+
+    // Change a copy of the nested message. Otherwise an absent message would appear even if the change fails.
     let Value::Message(mut inner) = message.get_field(&field).into_owned() else {
         return Err(format!("{name} has no fields"));
     };

@@ -30,19 +30,19 @@ pub fn listeners(shared: &SharedResources, state: &State, proxy: &ProxyId) -> Re
 /// others stay open, and the result names the chains.
 #[must_use]
 pub fn replaced_listeners(was: &ResourceSet, is: &ResourceSet) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut replaced = Vec::new();
     for name in was.changed(is, ResourceType::Listener) {
         let of = |set: &ResourceSet| Listener::from_slice(set.get(ResourceType::Listener, name)?.body()).ok();
         let Some((old, chains)) = of(was).map(split) else { continue };
         let kept = of(is).map(split).filter(|(new, _)| *new == old).map(|(_, chains)| chains).unwrap_or_default();
         let gone: Vec<_> = chains.iter().filter(|chain| !kept.contains(chain)).collect();
         if gone.len() == chains.len() {
-            found.extend(gone.first().map(|_| name.to_string()));
+            replaced.extend(gone.first().map(|_| name.to_string()));
         } else {
-            found.extend(gone.into_iter().map(|chain| format!("{name} ({})", label(chain))));
+            replaced.extend(gone.into_iter().map(|chain| format!("{name} ({})", label(chain))));
         }
     }
-    found
+    replaced
 }
 
 /// The settings of a listener itself, and its filter chains that can have working connections.
@@ -54,6 +54,9 @@ fn split(mut listener: Listener) -> (Listener, Vec<FilterChain>) {
 }
 
 fn label(chain: &FilterChain) -> &str {
-    let matched = chain.filter_chain_match.iter().flat_map(|it| it.server_names.iter().chain([&it.transport_protocol]));
+    let matched = chain
+        .filter_chain_match
+        .iter()
+        .flat_map(|criteria| criteria.server_names.iter().chain([&criteria.transport_protocol]));
     matched.chain([&chain.name]).find(|text| !text.is_empty()).map_or("other connections", String::as_str)
 }

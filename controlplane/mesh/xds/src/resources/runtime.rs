@@ -37,7 +37,7 @@ pub fn untapped() -> [Resource; 3] {
 #[must_use]
 pub fn tapped(set: &ResourceSet, percent: u8, of_clusters: &[(Name, u8)]) -> Resource {
     let is_current =
-        |keys: &&[&str]| set.get(ResourceType::Runtime, NAME).is_some_and(|it| **it == with(keys, Vec::new()));
+        |keys: &&[&str]| set.get(ResourceType::Runtime, NAME).is_some_and(|layer| **layer == with(keys, Vec::new()));
     let of_clusters = of_clusters.iter().map(|(name, percent)| (format!("{TAP_PREFIX}{name}"), *percent));
     let taps = of_clusters.chain((percent > 0).then(|| (TAP.to_owned(), percent)));
     with(LOGS.into_iter().find(is_current).unwrap_or_default(), taps.collect())

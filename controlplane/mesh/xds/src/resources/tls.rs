@@ -56,11 +56,14 @@ pub(super) fn downstream_with(
         (Protocol::Http, false) => &["http/1.1"],
         (Protocol::Http2 | Protocol::Grpc, false) => &["h2", "http/1.1"],
     };
+
+    // A terminating gateway presents the certificate of the linked service instead of its own.
     let mut common = common(rules, alpn, callers, roots);
     if inbound.linked.is_some() {
         common.tls_certificate_sds_secret_configs =
             vec![secret(&LeafRequest::Linked(inbound.service.clone()).secret())];
     }
+
     let context = DownstreamTlsContext {
         common_tls_context: Some(common),
         require_client_certificate: Some(boolean(true)),
@@ -78,15 +81,15 @@ pub(super) fn downstream_with(
 /// The TLS transport socket for connections to an upstream service. The server needs a certificate with the SPIFFE ID
 /// of that service.
 pub(super) fn upstream(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_id: &str) -> TransportSocket {
-    verifying(rules, protocol, (sni, spiffe_id), ROOTS)
+    verifying(rules, protocol, sni, spiffe_id, ROOTS)
 }
 
 /// The same for a service of a cluster peer, whose certificate must come from that peer.
 pub(super) fn to_peer(rules: &TlsRules, protocol: Protocol, peer: &str, service: &PeerService) -> TransportSocket {
-    verifying(rules, protocol, (&service.server_name, &service.spiffe_id), &of_peer(peer))
+    verifying(rules, protocol, &service.server_name, &service.spiffe_id, &of_peer(peer))
 }
 
-fn verifying(rules: &TlsRules, protocol: Protocol, (sni, spiffe_id): (&str, &str), roots: &str) -> TransportSocket {
+fn verifying(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_id: &str, roots: &str) -> TransportSocket {
     let alpn: &[&str] = match protocol {
         Protocol::Tcp => &[],
         Protocol::Http => &["http/1.1"],
@@ -153,20 +156,23 @@ fn trusting(pem: &str, names: Vec<SubjectAltNameMatcher>) -> ValidationContextTy
 /// The TLS transport socket from a terminating gateway to a service, whose certificate must have one of `names`.
 pub(super) fn origination(spec: &Origination, protocol: Protocol, names: &BTreeSet<String>) -> TransportSocket {
     use subject_alt_name_matcher::SanType;
+
     let is_ip = |name: &String| name.parse::<IpAddr>().is_ok();
     let matcher = |name: &String| SubjectAltNameMatcher {
         san_type: if is_ip(name) { SanType::IpAddress } else { SanType::Dns }.into(),
         matcher: Some(exact(name)),
         ..SubjectAltNameMatcher::default()
     };
+    let accepted_names = if spec.accepts_any_name { Vec::new() } else { names.iter().map(matcher).collect() };
     let validation = CombinedCertificateValidationContext {
         default_validation_context: Some(CertificateValidationContext {
-            match_typed_subject_alt_names: names.iter().filter(|_| !spec.accepts_any_name).map(matcher).collect(),
+            match_typed_subject_alt_names: accepted_names,
             ..CertificateValidationContext::default()
         }),
         validation_context_sds_secret_config: Some(secret(&spec.roots)),
         ..CombinedCertificateValidationContext::default()
     };
+
     let is_http2 = matches!(protocol, Protocol::Http2 | Protocol::Grpc);
     let common = CommonTlsContext {
         tls_params: Some(parameters(&TlsRules { min: TlsVersion::V1_2, ..TlsRules::default() })),
@@ -175,6 +181,8 @@ pub(super) fn origination(spec: &Origination, protocol: Protocol, names: &BTreeS
         validation_context_type: Some(ValidationContextType::CombinedValidationContext(validation)),
         ..CommonTlsContext::default()
     };
+
+    // A single host name is also the server name (SNI).
     let only = names.first().filter(|name| names.len() == 1 && !is_ip(name));
     socket(any(&UpstreamTlsContext {
         common_tls_context: Some(common),

@@ -36,9 +36,9 @@ impl TopicSet {
         if let Some((_, known)) = last.filter(|(index, _)| *index == state.index()) {
             return known;
         }
-        let add = |all: Indexes, at: u64| Indexes {
-            highest: all.highest.max(at),
-            checksum: all.checksum.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(at),
+        let add = |indexes: Indexes, at: u64| Indexes {
+            highest: indexes.highest.max(at),
+            checksum: indexes.checksum.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(at),
         };
         let indexes = self.topics.iter().map(|topic| state.touched_at(topic)).fold(Indexes::default(), add);
         *last = Some((state.index(), indexes));

@@ -4,27 +4,23 @@ use weft_mesh::plan::{EdgeChain, EdgeListener, EdgeTraffic, ListenerForm, ProxyH
 use weft_mesh::settings::Settings;
 use weft_names::OPTIONAL_PROXY_HEADER;
 use weft_proto::any;
-use weft_proto::envoy::core::{Metadata, TrafficDirection};
+use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::filter::listener::proxy_protocol::ProxyProtocol;
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 
-use crate::resources::common::bind_address;
+use crate::resources::common::{bind_address, marked};
 use crate::resources::listener::tls_inspector;
 use crate::resources::{access_log, filter, tls};
 use crate::set::Resource;
 
+/// The listener of an ingress or API gateway, after the separate filter settings that it refers to.
 pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
-    let chain = |chain: &EdgeChain| FilterChain {
-        filter_chain_match: (!chain.server_names.is_empty())
-            .then(|| FilterChainMatch { server_names: chain.server_names.clone(), ..FilterChainMatch::default() }),
-        filters: filters(&chain.traffic, trust_domain, settings),
-        transport_socket: chain.tls.as_ref().map(|spec| tls::edge(spec, matches!(chain.traffic, EdgeTraffic::Http(_)))),
-        ..FilterChain::default()
-    };
-    let has_server_names = spec.chains.iter().any(|chain| !chain.server_names.is_empty());
-    let mut filter_chains = spec.chains.iter().map(chain).collect::<Vec<_>>();
+    let mut filter_chains = Vec::new();
     let mut resources = Vec::new();
-    for (built, chain) in filter_chains.iter_mut().zip(&spec.chains) {
+    for chain in &spec.chains {
+        let mut built = filter_chain(chain, trust_domain, settings);
+
+        // Weights become a resource of their own, so that Envoy closes no connection when they change.
         let has_weights = match &chain.traffic {
             EdgeTraffic::Tcp(outbound) => !outbound.split.is_empty(),
             EdgeTraffic::Split(_) => true,
@@ -32,25 +28,34 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         };
         // The built-in proxy closes no connection when its listener changes.
         if has_weights && spec.form != ListenerForm::BuiltInProxy {
-            resources.extend(filter::separate(built, format!("{}/{}", spec.name, chain.server_names.join(","))));
+            resources.extend(filter::separate(&mut built, format!("{}/{}", spec.name, chain.server_names.join(","))));
         }
+        filter_chains.push(built);
     }
+
+    let has_server_names = spec.chains.iter().any(|chain| !chain.server_names.is_empty());
+    let marks_optional_header = spec.proxy_header == ProxyHeader::Optional && spec.form == ListenerForm::BuiltInProxy;
     resources.push(Resource::of(&Listener {
         name: spec.name.clone(),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
         listener_filters: proxy_protocol(spec).into_iter().chain(has_server_names.then(tls_inspector)).collect(),
-        metadata: (spec.proxy_header == ProxyHeader::Optional && spec.form == ListenerForm::BuiltInProxy).then(|| {
-            Metadata {
-                filter_metadata: [(OPTIONAL_PROXY_HEADER.to_owned(), Default::default())].into(),
-                ..Metadata::default()
-            }
-        }),
+        metadata: marks_optional_header.then(|| marked(OPTIONAL_PROXY_HEADER)),
         filter_chains,
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
     }));
     resources
+}
+
+fn filter_chain(chain: &EdgeChain, trust_domain: &str, settings: &Settings) -> FilterChain {
+    FilterChain {
+        filter_chain_match: (!chain.server_names.is_empty())
+            .then(|| FilterChainMatch { server_names: chain.server_names.clone(), ..FilterChainMatch::default() }),
+        filters: filters(&chain.traffic, trust_domain, settings),
+        transport_socket: chain.tls.as_ref().map(|spec| tls::edge(spec, matches!(chain.traffic, EdgeTraffic::Http(_)))),
+        ..FilterChain::default()
+    }
 }
 
 pub(super) fn filters(traffic: &EdgeTraffic, trust_domain: &str, settings: &Settings) -> Vec<Filter> {

@@ -81,6 +81,7 @@ fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
     }
 }
 
+/// The Envoy routes of a group, each with the filter settings that verify and require its JWTs.
 fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
     let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
     let clusters = Clusters {
@@ -90,14 +91,18 @@ fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) ->
         retries_connects: host.retries_connects,
         name: &name,
     };
+
     let providers = Some(group.providers()).filter(|providers| !providers.is_empty());
     let verify = providers.map(|providers| (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&providers)));
     let require = host.condition(group).map(|condition| (rbac::HTTP.to_owned(), rbac::of_route(&condition)));
+
     let mut routes = Vec::new();
     for planned in &group.routes {
         for mut route in action::routes(planned, &clusters) {
-            let filters = verify.iter().chain(&require).filter(|_| !planned.answers_preflights());
-            route.typed_per_filter_config.extend(filters.cloned());
+            // Browsers send CORS preflight requests without credentials.
+            if !planned.answers_preflights() {
+                route.typed_per_filter_config.extend(verify.iter().chain(&require).cloned());
+            }
             routes.push(route);
         }
     }

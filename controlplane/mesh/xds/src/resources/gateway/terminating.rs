@@ -21,15 +21,20 @@ use crate::set::Resource;
 /// that is sent at this moment would fail.
 pub(super) const IDLE_MS: u64 = 4000;
 
+/// The listener of a terminating gateway. The TLS server name selects the filter chain of a linked service, which
+/// enforces that service's intentions.
 pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingListener) -> Built {
     let settings = mesh.listener_settings(view, spec.form);
     let mut chains = Vec::new();
     let mut resources = Vec::new();
     let mut notices = settings.notices.clone();
+
     for inbound in &spec.chains {
         let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
-        let (Some(authorization), Some(linked)) = (&authorization.value, &inbound.linked) else { continue };
+        let Some(authorization) = &authorization.value else { continue };
+        let Some(linked) = &inbound.linked else { continue };
         notices.extend(authorization.notices.iter().cloned());
+
         let name = linked.server_name.to_ascii_lowercase();
         let server_names = Vec::from_iter(BTreeSet::from([weft_names::server_name::for_tls(&name), name]));
         let mut chain = FilterChain {
@@ -40,10 +45,12 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         if linked.is_for_peer {
             chain.name = format!("{}@{}", linked.server_name, inbound.cut);
         }
+
         let key = format!("{}:{}", spec.name, linked.cluster);
-        resources.extend(callers::separate(mesh, view, (&mut chain, &key), (inbound, authorization), &settings));
+        resources.extend(callers::separate(mesh, view, &mut chain, &key, inbound, authorization, &settings));
         chains.push(chain);
     }
+
     let listener = Listener {
         name: spec.name.clone(),
         address: Some(bind_address(&spec.bind)),
@@ -75,6 +82,7 @@ pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: 
     let (lb_policy, lb_config) = balancer(spec.balance);
     let limits = Limits { max_connections: spec.max_connections, ..Limits::default() };
     let pool = ConnectionPool { idle_ms: Some(IDLE_MS), ..ConnectionPool::default() };
+
     let mut cluster = Cluster {
         name: name.clone(),
         alt_stat_name: format!("{name}."),
@@ -93,6 +101,8 @@ pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: 
         }),
         ..Cluster::default()
     };
+
+    // EDS carries only IP addresses, so a cluster with host names contains its endpoints.
     let assignment = if endpoints.names.is_empty() {
         cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into()));
         cluster.eds_cluster_config = Some(EdsClusterConfig { eds_config: Some(ads()), ..EdsClusterConfig::default() });

@@ -18,6 +18,8 @@ use crate::resources::common::millis;
 use crate::resources::{on_demand, tls};
 use crate::set::Resource;
 
+/// The internal listener that forwards connections into the mesh, and the cluster that connects to it with the
+/// application's TLS.
 pub(super) fn resources(spec: &TlsBackendCluster, trust_domain: &str, settings: &Settings) -> [Resource; 2] {
     let of_requests = &spec.cluster;
     let name = spec.cluster.id.name(trust_domain);
@@ -30,6 +32,7 @@ pub(super) fn resources(spec: &TlsBackendCluster, trust_domain: &str, settings: 
         }],
         ..Listener::default()
     };
+
     let pool = ConnectionPool { idle_ms: of_requests.pool.idle_ms.or(Some(IDLE_MS)), ..of_requests.pool };
     let cluster = Cluster {
         alt_stat_name: format!("{name}."),

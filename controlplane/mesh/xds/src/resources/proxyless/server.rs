@@ -37,7 +37,9 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, servers: &[GrpcServer], c
     let mut summary = Summary { cut, ..Summary::default() };
     for server in servers {
         let of_sidecars = mesh.authorization(view, &server.service, Protocol::Grpc);
-        let Some(authorization) = of_sidecars.value.as_ref().map(|all| all.for_grpc(&server.service)) else { continue };
+        let Some(authorization) = of_sidecars.value.as_ref().map(|rules| rules.for_grpc(&server.service)) else {
+            continue;
+        };
         let routes = routes(server, &authorization);
         summary.servers.insert(server.address, routes.version().to_string());
         resources.extend(server.ips.iter().map(|ip| listener((*ip, server.address.port()).into(), routes.name())));
