@@ -40,7 +40,13 @@ pub(crate) type Forwarded = Result<Vec<ForwardResult>, TransportError>;
 /// The stream on which this server forwards writes to the last known leader.
 #[derive(Default)]
 pub(crate) struct Forward {
-    link: Mutex<Option<(PeerAddress, mpsc::Sender<ForwardRequest>)>>,
+    link: Mutex<Option<LeaderLink>>,
+}
+
+/// The queue of the task that runs the stream to one leader.
+struct LeaderLink {
+    address: PeerAddress,
+    queue: mpsc::Sender<ForwardRequest>,
 }
 
 struct ForwardRequest {
@@ -57,25 +63,29 @@ impl Forward {
         requests: Vec<Request>,
     ) -> oneshot::Receiver<Forwarded> {
         let (outcomes, receiver) = oneshot::channel();
-        let outgoing = ForwardRequest { requests, outcomes };
+        let mut outgoing = ForwardRequest { requests, outcomes };
+
         let mut link = self.link.lock();
-        let outgoing = match &*link {
-            Some((address, sender)) if address == to => match sender.try_send(outgoing) {
+        if let Some(current) = &*link
+            && current.address == *to
+        {
+            match current.queue.try_send(outgoing) {
                 Ok(()) => return receiver,
-                Err(TrySendError::Closed(outgoing)) => outgoing,
-                Err(TrySendError::Full(outgoing)) => {
+                Err(TrySendError::Full(unsent)) => {
                     let full = TransportError::Unreachable("the queue of writes to the leader is full".to_owned());
-                    drop(outgoing.outcomes.send(Err(full)));
+                    drop(unsent.outcomes.send(Err(full)));
                     return receiver;
                 }
-            },
-            Some(_) | None => outgoing,
-        };
+                Err(TrySendError::Closed(unsent)) => outgoing = unsent,
+            }
+        }
+
+        // There is no live stream to this leader, so start one. Replacing the link ends any previous stream.
         let (sender, queue) = mpsc::channel(WINDOW);
         // Sending cannot fail: the channel is new, and its receiver is still alive.
         drop(sender.try_send(outgoing));
         weft_tasks::spawn(run(Arc::clone(peers), to.clone(), queue));
-        *link = Some((to.clone(), sender));
+        *link = Some(LeaderLink { address: to.clone(), queue: sender });
         receiver
     }
 
@@ -92,6 +102,8 @@ async fn run(peers: Arc<Peers>, to: PeerAddress, mut queue: mpsc::Receiver<Forwa
         Ok((frames, answers)) => exchange(&frames, answers, &mut queue, &mut pending).await,
         Err(error) => error,
     };
+
+    // Queued batches were never sent, whereas the leader may have appended the pending ones.
     queue.close();
     while let Ok(outgoing) = queue.try_recv() {
         drop(outgoing.outcomes.send(Err(TransportError::Unreachable(end.to_string()))));
@@ -111,8 +123,8 @@ async fn open(peers: &Peers, to: PeerAddress) -> Result<(mpsc::Sender<Bytes>, Fr
     Ok((frames, answers))
 }
 
-/// Sends batches of writes to the leader and receives their results. Runs until the stream ends, and returns the
-/// reason.
+/// Sends the batches of `queue` to the leader, and passes each answer to the caller that waits for it in `pending`.
+/// Runs until the stream ends, and returns the reason.
 async fn exchange(
     frames: &mpsc::Sender<Bytes>,
     mut answers: FrameStream,
@@ -120,27 +132,33 @@ async fn exchange(
     pending: &mut HashMap<u64, oneshot::Sender<Forwarded>>,
 ) -> TransportError {
     let ended = || TransportError::Unknown("the stream to the leader has ended".to_owned());
-    let mut number = 0;
+    let mut last_number = 0;
+
     loop {
         tokio::select! {
             biased;
-            answer = answers.next() => match answer {
-                Some(Ok(frame)) => match decode_results(frame) {
-                    Ok((number, outcomes)) => {
-                        if let Some(waiting) = pending.remove(&number) {
-                            drop(waiting.send(Ok(outcomes)));
-                        }
-                    }
+            answer = answers.next() => {
+                let frame = match answer {
+                    Some(Ok(frame)) => frame,
+                    Some(Err(error)) => return error,
+                    None => return ended(),
+                };
+                let (number, results) = match decode_results(frame) {
+                    Ok(decoded) => decoded,
                     Err(error) => return TransportError::Unknown(format!("cannot decode the leader's answer: {error}")),
-                },
-                Some(Err(error)) => return error,
-                None => return ended(),
-            },
+                };
+
+                if let Some(caller) = pending.remove(&number) {
+                    drop(caller.send(Ok(results)));
+                }
+            }
             outgoing = queue.recv(), if pending.len() < WINDOW => {
                 let Some(outgoing) = outgoing else { return ended() };
-                number += 1;
-                pending.insert(number, outgoing.outcomes);
-                if frames.try_send(encode_batch(number, &outgoing.requests)).is_err() {
+
+                // Answers can arrive in any order, so each batch has a number.
+                last_number += 1;
+                pending.insert(last_number, outgoing.outcomes);
+                if frames.try_send(encode_batch(last_number, &outgoing.requests)).is_err() {
                     return ended();
                 }
             }

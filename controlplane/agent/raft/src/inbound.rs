@@ -50,6 +50,7 @@ impl PeerHandler {
 }
 
 impl Inbound for PeerHandler {
+    /// Answers a request that consists of one message.
     fn call(&self, from: Caller, method: Method, body: Bytes) -> BoxFuture<'static, Result<Bytes, CallRefused>> {
         let core = self.core();
         let reads = Arc::clone(&self.reads);
@@ -57,6 +58,7 @@ impl Inbound for PeerHandler {
             let core = core?;
             refuse_removed(&core, from.id)?;
             refuse_without_space(&core, method)?;
+
             match method {
                 Method::Vote => encode_response(core.raft.vote(vote_request(&core, &body)?).await),
                 Method::PreVote => encode_response(core.raft.pre_vote(vote_request(&core, &body)?).await),
@@ -74,6 +76,8 @@ impl Inbound for PeerHandler {
         .boxed()
     }
 
+    /// Accepts a stream of log entries, forwarded writes or pieces of a raft snapshot, and returns the stream of
+    /// answers.
     fn stream(
         &self,
         from: Caller,
@@ -82,10 +86,12 @@ impl Inbound for PeerHandler {
     ) -> BoxFuture<'static, Result<BoxStream<'static, Bytes>, CallRefused>> {
         let core = self.core();
         let receiving = Arc::clone(&self.receiving);
+
         async move {
             let core = core?;
             refuse_removed(&core, from.id)?;
             refuse_without_space(&core, method)?;
+
             match method {
                 Method::Append => Ok(append::serve(core, from.id, frames)),
                 Method::Propose => Ok(propose::serve(core, frames)),

@@ -9,12 +9,17 @@ use tokio::time::timeout;
 
 use crate::core::Core;
 use crate::full_disk::{mirror, survey};
-use crate::leader_calls::Call;
+use crate::leader_calls::EncodedCall;
 use crate::transport::{CallRefused, Method, TransportError};
 use crate::wire;
 
 /// Sends a call to a member of the cluster, without retries. A call to this server itself does not use the transport.
-pub(crate) async fn ask(core: &Core, member: u64, call: Call, deadline: Duration) -> Result<Bytes, TransportError> {
+pub(crate) async fn ask(
+    core: &Core,
+    member: u64,
+    call: EncodedCall,
+    deadline: Duration,
+) -> Result<Bytes, TransportError> {
     if member == core.id {
         return match timeout(deadline, serve(core, call)).await {
             Ok(answer) => answer.map_err(|refusal| TransportError::Refused(refusal.0)),
@@ -36,13 +41,13 @@ pub(crate) async fn ask_for<Q: Serialize + Sync, A: DeserializeOwned>(
     question: &Q,
     deadline: Duration,
 ) -> Option<A> {
-    let call = Call { name: name.to_owned(), body: wire::encode(question).ok()? };
+    let call = EncodedCall { name: name.to_owned(), body: wire::encode(question).ok()? };
     let answer = ask(core, member, call, deadline).await;
     wire::decode(&answer.inspect_err(|error| tracing::trace!(member, name, %error, "a call has failed")).ok()?).ok()
 }
 
 /// Handles a call of another member, or of this one.
-pub(crate) async fn serve(core: &Core, call: Call) -> Result<Bytes, CallRefused> {
+pub(crate) async fn serve(core: &Core, call: EncodedCall) -> Result<Bytes, CallRefused> {
     let refused = |error: std::io::Error| CallRefused(error.to_string());
     match call.name.as_str() {
         survey::NAME => return survey::serve(core, &call.body).await.map_err(refused),

@@ -161,7 +161,9 @@ impl RaftNetworkV2<Types> for NetworkClient {
             closed = cancel => return Err(StreamingError::Closed(closed)),
             answer = snapshot::send(self, vote, snapshot) => answer?,
         };
-        if let Some(last) = last.filter(|_| answer.vote == vote) {
+        if let Some(last) = last
+            && answer.vote == vote
+        {
             self.peers.record_matched(self.id, vote, last);
         }
         Ok(answer)

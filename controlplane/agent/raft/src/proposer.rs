@@ -36,52 +36,72 @@ const GATHER_MAX: Duration = Duration::from_millis(5);
 /// Sends the proposals of the store to the leader in batches, until every store is dropped or Raft is shut down. Batches
 /// in flight are still answered.
 pub(crate) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Proposal>) {
-    let mut batches = JoinSet::new();
-    let mut gathered = Vec::new();
     let allocator = RequestIdAllocator::new();
+    // One task for each batch in flight. It returns the number of proposals that it has answered.
+    let mut batches = JoinSet::new();
     let mut unanswered = 0;
-    let mut due = Instant::now();
+    // The proposals for the next batch, and when they are sent at the latest.
+    let mut gathered = Vec::new();
+    let mut send_by = Instant::now();
+
     loop {
-        let has_room = batches.len() < BATCHES;
-        let missing = BATCH_MAX - gathered.len();
-        let is_waiting = has_room && !gathered.is_empty();
-        if is_waiting && (gathered.len() >= BATCH_MAX.min(unanswered) || Instant::now() >= due) {
-            let mut proposals = gathered.drain(..);
-            while proposals.len() > 0 {
-                let before = proposals.len();
-                let batch = ProposalBatch::new(&mut proposals, &allocator);
-                let size = before - proposals.len();
-                unanswered += size;
-                // The batch of proposals is sent here and not in the task that waits for its results, so that
-                // proposals keep their order.
-                let sent = batch.send(&core).await;
-                let core = Arc::clone(&core);
-                batches.spawn(async move {
-                    sent.finish(&core).await;
-                    size
-                });
-            }
+        let can_send = batches.len() < BATCHES && !gathered.is_empty();
+        // An idle server sends a single proposal immediately. Under load, the batches grow.
+        let has_enough = gathered.len() >= BATCH_MAX.min(unanswered);
+        if can_send && (has_enough || Instant::now() >= send_by) {
+            unanswered += gathered.len();
+            send_gathered(&core, &mut gathered, &allocator, &mut batches).await;
             continue;
         }
+
+        let room = BATCH_MAX - gathered.len();
         tokio::select! {
             biased;
             () = core.stop.cancelled() => break,
-            Some(size) = batches.join_next() => unanswered -= size.unwrap_or(0),
-            count = queue.recv_many(&mut gathered, missing), if missing > 0 => {
-                if count == 0 {
+            Some(answered) = batches.join_next() => unanswered -= answered.unwrap_or(0),
+            received = queue.recv_many(&mut gathered, room), if room > 0 => {
+                if received == 0 {
+                    // Every store has been dropped.
                     break;
                 }
-                if count == gathered.len() {
-                    due = Instant::now() + GATHER_MAX;
+                let starts_batch = received == gathered.len();
+                if starts_batch {
+                    send_by = Instant::now() + GATHER_MAX;
                 }
             }
-            () = sleep_until(due), if is_waiting => {}
+            () = sleep_until(send_by), if can_send => {}
         }
     }
+
+    // Refuse the proposals that were not sent, and let the batches in flight finish.
     queue.close();
     while queue.recv_many(&mut gathered, BATCH_MAX).await > 0 {}
     for proposal in gathered {
         drop(proposal.reply.send(Err(ProposeError::ShuttingDown)));
     }
     while batches.join_next().await.is_some() {}
+}
+
+/// Sends all gathered proposals to the leader, in several batches if they are too large for one. For each batch, adds a
+/// task to `batches` that answers its callers.
+async fn send_gathered(
+    core: &Arc<Core>,
+    gathered: &mut Vec<Proposal>,
+    allocator: &Arc<RequestIdAllocator>,
+    batches: &mut JoinSet<usize>,
+) {
+    let mut proposals = gathered.drain(..);
+    while proposals.len() > 0 {
+        let remaining = proposals.len();
+        let batch = ProposalBatch::new(&mut proposals, allocator);
+        let size = remaining - proposals.len();
+
+        // The batch is sent here and not in its task, so that proposals keep their order.
+        let sent = batch.send(core).await;
+        let core = Arc::clone(core);
+        batches.spawn(async move {
+            sent.finish(&core).await;
+            size
+        });
+    }
 }

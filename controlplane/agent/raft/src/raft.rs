@@ -29,7 +29,7 @@ use crate::forward::Forward;
 use crate::full_disk::{self, Reports, mirror, quorum_read, shorten};
 use crate::inbound::PeerHandler;
 use crate::last_contact::LastContact;
-use crate::leader_calls::{self, Call};
+use crate::leader_calls::{self, EncodedCall};
 use crate::member::Server;
 use crate::member_calls;
 use crate::membership::{self, Change};
@@ -69,7 +69,7 @@ struct Running {
     dir_released: CancellationToken,
     proposer: AbortOnDropHandle<()>,
     _watch: AbortOnDropHandle<()>,
-    _rounds: AbortOnDropHandle<()>,
+    _read_rounds: AbortOnDropHandle<()>,
     _verifier: AbortOnDropHandle<()>,
     _disk: [AbortOnDropHandle<()>; 3],
 }
@@ -110,13 +110,16 @@ impl Raft {
         let dir_released = disk.released();
         let opened = storage::open(disk, config.node_id, Arc::clone(&store), Arc::clone(&progress)).await?;
         let OpenedStorage { log, snapshots, machine, hashes } = opened;
+
         let peers = Peers::new(transport);
         let network = NetworkFactory { peers: Arc::clone(&peers), progress: Arc::clone(&progress) };
         let built = RaftHandle::build(config.node_id, openraft_config, network, log.clone(), machine);
         let raft = built.await.map_err(failed)?;
-        // An election could make openraft's core wait for space, before it has answered the question below.
+        // Elections stay off until `full_disk::run` has checked the disk. On a full disk, an election would make
+        // openraft's core wait for space, and `is_only_voter` below would get no answer.
         raft.runtime_config().elect(false);
         raft.run();
+
         let term_at_start = log.durable().0.map(|vote| vote.leader_id.term);
         let core = Arc::new(Core {
             id: config.node_id,
@@ -138,24 +141,29 @@ impl Raft {
             append_lock: Arc::default(),
             membership_lock: Arc::default(),
         });
-        let watch = AbortOnDropHandle::new(weft_tasks::spawn(watch(Arc::clone(&core))));
-        let is_alone = is_alone(&core).await?;
-        let disk = [
-            weft_tasks::spawn(full_disk::run(Arc::clone(&core))),
-            weft_tasks::spawn(mirror::run(Arc::clone(&core))),
-            weft_tasks::spawn(shorten::run(Arc::clone(&core))),
+
+        let watch = spawn_owned(watch(Arc::clone(&core)));
+        let is_only_voter = is_only_voter(&core).await?;
+        let disk_tasks = [
+            spawn_owned(full_disk::run(Arc::clone(&core))),
+            spawn_owned(mirror::run(Arc::clone(&core))),
+            spawn_owned(shorten::run(Arc::clone(&core))),
         ];
-        let disk = disk.map(AbortOnDropHandle::new);
-        if is_alone {
+
+        // The only voter needs no other server, so it applies its whole log before it serves reads and writes.
+        if is_only_voter {
             recover(&core).await?;
         }
-        let (reads, rounds) = ReadIndex::new();
-        let rounds = AbortOnDropHandle::new(weft_tasks::spawn(rounds.run(Arc::clone(&core))));
-        let proposer = AbortOnDropHandle::new(weft_tasks::spawn(proposer::run(Arc::clone(&core), proposals)));
-        let verifier =
-            AbortOnDropHandle::new(weft_tasks::spawn(verify::run(Arc::clone(&core), core.config.verify_every)));
-        let running =
-            Running { dir_released, proposer, _watch: watch, _rounds: rounds, _verifier: verifier, _disk: disk };
+
+        let (reads, read_loop) = ReadIndex::new();
+        let running = Running {
+            dir_released,
+            _watch: watch,
+            _disk: disk_tasks,
+            _read_rounds: spawn_owned(read_loop.run(Arc::clone(&core))),
+            proposer: spawn_owned(proposer::run(Arc::clone(&core), proposals)),
+            _verifier: spawn_owned(verify::run(Arc::clone(&core), core.config.verify_every)),
+        };
         Ok(Self { core, reads: Arc::new(reads), running: Mutex::new(Some(running)) })
     }
 
@@ -175,7 +183,7 @@ impl Raft {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => return Err(failed(error)),
         }
-        if is_alone(&self.core).await? {
+        if is_only_voter(&self.core).await? {
             recover(&self.core).await?;
         }
         Ok(())
@@ -257,7 +265,7 @@ impl Raft {
     /// # Errors
     /// See [`LeaderError`].
     pub async fn ask_leader(&self, name: &str, body: Bytes) -> Result<Bytes, LeaderError> {
-        leader_calls::ask(&self.core, Call { name: name.to_owned(), body }).await
+        leader_calls::ask(&self.core, EncodedCall { name: name.to_owned(), body }).await
     }
 
     /// Registers the handler for [`Raft::ask_leader`], which runs while this server leads. An error refuses
@@ -275,7 +283,7 @@ impl Raft {
     /// # Errors
     /// The member cannot be reached, refuses the call, or does not answer within the deadline.
     pub async fn ask(&self, member: u64, name: &str, body: Bytes, deadline: Duration) -> Result<Bytes, TransportError> {
-        member_calls::ask(&self.core, member, Call { name: name.to_owned(), body }, deadline).await
+        member_calls::ask(&self.core, member, EncodedCall { name: name.to_owned(), body }, deadline).await
     }
 
     /// Registers the handler for [`Raft::ask`]. An error refuses the call. The handler's work may be cancelled when
@@ -352,11 +360,13 @@ impl Raft {
         // Two raft snapshots are kept. An entry without effect gives the second one an index of its own.
         let (next, _) = self.core.store.propose(Command::Level(0)).await.map_err(failed)?;
         self.snapshot_from(next).await?;
+
         // The log stays complete after the older raft snapshot, which replaces a damaged newer one.
         self.core.raft.trigger().purge_log(older).await.map_err(failed)?;
         loop {
             let log = self.core.storage().ok_or_else(|| failed("Raft is stopping"))?.log;
-            if log.ends().1.is_some_and(|purged| purged.index >= older) {
+            let (_, purged) = log.ends();
+            if purged.is_some_and(|purged| purged.index >= older) {
                 return log.compact().await.map_err(failed);
             }
             drop(log);
@@ -380,14 +390,17 @@ impl Raft {
     /// data directory for the next server. A second call does nothing.
     pub async fn shutdown(&self) {
         let Some(running) = self.running.lock().await.take() else { return };
+
         self.core.stop.cancel();
         if timeout(DRAIN_MAX, running.proposer).await.is_err() {
             tracing::warn!("some proposals were not answered before the shutdown; their outcome is unknown");
         }
+
         self.core.progress.space.close();
         if let Err(error) = self.core.raft.shutdown().await {
             tracing::error!(%error, "raft did not shut down cleanly");
         }
+
         self.core.hashes.release();
         let log = self.core.storage.lock().take().map(|storage| storage.log);
         if let Some(log) = log
@@ -395,6 +408,7 @@ impl Raft {
         {
             tracing::error!(%error, "the raft log did not close cleanly");
         }
+
         // Reads that have not ended, and a raft snapshot that is being written, still use the data directory.
         if timeout(DRAIN_MAX, running.dir_released.cancelled()).await.is_err() {
             tracing::warn!("the data directory is still in use after shutdown");
@@ -416,8 +430,13 @@ impl Drop for Raft {
     }
 }
 
+/// Spawns a task that ends when its handle is dropped.
+fn spawn_owned(task: impl Future<Output = ()> + Send + 'static) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(weft_tasks::spawn(task))
+}
+
 /// Whether this server is the only voter. This is not read from openraft's metrics, which lag.
-async fn is_alone(core: &Core) -> Result<bool, StartError> {
+async fn is_only_voter(core: &Core) -> Result<bool, StartError> {
     let id = core.id;
     let alone = core.raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([id]));
     alone.await.map_err(failed)
@@ -439,7 +458,7 @@ async fn recover(core: &Core) -> Result<(), StartError> {
 /// Asks the leader for a membership change.
 async fn change_membership(core: &Arc<Core>, change: Change) -> Result<(), LeaderError> {
     let body = wire::encode(&change).map_err(|error| LeaderError::Refused(error.to_string()))?;
-    leader_calls::ask(core, Call { name: membership::NAME.to_owned(), body }).await.map(drop)
+    leader_calls::ask(core, EncodedCall { name: membership::NAME.to_owned(), body }).await.map(drop)
 }
 
 fn written_index(metrics: &Metrics) -> u64 {

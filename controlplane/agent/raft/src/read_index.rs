@@ -18,7 +18,7 @@ use weft_model::mutant::{Mutant, active};
 use crate::core::{Core, Leader};
 use crate::error::ReadError;
 use crate::full_disk::{self, quorum_read};
-use crate::transport::Method;
+use crate::transport::{Method, PeerAddress};
 use crate::wire;
 
 type ReadResponder = oneshot::Sender<Result<u64, ReadError>>;
@@ -91,21 +91,25 @@ impl ReadIndexLoop {
         }
     }
 
+    /// Gets one read index for all `readers` from the leader, and retries until `leader_timeout` has passed. Removes
+    /// the readers that have given up, and refuses those of other servers if this server does not lead.
     async fn request_index(&mut self, core: &Core, readers: &mut Vec<WaitingRead>) -> Result<u64, ReadError> {
-        if active(Mutant::ReadWithoutQuorum) || active(Mutant::ReadOnWallClockLease) && self.is_leased(core) {
+        if active(Mutant::ReadWithoutQuorum) || (active(Mutant::ReadOnWallClockLease) && self.is_leased(core)) {
             return Ok(core.progress.applied());
         }
+
         let give_up = Instant::now() + core.config.leader_timeout;
-        let mut has_failed = false;
+        let mut is_retry = false;
         while Instant::now() < give_up {
             // Servers with full disks answer no heartbeats and give no votes, but they still know their logs.
-            if full_disk::is_blocked(core) || has_failed && full_disk::full_voters(core).is_some() {
+            if full_disk::is_blocked(core) || (is_retry && full_disk::full_voters(core).is_some()) {
                 if let Some(index) = quorum_read::read_index(core).await {
                     return Ok(index);
                 }
                 sleep(RETRY).await;
             }
-            has_failed = true;
+            is_retry = true;
+
             match core.leader() {
                 Leader::Local => {
                     if let Some(index) = confirm_leadership(core).await {
@@ -116,8 +120,7 @@ impl ReadIndexLoop {
                 }
                 Leader::Remote(address) => {
                     refuse_remote(readers);
-                    let asked = core.peers.call(address.clone(), Method::ReadIndex, bytes::Bytes::new(), ASK_MAX);
-                    if let Some(index) = asked.await.ok().and_then(|index| wire::decode(&index).ok()) {
+                    if let Some(index) = ask_leader(core, &address).await {
                         return Ok(index);
                     }
                     core.wait_for_leader_change(&Leader::Remote(address), RETRY).await;
@@ -127,6 +130,7 @@ impl ReadIndexLoop {
                     core.wait_for_leader_change(&Leader::Unknown, RETRY * 10).await;
                 }
             }
+
             readers.retain(|reader| !reader.is_cancelled());
             if readers.is_empty() {
                 break;
@@ -156,6 +160,12 @@ async fn confirm_leadership(core: &Core) -> Option<u64> {
     Some(read.log_id().index)
 }
 
+/// Asks the leader at `address` for a read index. `None` if the call fails.
+async fn ask_leader(core: &Core, address: &PeerAddress) -> Option<u64> {
+    let answer = core.peers.call(address.clone(), Method::ReadIndex, bytes::Bytes::new(), ASK_MAX).await.ok()?;
+    wire::decode(&answer).ok()
+}
+
 /// Refuses the read requests of other servers. This server does not lead, so they must ask the leader directly.
 fn refuse_remote(readers: &mut Vec<WaitingRead>) {
     for reader in std::mem::take(readers) {
@@ -166,6 +176,7 @@ fn refuse_remote(readers: &mut Vec<WaitingRead>) {
     }
 }
 
+/// Gives the read index to the readers. Those on this server get it only once the log is applied up to that index.
 fn answer(core: &Arc<Core>, index: Result<u64, ReadError>, readers: Vec<WaitingRead>) {
     let mut behind = Vec::new();
     for reader in readers {
@@ -174,7 +185,10 @@ fn answer(core: &Arc<Core>, index: Result<u64, ReadError>, readers: Vec<WaitingR
             (WaitingRead::Local(answer) | WaitingRead::Remote(answer), index) => drop(answer.send(index.clone())),
         }
     }
-    if let (Ok(index), false) = (index, behind.is_empty()) {
+
+    if let Ok(index) = index
+        && !behind.is_empty()
+    {
         let core = Arc::clone(core);
         // Waits until this server has applied the log up to the index, in a task of its own, so that the next round is
         // not delayed.

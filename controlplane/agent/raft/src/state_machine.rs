@@ -61,10 +61,11 @@ impl StateMachine {
             progress,
             hashes,
         };
-        machine.show(&Changes::default());
+        machine.make_visible(&Changes::default());
         machine
     }
 
+    /// Applies one log entry, and adds the topics that it changes to `changes`. Only a command has a result.
     fn apply_one(&mut self, entry: Entry, changes: &mut Changes) -> io::Result<ApplyResult> {
         let result = match entry.payload {
             EntryPayload::Blank => None,
@@ -73,31 +74,36 @@ impl StateMachine {
                 self.membership = Arc::new(StoredMembership::new(Some(entry.log_id), membership));
                 None
             }
-            EntryPayload::Normal(request) => {
-                let index = entry.log_id.index;
-                let envelope = request.envelope()?;
-                // Only the first entry since the state was published copies it.
-                let state = Arc::make_mut(&mut self.state);
-                let (reply, changed) = if matches!(envelope.command, Command::RestoreCommit { .. }) {
-                    in_place(|| apply_in_place(state, index, &envelope))
-                } else {
-                    apply_in_place(state, index, &envelope)
-                };
-                check_level(state)?;
-                self.check(index, &envelope.command);
-                if reply.is_ok() {
-                    log_author(index, &envelope);
-                }
-                changes.extend(changed);
-                Some(reply)
-            }
+            EntryPayload::Normal(request) => self.apply_envelope(entry.log_id.index, &request.envelope()?, changes)?,
         };
+
         self.applied = Some(entry.log_id);
         Ok(result)
     }
 
+    /// Applies the command of the log entry at `index`. A command that the state refuses is a result, not an error.
+    fn apply_envelope(&mut self, index: u64, envelope: &Envelope, changes: &mut Changes) -> io::Result<ApplyResult> {
+        // Only the first entry since the state was published copies it.
+        let state = Arc::make_mut(&mut self.state);
+        let (reply, changed) = if matches!(envelope.command, Command::RestoreCommit { .. }) {
+            // A restore replaces the whole state, which takes too long to block the runtime.
+            in_place(|| apply_in_place(state, index, envelope))
+        } else {
+            apply_in_place(state, index, envelope)
+        };
+
+        check_level(state)?;
+        self.check_hash(index, &envelope.command);
+        if reply.is_ok() {
+            log_author(index, envelope);
+        }
+
+        changes.extend(changed);
+        Ok(Some(reply))
+    }
+
     /// Computes or compares the hash of the state if the command asks for it.
-    fn check(&self, index: u64, command: &Command) {
+    fn check_hash(&self, index: u64, command: &Command) {
         if matches!(command, Command::Mark) {
             self.hashes.take(index, &self.state);
         } else if let Command::Verify { index, hash } = command {
@@ -112,7 +118,8 @@ impl StateMachine {
         is_snapshot_due(since, rows(&self.state))
     }
 
-    fn show(&self, changes: &Changes) -> Arc<State> {
+    /// Makes the current state visible to readers, and returns the state that they saw before.
+    fn make_visible(&self, changes: &Changes) -> Arc<State> {
         self.progress.set_applied_from_log(self.applied.map_or(0, |applied| applied.index));
         let position = Published { applied: self.applied, membership: Arc::clone(&self.membership) };
         self.progress.publish(&self.store, position, Arc::clone(&self.state), changes)
@@ -120,7 +127,7 @@ impl StateMachine {
 
     /// Makes the new state visible to readers first, and then answers the proposers.
     fn publish(&self, changes: &mut Changes, results: &mut Vec<(ApplyResponder<Types>, ApplyResult)>) {
-        self.show(&std::mem::take(changes));
+        self.make_visible(&std::mem::take(changes));
         failpoint::hit("apply.shown");
         for (responder, result) in results.drain(..) {
             responder.send(result);
@@ -142,15 +149,19 @@ impl RaftStateMachine<Types> for StateMachine {
     {
         let mut changes = Changes::default();
         let mut results = Vec::new();
-        let mut unseen = 0;
+        let mut unpublished = 0;
+
         while let Some((entry, responder)) = entries.try_next().await? {
             failpoint::hit("apply.entry");
             let result = self.apply_one(entry, &mut changes)?;
-            results.extend(responder.map(|responder| (responder, result)));
-            unseen += 1;
-            if unseen == VISIBLE_TOGETHER {
+            if let Some(responder) = responder {
+                results.push((responder, result));
+            }
+
+            unpublished += 1;
+            if unpublished == VISIBLE_TOGETHER {
                 self.publish(&mut changes, &mut results);
-                unseen = 0;
+                unpublished = 0;
                 tokio::task::yield_now().await;
             }
         }
@@ -163,8 +174,8 @@ impl RaftStateMachine<Types> for StateMachine {
     /// receiver would need the next one at once, and so on forever.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         let wanted = self.progress.take_snapshot_request() || self.is_worth_a_snapshot();
-        let allowed = force || self.applied.is_some() && self.progress.snapshot_transfers() == 0;
-        if force || wanted && allowed { Some(self.get_snapshot_builder().await) } else { None }
+        let allowed = self.applied.is_some() && self.progress.snapshot_transfers() == 0;
+        if force || (wanted && allowed) { Some(self.get_snapshot_builder().await) } else { None }
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -177,27 +188,34 @@ impl RaftStateMachine<Types> for StateMachine {
         }
     }
 
+    /// Replaces the state with a raft snapshot from the leader. The snapshot is durable before readers see it.
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: SnapshotFile) -> io::Result<()> {
+        let expected_meta = meta.clone();
+        let (state, bytes) = blocking(move || file.decode(&expected_meta)).await?;
+
+        // On a full disk, this waits for space.
         let snapshots = Arc::clone(&self.snapshots);
-        let wanted = meta.clone();
-        let checked = meta.clone();
-        let (state, bytes) = blocking(move || file.decode(&checked)).await?;
-        self.progress.space.retry(bytes.len() as u64, move || snapshots.install(&wanted, &bytes)).await?;
-        let compared = self.store.current();
-        let (changes, state, compared) =
-            blocking(move || Ok((state.changes_since(&compared), state, compared))).await?;
+        let stored_meta = meta.clone();
+        self.progress.space.retry(bytes.len() as u64, move || snapshots.install(&stored_meta, &bytes)).await?;
+
+        // Find the topics that differ from the visible state, so that only their readers wake.
+        let baseline = self.store.current();
+        let (changes, state, baseline) =
+            blocking(move || Ok((state.changes_since(&baseline), state, baseline))).await?;
+
         failpoint::hit("snapshot.switch");
-        let before = std::mem::replace(&mut self.state, Arc::new(state));
+        let previous = std::mem::replace(&mut self.state, Arc::new(state));
         self.applied = meta.last_log_id;
         self.membership = Arc::new(meta.last_membership.clone());
-        let replaced = self.show(&changes);
+        let replaced = self.make_visible(&changes);
         // On a full disk, the mirror may have published another state meanwhile.
-        if !Arc::ptr_eq(&replaced, &compared) {
-            self.show(&self.state.changes_since(&replaced));
+        if !Arc::ptr_eq(&replaced, &baseline) {
+            self.make_visible(&self.state.changes_since(&replaced));
         }
+
         // Dropping the previous state takes a while if it is large, so this happens on a thread that may block.
         blocking(move || {
-            drop((before, compared, replaced));
+            drop((previous, baseline, replaced));
             Ok(())
         })
         .await
@@ -212,8 +230,9 @@ impl RaftStateMachine<Types> for StateMachine {
 
 /// Applies a committed command. Fails if the command raises the feature level above that of this version.
 pub(crate) fn apply_command(state: &State, index: u64, envelope: &Envelope) -> io::Result<Applied> {
-    let outcome = apply(state, index, envelope);
-    check_level(&outcome.state).map(|()| outcome)
+    let applied = apply(state, index, envelope);
+    check_level(&applied.state)?;
+    Ok(applied)
 }
 
 fn check_level(state: &State) -> io::Result<()> {
@@ -262,6 +281,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         } else {
             blocking(move || snapshots.save(&meta, &state, &space)).await
         };
+
         match saved {
             Ok(snapshot) => Ok(Snapshot { meta: self.meta.clone(), snapshot }),
             // An error would end openraft. It ignores a raft snapshot that covers no entry, and asks again later.

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream::{BoxStream, StreamExt};
+use futures::stream::{BoxStream, Stream, StreamExt};
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::Instant;
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 use crate::core::Core;
 use crate::leader_failover::LeaderWatch;
 use crate::transport::FrameStream;
+use crate::types::Types;
 use crate::wire;
 
 /// A frame with log entries or a heartbeat that openraft has received but not answered.
@@ -21,8 +23,10 @@ struct UnansweredFrame {
     _append_lock: OwnedRwLockReadGuard<()>,
 }
 
+type FrameQueue = Arc<Mutex<VecDeque<UnansweredFrame>>>;
+
 /// The unanswered frames on the stream from a leader. Dropping this value releases their guards when the stream ends.
-struct UnansweredFrames(Arc<Mutex<VecDeque<UnansweredFrame>>>);
+struct UnansweredFrames(FrameQueue);
 
 impl Drop for UnansweredFrames {
     fn drop(&mut self) {
@@ -32,33 +36,55 @@ impl Drop for UnansweredFrames {
 
 /// Answers the leader's frames of log entries and heartbeats in order. The stream ends after the first rejection.
 pub(super) fn serve(core: Arc<Core>, from: u64, frames: FrameStream) -> BoxStream<'static, Bytes> {
-    // Only the leader's frames that openraft accepts count as contact with the leader.
-    let open = Arc::new(Mutex::new(VecDeque::new()));
-    let opening = Arc::clone(&open);
-    let append_lock = Arc::clone(&core.append_lock);
-    let leader_watch = LeaderWatch::new(Arc::clone(&core), from);
-    let space = Arc::clone(&core.progress.space);
-    let frames = frames.take_while(move |_| std::future::ready(!space.is_full()));
-    let requests = frames.scan(leader_watch, move |_, frame| {
-        let opening = Arc::clone(&opening);
-        let append_lock = Arc::clone(&append_lock);
-        let received_at = Instant::now();
-        async move {
-            let request = wire::decode_append(frame.ok()?);
-            let request = request.inspect_err(|error| tracing::error!(%error, "cannot decode log entries")).ok()?;
-            let open = UnansweredFrame { received_at, _append_lock: append_lock.read_owned().await };
-            opening.lock().push_back(open);
-            Some(request)
-        }
-    });
+    let unanswered = FrameQueue::default();
+    let requests = decode_requests(&core, from, frames, Arc::clone(&unanswered));
     let answers = core.raft.stream_append(requests);
-    let noted = answers.scan(UnansweredFrames(open), move |unanswered, answer| {
-        let open = unanswered.0.lock().pop_front();
+
+    let encoded = answers.scan(UnansweredFrames(unanswered), move |unanswered, answer| {
+        // openraft answers in order, so this is the answer to the oldest frame.
+        let frame = unanswered.0.lock().pop_front();
         let answer = answer.ok();
-        if let (Some(Ok(_)), Some(open)) = (&answer, open) {
-            core.last_contact.record(open.received_at);
+
+        // Only frames that openraft accepts count as contact with the leader.
+        if let Some(frame) = frame
+            && matches!(answer, Some(Ok(_)))
+        {
+            core.last_contact.record(frame.received_at);
         }
         std::future::ready(answer.map(|answer| wire::encode_append_response(&answer)))
     });
-    noted.boxed()
+    encoded.boxed()
+}
+
+/// Decodes the frames of the leader `from` into requests for openraft, and adds each frame to `unanswered`. The stream
+/// ends at the first broken frame, or when this server's disk is full.
+fn decode_requests(
+    core: &Arc<Core>,
+    from: u64,
+    frames: FrameStream,
+    unanswered: FrameQueue,
+) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + use<> {
+    let append_lock = Arc::clone(&core.append_lock);
+    let space = Arc::clone(&core.progress.space);
+    // The stream owns the watch, which notices the end of the stream when it is dropped.
+    let leader_watch = LeaderWatch::new(Arc::clone(core), from);
+
+    frames.scan(leader_watch, move |_leader_watch, frame| {
+        let is_disk_full = space.is_full();
+        let unanswered = Arc::clone(&unanswered);
+        let append_lock = Arc::clone(&append_lock);
+        let received_at = Instant::now();
+
+        async move {
+            if is_disk_full {
+                return None;
+            }
+            let request = wire::decode_append(frame.ok()?);
+            let request = request.inspect_err(|error| tracing::error!(%error, "cannot decode log entries")).ok()?;
+
+            let frame = UnansweredFrame { received_at, _append_lock: append_lock.read_owned().await };
+            unanswered.lock().push_back(frame);
+            Some(request)
+        }
+    })
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt, once};
 use openraft::raft::SnapshotResponse;
-use tokio::sync::Semaphore;
+use tokio::sync::{RwLockWriteGuard, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use crate::blocking::blocking;
@@ -51,6 +51,7 @@ pub(super) fn serve(
 async fn receive(core: &Core, mut frames: FrameStream) -> io::Result<Bytes> {
     let header: Header = wire::decode(&next(&mut frames).await?)?;
     core.last_contact.record(tokio::time::Instant::now());
+
     let space = &core.progress.space;
     if !space.admit(header.length) {
         return Err(io::Error::other(format!("the disk has no space for its {} bytes", header.length)));
@@ -59,6 +60,7 @@ async fn receive(core: &Core, mut frames: FrameStream) -> io::Result<Bytes> {
     if received.as_ref().is_err_and(is_no_space) {
         space.mark_full(header.length);
     }
+
     let snapshot = Snapshot { meta: header.meta, snapshot: SnapshotFile::received(received?) };
     wire::encode(&install(core, header.vote, snapshot).await?)
 }
@@ -85,32 +87,37 @@ async fn spool(core: &Core, header: &Header, mut frames: FrameStream) -> io::Res
 /// is installed. openraft purges the log below a raft snapshot as soon as it has one, and panics when an
 /// earlier message then makes it apply purged entries (openraft issue 2116).
 async fn install(core: &Core, vote: Vote, snapshot: Snapshot) -> io::Result<SnapshotResponse<Types>> {
-    let last = snapshot.meta.last_log_id;
-    let quiet = async {
-        let quiet = core.append_lock.write().await;
-        // The stream of an earlier leader may have ended before its log entries were written to the disk.
-        while !is_written(core).await? {
-            sleep(WRITTEN_EVERY).await;
-        }
-        Ok::<_, io::Error>(quiet)
-    };
-    let late = |_| io::Error::other("earlier log entries did not reach the disk in time");
-    let quiet = timeout(STALL_MAX, quiet).await.map_err(late)??;
+    let last_log_id = snapshot.meta.last_log_id;
+    let timed_out = |_| io::Error::other("earlier log entries did not reach the disk in time");
+    let append_guard = timeout(STALL_MAX, block_appends(core)).await.map_err(timed_out)??;
+
     let mut installing = pin!(core.raft.install_full_snapshot(vote, snapshot));
     // openraft queues raft snapshots and other messages separately, so `append_lock` stays locked until
     // openraft has taken the raft snapshot from its queue.
-    let taken = async {
-        let is_open = || core.raft.with_raft_state(move |state| state.snapshot_meta.last_log_id < last);
-        while matches!(is_open().await, Ok(true)) {}
+    let dequeued = async {
+        let is_still_queued = || core.raft.with_raft_state(move |state| state.snapshot_meta.last_log_id < last_log_id);
+        while matches!(is_still_queued().await, Ok(true)) {}
     };
     tokio::select! {
         biased;
         installed = &mut installing => return installed.map_err(io::Error::other),
-        () = taken => {}
+        () = dequeued => {}
     }
+
     // Allows heartbeats during the installation, which takes a while for a large raft snapshot.
-    drop(quiet);
+    drop(append_guard);
     installing.await.map_err(io::Error::other)
+}
+
+/// Holds back further log entries and heartbeats until the guard is dropped, and waits until the earlier entries are on
+/// the disk.
+async fn block_appends(core: &Core) -> io::Result<RwLockWriteGuard<'_, ()>> {
+    let guard = core.append_lock.write().await;
+    // The stream of an earlier leader may have ended before its log entries were written to the disk.
+    while !is_written(core).await? {
+        sleep(WRITTEN_EVERY).await;
+    }
+    Ok(guard)
 }
 
 /// Whether all log entries that openraft has accepted are on the disk.

@@ -61,6 +61,8 @@ enum Event {
     AppendResult(AppendResult),
 }
 
+/// Sends openraft's requests in `input` to a follower, and returns the follower's answers in the same order. Reuses the
+/// stream of the previous call if it is still open.
 pub(super) async fn stream<S>(
     peer: &mut NetworkClient,
     input: S,
@@ -70,20 +72,25 @@ where
 {
     // Fused, because the chain below polls the input again even if the first request was its end.
     let mut input = input.fuse();
-    let mut first = None;
-    let append_stream = match peer.append_stream.get_mut().take().filter(|stream| !stream.frames.is_closed()) {
+    let mut first_request = None;
+
+    let reusable = peer.append_stream.get_mut().take().filter(|stream| !stream.frames.is_closed());
+    let append_stream = match reusable {
         Some(append_stream) => append_stream,
         None => {
             // openraft delays its requests after failures. Waiting for the first request before connecting
             // keeps this server from asking a stopped one again and again without a pause.
-            first = input.next().await;
+            first_request = input.next().await;
             match open(peer).await {
-                Err(_) if active(Mutant::QuorumMinusOne) => return Ok(acknowledged_anyway(iter(first).chain(input))),
+                Err(_) if active(Mutant::QuorumMinusOne) => {
+                    return Ok(acknowledged_anyway(iter(first_request).chain(input)));
+                }
                 opened => opened?,
             }
         }
     };
-    let input = Some(iter(first).chain(input));
+
+    let input = Some(iter(first_request).chain(input));
     let session = AppendSession { peer, append_stream, input, sent: VecDeque::new(), bytes: 0 };
     // Fused: `unfold` alone panics when it is polled after its end.
     let answers = unfold(Some(session), |session| async move {
@@ -113,15 +120,17 @@ where
     async fn next(mut self) -> Option<(AppendResult, Option<Self>)> {
         loop {
             if self.sent.is_empty() && self.input.is_none() {
+                // Every request is answered, so the next session can reuse the stream.
                 *self.peer.append_stream.get_mut() = Some(self.append_stream);
                 return None;
             }
-            let next = tokio::select! {
+
+            let event = tokio::select! {
                 biased;
                 answer = answer(&mut self.append_stream.answers, self.sent.len()) => Event::AppendResult(answer),
                 request = request(&mut self.input), if self.has_room() => Event::Request(request),
             };
-            match next {
+            match event {
                 Event::Request(None) => self.input = None,
                 Event::Request(Some(request)) => {
                     if let Err(error) = self.send(request) {
@@ -130,8 +139,10 @@ where
                 }
                 Event::AppendResult(answer) => {
                     let answer = self.match_to_frame(answer);
-                    let goes_on = matches!(answer, Ok(Ok(_)));
-                    return Some((answer, goes_on.then_some(self)));
+                    // A rejection or an error ends the session, which closes the stream.
+                    let is_accepted = matches!(answer, Ok(Ok(_)));
+                    let session = if is_accepted { Some(self) } else { None };
+                    return Some((answer, session));
                 }
             }
         }
@@ -154,9 +165,9 @@ where
     /// acknowledged, openraft is told that the follower is unreachable, because openraft assumes that this cannot
     /// happen. The follower gets no new entries until it is replaced.
     fn match_to_frame(&mut self, answer: AppendResult) -> AppendResult {
-        let sent = self.sent.pop_front();
-        self.bytes -= sent.as_ref().map_or(0, |sent| sent.bytes);
-        let Some(sent) = sent else { return answer };
+        let Some(sent) = self.sent.pop_front() else { return answer };
+        self.bytes -= sent.bytes;
+
         match answer {
             Ok(Ok(matched)) => {
                 if let Some(matched) = matched {

@@ -19,12 +19,13 @@ type Results = futures::stream::BoxStream<'static, Result<WriteResult<Types>, Fa
 /// commands continue when this value is dropped.
 pub(crate) struct PendingResults {
     count: usize,
-    results: Outcomes,
+    results: Submission,
     /// Mutant M3 only.
     early: Vec<ForwardResult>,
 }
 
-enum Outcomes {
+/// What happened when the commands were offered to openraft.
+enum Submission {
     Pending(Results),
     /// openraft has ended, for this reason.
     Stopped(String),
@@ -36,14 +37,18 @@ enum Outcomes {
 pub(crate) async fn append(core: &Core, requests: Vec<Request>) -> PendingResults {
     let bytes = requests.iter().map(|request| request.encoded().len() as u64).sum();
     if !core.progress.space.admit(bytes) || full_disk::is_blocked(core) {
-        return PendingResults { count: requests.len(), results: Outcomes::NoSpace, early: Vec::new() };
+        return PendingResults { count: requests.len(), results: Submission::NoSpace, early: Vec::new() };
     }
+
     let early = if active(Mutant::AckWriteBeforeCommit) { guessed(core, &requests) } else { Vec::new() };
     let count = requests.len();
+
     // Fused: when Raft ends, the stream ends before it has returned all results, and would panic if it were
     // polled again.
-    let results = core.raft.client_write_many(requests).await.map(|results| results.fuse().boxed());
-    let results = results.map_or_else(|fatal| Outcomes::Stopped(fatal.to_string()), Outcomes::Pending);
+    let results = match core.raft.client_write_many(requests).await {
+        Ok(results) => Submission::Pending(results.fuse().boxed()),
+        Err(fatal) => Submission::Stopped(fatal.to_string()),
+    };
     PendingResults { count, results, early }
 }
 
@@ -54,12 +59,12 @@ impl PendingResults {
             return early;
         }
         match &mut self.results {
-            Outcomes::Pending(results) => match timeout_at(deadline, results.next()).await {
+            Submission::Pending(results) => match timeout_at(deadline, results.next()).await {
                 Ok(result) => ForwardResult::new(result),
                 Err(_) => ForwardResult::Unknown(weft_state::ProposeError::TimedOut.to_string()),
             },
-            Outcomes::Stopped(why) => ForwardResult::Unknown(why.clone()),
-            Outcomes::NoSpace => ForwardResult::NotAppended,
+            Submission::Stopped(why) => ForwardResult::Unknown(why.clone()),
+            Submission::NoSpace => ForwardResult::NotAppended,
         }
     }
 

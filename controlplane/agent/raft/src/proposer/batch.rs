@@ -63,6 +63,7 @@ impl ProposalBatch {
     pub(super) fn new(proposals: &mut Drain<'_, Proposal>, allocator: &Arc<RequestIdAllocator>) -> Self {
         let request_ids = allocator.take(proposals.len());
         let at = std::time::SystemTime::now().into();
+
         let mut writes = Vec::with_capacity(proposals.len());
         let mut bytes = 0;
         for (position, Proposal { command, author, note, proven_on, reply }) in proposals.enumerate() {
@@ -79,9 +80,11 @@ impl ProposalBatch {
                 break;
             }
         }
+
         Self { writes, since: Instant::now(), request_ids }
     }
 
+    /// Appends the batch to this server's log if it leads, and otherwise forwards it. Does not wait for the results.
     pub(super) async fn send(self, core: &Core) -> SentBatch {
         let requests = || self.writes.iter().map(|write| write.request.clone()).collect();
         let to = match core.leader() {
@@ -103,21 +106,23 @@ impl SentBatch {
     pub(super) async fn finish(mut self, core: &Core) {
         let since = self.batch.since;
         loop {
-            let (mut again, request_ids) = self.answer(core).await;
-            if again.is_empty() {
+            let (mut to_retry, request_ids) = self.answer(core).await;
+            if to_retry.is_empty() {
                 return;
             }
             if core.stop.is_cancelled() {
-                refuse(again, |_| ProposeError::ShuttingDown);
+                refuse(to_retry, &ProposeError::ShuttingDown);
                 return;
             }
+
             let leader = core.leader();
-            again = refuse_expired(again, &leader, since.elapsed(), core);
-            if again.is_empty() {
+            to_retry = refuse_expired(to_retry, &leader, since.elapsed(), core);
+            if to_retry.is_empty() {
                 return;
             }
+
             core.wait_for_leader_change(&leader, RETRY).await;
-            self = ProposalBatch { writes: again, since, request_ids }.send(core).await;
+            self = ProposalBatch { writes: to_retry, since, request_ids }.send(core).await;
         }
     }
 
@@ -125,24 +130,26 @@ impl SentBatch {
     async fn answer(self, core: &Core) -> (Vec<PendingWrite>, RequestIds) {
         let deadline = self.batch.since + core.config.propose_timeout;
         let ProposalBatch { writes, request_ids, .. } = self.batch;
-        let mut again = Vec::new();
+
+        let mut to_retry = Vec::new();
         match self.to {
-            Recipient::NoLeader => again = writes,
+            Recipient::NoLeader => to_retry = writes,
             Recipient::Local(mut appended) => {
                 for write in writes {
                     let outcome = appended.next(deadline).await;
-                    again.extend(write.complete(outcome));
+                    to_retry.extend(write.complete(outcome));
                 }
             }
             Recipient::Remote(leader, outcomes) => {
-                let mut outcomes = forwarded(core, &leader, outcomes, deadline, writes.len()).await.into_iter();
+                let mut outcomes =
+                    wait_for_forwarded(core, &leader, outcomes, deadline, writes.len()).await.into_iter();
                 for write in writes {
                     let outcome = outcomes.next().unwrap_or_else(|| ForwardResult::Unknown("no result".to_owned()));
-                    again.extend(write.complete(outcome));
+                    to_retry.extend(write.complete(outcome));
                 }
             }
         }
-        (again, request_ids)
+        (to_retry, request_ids)
     }
 }
 
@@ -165,62 +172,67 @@ impl PendingWrite {
     }
 }
 
-/// Waits for the leader's results, and until this server has applied the entries too. So a caller that has an
-/// answer finds its own write in this server's state.
-async fn forwarded(
+/// Waits for the leader's results of `count` forwarded writes, and then until this server has applied them too, so that
+/// a caller finds its own write in this server's state.
+async fn wait_for_forwarded(
     core: &Core,
     leader: &Leader,
-    outcomes: oneshot::Receiver<Forwarded>,
+    answer: oneshot::Receiver<Forwarded>,
     deadline: Instant,
     count: usize,
 ) -> Vec<ForwardResult> {
     let max_wait = deadline.saturating_duration_since(Instant::now()).min(TRY_MAX);
-    let unknown = |why: String| (0..count).map(|_| ForwardResult::Unknown(why.clone())).collect();
-    let outcomes: Vec<ForwardResult> = tokio::select! {
+    let results = tokio::select! {
         biased;
-        outcomes = outcomes => match outcomes {
-            Ok(Ok(outcomes)) => outcomes,
+        answer = answer => match answer {
+            Ok(Ok(results)) => results,
             Ok(Err(TransportError::Unreachable(_) | TransportError::Refused(_))) => {
                 (0..count).map(|_| ForwardResult::NotAppended).collect()
             }
-            Ok(Err(TransportError::Unknown(why))) => unknown(why),
-            Err(_) => unknown("the stream to the leader has ended".to_owned()),
+            Ok(Err(TransportError::Unknown(why))) => all_unknown(count, &why),
+            Err(_) => all_unknown(count, "the stream to the leader has ended"),
         },
         () = core.wait_for_leader_change(leader, max_wait) => {
+            // With the same leader, the wait has timed out: the next attempt needs a new stream.
             if core.leader() == *leader {
                 core.forward.reset();
             }
-            unknown("the leader did not answer in time".to_owned())
+            all_unknown(count, "the leader did not answer in time")
         }
     };
-    let applied = outcomes.iter().filter_map(|outcome| match outcome {
+
+    let applied_indexes = results.iter().filter_map(|result| match result {
         ForwardResult::Applied(index, _) => Some(*index),
         ForwardResult::NotAppended | ForwardResult::Unknown(_) => None,
     });
-    if let Some(index) = applied.max() {
-        drop(timeout_at(deadline, core.progress.wait_applied(index)).await);
+    if let Some(last_index) = applied_indexes.max() {
+        // The writes are committed, so they succeed even if this server does not catch up in time.
+        drop(timeout_at(deadline, core.progress.wait_applied(last_index)).await);
     }
-    outcomes
+    results
+}
+
+fn all_unknown(count: usize, why: &str) -> Vec<ForwardResult> {
+    (0..count).map(|_| ForwardResult::Unknown(why.to_owned())).collect()
 }
 
 /// Refuses the writes that have waited too long, or all if no quorum has space for them, and returns the others. The
 /// error tells whether the write may have been applied.
 fn refuse_expired(writes: Vec<PendingWrite>, leader: &Leader, waited: Duration, core: &Core) -> Vec<PendingWrite> {
-    let (maybe_appended, certain): (Vec<_>, Vec<_>) = writes.into_iter().partition(|write| write.maybe_appended);
-    let mut again = Vec::new();
-    let too_long = |maybe_appended: bool| {
-        let without_leader = *leader == Leader::Unknown || !maybe_appended;
-        waited >= core.config.propose_timeout || without_leader && waited >= core.config.leader_timeout
-    };
-    for (writes, maybe_appended) in [(maybe_appended, true), (certain, false)] {
-        if too_long(maybe_appended) || full_disk::is_blocked(core) {
-            let error = failure(full_disk::full_voters(core), maybe_appended);
-            refuse(writes, |_| error.clone());
+    let (in_doubt, not_appended): (Vec<_>, Vec<_>) = writes.into_iter().partition(|write| write.maybe_appended);
+
+    let mut to_retry = Vec::new();
+    for (writes, maybe_appended) in [(in_doubt, true), (not_appended, false)] {
+        let waits_for_leader = *leader == Leader::Unknown || !maybe_appended;
+        let has_expired =
+            waited >= core.config.propose_timeout || (waits_for_leader && waited >= core.config.leader_timeout);
+        if has_expired || full_disk::is_blocked(core) {
+            refuse(writes, &failure(full_disk::full_voters(core), maybe_appended));
         } else {
-            again.extend(writes);
+            to_retry.extend(writes);
         }
     }
-    again
+    to_retry
 }
 
 fn failure(full_voters: Option<String>, maybe_appended: bool) -> ProposeError {
@@ -232,9 +244,8 @@ fn failure(full_voters: Option<String>, maybe_appended: bool) -> ProposeError {
     }
 }
 
-fn refuse(writes: Vec<PendingWrite>, error: impl Fn(&PendingWrite) -> ProposeError) {
+fn refuse(writes: Vec<PendingWrite>, error: &ProposeError) {
     for write in writes {
-        let error = error(&write);
-        drop(write.reply.send(Err(error)));
+        drop(write.reply.send(Err(error.clone())));
     }
 }
