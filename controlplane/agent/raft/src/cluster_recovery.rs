@@ -42,7 +42,7 @@ pub struct StoppedServer {
 /// # Errors
 /// The directory is in use, is damaged, or has not been used by a server.
 pub fn inspect(dir: &Path) -> Result<StoppedServer, StartError> {
-    OfflineDataDir::open(dir).map(|kept| kept.offline)
+    OfflineDataDir::open(dir).map(|data_dir| data_dir.offline)
 }
 
 /// Replaces the members of a stopped server's cluster. The change is durable when this returns. A missing
@@ -52,28 +52,34 @@ pub fn inspect(dir: &Path) -> Result<StoppedServer, StartError> {
 /// As [`inspect`]; also when the server itself is not among the voters, or when an entry is missing and other members
 /// remain.
 pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServer, StartError> {
-    let kept = OfflineDataDir::open(dir)?;
+    let data_dir = OfflineDataDir::open(dir)?;
+
     let voters: BTreeSet<u64> = members.iter().filter(|(_, server)| !server.read_replica).map(|(id, _)| *id).collect();
-    if !voters.contains(&kept.offline.id) {
-        let why = format!("server {} must be among the voters, because it has the data", kept.offline.id);
+    if !voters.contains(&data_dir.offline.id) {
+        let why = format!("server {} must be among the voters, because it has the data", data_dir.offline.id);
         return Err(StartError::Config(why));
     }
-    if let (Some(index), 2..) = (kept.offline.missing_entry, members.len()) {
+    if let Some(index) = data_dir.offline.missing_entry
+        && members.len() > 1
+    {
         let why = format!("no other server can stay a member: they have the log entry {index}, and this one lacks it");
         return Err(StartError::Config(why));
     }
     let membership = Membership::new(vec![voters], members.clone());
     let membership = membership.map_err(|error| StartError::Config(error.to_string()))?;
-    let index = kept.last.map_or(0, |last| last.index + 1);
+
+    // Two entries follow the log: one retires the removed servers, and one has the new members.
+    let index = data_dir.last.map_or(0, |last| last.index + 1);
     // A new term, so that no other server can have an entry with the same log id.
-    let term = kept.term + 1;
-    let retired = kept.offline.members.keys().filter(|id| !members.contains_key(id)).copied().collect();
+    let term = data_dir.term + 1;
+    let retired = data_dir.offline.members.keys().filter(|id| !members.contains_key(id)).copied().collect();
     let payloads = [EntryPayload::Normal(retire(retired, term)?), EntryPayload::Membership(membership)];
     let to_entry = |(payload, index)| Entry { log_id: LogId::new(LeaderId::new(term), index), payload };
     let entries: Vec<_> = payloads.into_iter().zip(index..).map(to_entry).collect();
+
     let last_index = entries.last().map_or(0, |entry| entry.log_id.index);
-    kept.append(&entries, term)?;
-    Ok(StoppedServer { id: kept.offline.id, members, last_index, missing_entry: None })
+    data_dir.append(&entries, term)?;
+    Ok(StoppedServer { id: data_dir.offline.id, members, last_index, missing_entry: None })
 }
 
 /// Marks the removed servers' ids as retired, so that they cannot be used again. The log entry has no random id and no
@@ -97,26 +103,43 @@ struct OfflineDataDir {
 }
 
 impl OfflineDataDir {
+    /// Reads the members, the term and the end of the log from a data directory, and works out which repairs the log
+    /// needs. [`Self::append`] makes them.
     fn open(dir: &Path) -> Result<Self, StartError> {
         let data = DataDir::existing(dir)?;
         let id = data.node_id();
         let disk = RealDisk::new(Arc::new(data), Durability::Synced);
         let records = disk.records()?;
+
         let Recovered { vote, purged, last, gap, .. } = ends(&*records, disk.metadata())?;
-        let (_, start) = SnapshotStore::open(disk.snapshots(), LogBounds { purged, last })?;
-        let (base, base_members) = start
-            .map_or_else(Default::default, |(meta, _)| (meta.last_log_id, meta.last_membership.membership().clone()));
-        let from = purged.map_or(0, |purged| purged.index + 1);
-        let membership = log_membership(&*records, from).map_err(StartError::io(records.path()))?;
-        let members = membership.unwrap_or(base_members);
+        let (_, snapshot) = SnapshotStore::open(disk.snapshots(), LogBounds { purged, last })?;
+        let (snapshot_end, snapshot_members) = match snapshot {
+            Some((meta, _)) => (meta.last_log_id, meta.last_membership.membership().clone()),
+            None => Default::default(),
+        };
+
+        // A membership entry in the log overrides the members in the raft snapshot.
+        let first_index = purged.map_or(0, |purged| purged.index + 1);
+        let membership = log_membership(&*records, first_index).map_err(StartError::io(records.path()))?;
+        let members = membership.unwrap_or(snapshot_members);
         let members: BTreeMap<_, _> = members.nodes().map(|(id, server)| (*id, server.clone())).collect();
-        let purge = if base > last { base } else { gap.and_then(|gap| gap.closed_by_purge(base)) };
-        // The term of a missing entry is known only if the entry was the last one.
-        let missing = gap.filter(|_| purge.is_none()).and_then(|gap| match gap.next {
-            Some(next) => Some(LogId::new(next.leader_id, gap.index)),
-            None => last,
-        });
-        let last = last.max(base);
+
+        // If the raft snapshot covers what the log lacks, a purge repairs the log. Any other gap is a lost entry.
+        let purge =
+            if snapshot_end > last { snapshot_end } else { gap.and_then(|gap| gap.closed_by_purge(snapshot_end)) };
+        let missing = if purge.is_none()
+            && let Some(gap) = gap
+        {
+            // The term of a missing entry is known only if the entry was the last one.
+            match gap.next {
+                Some(next) => Some(LogId::new(next.leader_id, gap.index)),
+                None => last,
+            }
+        } else {
+            None
+        };
+
+        let last = last.max(snapshot_end);
         let term = vote.map_or(0, |vote| vote.leader_id.term).max(last.map_or(0, |last| last.leader_id.term));
         let last_index = last.map_or(0, |last| last.index);
         let missing_entry = missing.map(|missing| missing.index);
@@ -132,12 +155,16 @@ impl OfflineDataDir {
                 batch.add(RecordChange::Remove(0..upto.index + 1));
             }
             if let Some(missing) = self.missing {
-                skip_entry(&*self.records, missing)?.into_iter().for_each(|change| batch.add(change));
+                for change in skip_entry(&*self.records, missing)? {
+                    batch.add(change);
+                }
             }
+
             batch.add(vote_record(&Vote::new(term, self.offline.id))?);
             for entry in entries {
                 batch.add(entry_record(entry)?);
             }
+
             self.records.write(batch)?;
             self.records.sync()
         };

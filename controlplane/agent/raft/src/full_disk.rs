@@ -26,45 +26,55 @@ use crate::blocking::blocking;
 use crate::core::{Core, Leader};
 use crate::leader_transfer;
 use crate::membership::{metrics, since_last_answer};
-use crate::space::{DiskState, LOOK_EVERY};
+use crate::space::{DiskState, LOOK_EVERY, Space};
 
 pub(crate) use reports::{Reports, full_voters, is_blocked};
 
 /// How often a disk that is not full is measured, besides at writes.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
-/// Watches this server's disk, and tells the other servers about it unless all is well. Runs forever.
+/// Watches this server's disk forever. While the disk is full, the server starts no election, and hands its leadership
+/// over if it can. The other servers are told of every change, and regularly while space is short.
 pub(crate) async fn run(core: Arc<Core>) {
     let space = &core.progress.space;
-    let mut former = DiskState::Ok;
+    let mut previous = DiskState::Ok;
     let mut handover: Option<AbortOnDropHandle<()>> = None;
+
     loop {
         if !space.admit(0) {
-            let space = Arc::clone(space);
-            let resuming = blocking(move || {
-                space.try_resume();
-                Ok(())
-            });
-            // The work fails only when the runtime ends.
-            drop(resuming.await);
+            try_resume(Arc::clone(space)).await;
         }
+
         let state = space.state();
         core.raft.runtime_config().elect(state != DiskState::Full);
-        if state != former {
-            log_change(&core, former, state);
+        if state != previous {
+            log_change(&core, previous, state);
         }
+
         if state == DiskState::Full {
             observe_leader(&core).await;
             if can_hand_over(&core) && handover.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
                 handover = Some(AbortOnDropHandle::new(weft_tasks::spawn(hand_over(Arc::clone(&core)))));
             }
-        } else if state == DiskState::Low || state != former {
+        } else if state == DiskState::Low || state != previous {
+            // The question carries the state of this disk. The answers are not needed here.
             survey::ask_all(&core).count().await;
         }
-        former = state;
+
+        previous = state;
         let pause = if state == DiskState::Full { LOOK_EVERY } else { MEASURE_EVERY };
         drop(timeout(pause, space.wait_for(|now| now != state)).await);
     }
+}
+
+/// Lets writes continue if the disk has space again.
+async fn try_resume(space: Arc<Space>) {
+    let resuming = blocking(move || {
+        space.try_resume();
+        Ok(())
+    });
+    // The work fails only when the runtime ends.
+    drop(resuming.await);
 }
 
 /// Asks the other servers who leads, because openraft cannot follow a new leader without storing its vote.
@@ -101,13 +111,16 @@ async fn hand_over(core: Arc<Core>) {
     drop(leader_transfer::transfer(&core, None).await);
 }
 
-fn log_change(core: &Core, former: DiskState, state: DiskState) {
+/// Logs a change of the disk's state. A full disk that is now only low on space gets two lines.
+fn log_change(core: &Core, previous: DiskState, state: DiskState) {
     let usage = core.progress.space.usage();
     let available_bytes = usage.map(|usage| usage.available_bytes);
     let available_inodes = usage.and_then(|usage| usage.available_files);
-    if former == DiskState::Full {
+
+    if previous == DiskState::Full {
         tracing::info!(available_bytes, "the disk of the data directory has space again: this server stores writes");
     }
+
     match state {
         DiskState::Full => tracing::error!(
             available_bytes,
@@ -120,7 +133,7 @@ fn log_change(core: &Core, former: DiskState, state: DiskState) {
             available_inodes,
             "the disk of the data directory is low on space: free some, or enlarge it, before writes are refused"
         ),
-        DiskState::Ok if former == DiskState::Low => {
+        DiskState::Ok if previous == DiskState::Low => {
             tracing::info!(available_bytes, "the disk of the data directory has enough space again");
         }
         DiskState::Ok => {}

@@ -80,16 +80,20 @@ impl LogStore {
         let mut watermark = Watermark::open(disk.metadata())?;
         let recovered = recover::recover(&*records, &watermark)?;
         progress.set_former_log_end(watermark.former_end());
+
         let durable = disk.is_durable();
         if durable {
             watermark.begin().map_err(StartError::io(&path))?;
         }
+
+        // On a full disk the database opens for reading only. The server starts anyway.
         progress.space.attach(disk.volume());
         if records.check_writable().is_err() {
             progress.space.mark_full(0);
         }
+
         let cache = Arc::new(Mutex::new(LogCache::new(recovered)));
-        let writer = |jobs| Writer {
+        let new_writer = |jobs| Writer {
             records: Arc::clone(&records),
             jobs,
             cache: Arc::clone(&cache),
@@ -97,7 +101,8 @@ impl LogStore {
             durable,
             delayed: DelayedWrites::default(),
         };
-        let queue = Queue::start(writer).map_err(StartError::io(&path))?;
+        let queue = Queue::start(new_writer).map_err(StartError::io(&path))?;
+
         let watermark = Arc::new(tokio::sync::Mutex::new(watermark));
         let removal = tokio::sync::RwLock::default();
         Ok(Self { inner: Arc::new(Inner { queue, records, durable, cache, watermark, removal, progress }) })
@@ -146,11 +151,13 @@ impl LogStore {
         if !self.inner.durable {
             return Ok(());
         }
+
         let mut watermark = tokio::select! {
             biased;
             () = self.inner.progress.space.wait_for(|state| state == DiskState::Full) => return Ok(()),
             watermark = Arc::clone(&self.inner.watermark).lock_owned() => watermark,
         };
+
         let (vote, last) = self.durable();
         let raising = move || watermark.raise(Mark::new(vote, last)).map(|()| watermark.former_end());
         match blocking(raising).await {
@@ -166,15 +173,19 @@ impl LogStore {
 
     /// Completes the queued writes to the log and ends its writer. The database closes with the last handle.
     pub(crate) async fn close(self) -> io::Result<()> {
-        if let Some(committed) = self.committed().filter(|_| !self.inner.progress.space.is_full()) {
+        if let Some(committed) = self.committed()
+            && !self.inner.progress.space.is_full()
+        {
             // A writer that has ended fails the next job too.
             drop(self.inner.queue.submit(Job::Committed(committed)).await);
         }
+
         match self.inner.queue.complete(Job::Stop).await {
             // The writer has given up writes that found no space. None of them was acknowledged.
             Err(_) if self.inner.progress.space.is_full() => {}
             stopped => stopped?,
         }
+
         self.save_watermark().await?;
         blocking(move || {
             drop(self);
@@ -192,6 +203,7 @@ impl LogStore {
         } else {
             None
         };
+
         let (done, mut written) = oneshot::channel();
         self.inner.queue.submit(Job::Purge { upto, done }).await?;
         tokio::select! {
@@ -199,6 +211,8 @@ impl LogStore {
             written = &mut written => return written.map_err(|_| queue::stopped()),
             () = self.inner.progress.space.wait_for(|state| state == DiskState::Full) => {}
         }
+
+        // The disk is full. Return now, but keep the watermark locked until the purge is written.
         weft_tasks::spawn(async move { drop((written.await, watermark)) });
         Ok(())
     }
@@ -234,10 +248,11 @@ impl RaftLogStorage<Types> for LogStore {
             cache.committed = committed;
             committed >= cache.last
         };
-        match committed.filter(|_| is_last) {
-            Some(committed) => self.inner.queue.submit(Job::Committed(committed)).await,
-            None => Ok(()),
+
+        if is_last && let Some(committed) = committed {
+            self.inner.queue.submit(Job::Committed(committed)).await?;
         }
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
@@ -252,7 +267,8 @@ impl RaftLogStorage<Types> for LogStore {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let committed = {
             let mut cache = self.inner.cache.lock();
-            let committed = cache.committed.filter(|_| cache.committed < cache.last);
+            // While entries wait for their commit, `save_committed` leaves the commit index to this write.
+            let committed = if cache.committed < cache.last { cache.committed } else { None };
             cache.append(&entries);
             committed
         };
@@ -266,6 +282,7 @@ impl RaftLogStorage<Types> for LogStore {
         let watermark = Arc::new(Mutex::new(watermark));
         let lowered = Arc::clone(&watermark);
         self.inner.progress.space.retry(0, move || lowered.lock().lower(last)).await?;
+
         let _removal = self.inner.removal.write().await;
         self.inner.queue.complete(|done| Job::Truncate { after: last, done }).await?;
         self.inner.cache.lock().truncate_after(last);

@@ -181,7 +181,8 @@ impl Space {
 
     /// Whether the disk has enough space to try writes again. Blocks.
     pub(crate) fn has_room(&self) -> bool {
-        let (bytes, usage) = (self.shortage.lock().bytes, self.usage());
+        let bytes = self.shortage.lock().bytes;
+        let usage = self.usage();
         let probed = usage.map_or(RESERVE_MIN, reserve).min(PROBE_MAX) + bytes;
         if usage.is_some_and(|usage| !has(usage, 2, bytes)) {
             return false;

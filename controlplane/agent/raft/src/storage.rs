@@ -48,6 +48,8 @@ pub(crate) async fn open(
     opened.map_err(|error| StartError::Raft(error.to_string()))?
 }
 
+/// Opens the log and the newest intact raft snapshot, checks that together they contain every committed entry, and
+/// starts the state machine from the snapshot.
 fn open_blocking(
     disk: &dyn Disk,
     id: u64,
@@ -55,24 +57,27 @@ fn open_blocking(
     progress: Arc<Progress>,
 ) -> Result<OpenedStorage, StartError> {
     refuse_diverged(&*disk.metadata())?;
+
     let log = LogStore::open(disk, Arc::clone(&progress))?;
     let (last, purged) = log.ends();
     let files = disk.snapshots();
     let path = files.path().to_owned();
-    let (snapshot_store, start) = SnapshotStore::open(files, LogBounds { purged, last })?;
-    let base = start.as_ref().and_then(|(meta, _)| meta.last_log_id);
-    if log.committed() > last.max(base) && !active(Mutant::OpenDamagedLog) {
+    let (snapshot_store, newest_snapshot) = SnapshotStore::open(files, LogBounds { purged, last })?;
+
+    let snapshot_end = newest_snapshot.as_ref().and_then(|(meta, _)| meta.last_log_id);
+    if log.committed() > last.max(snapshot_end) && !active(Mutant::OpenDamagedLog) {
         let committed = log_id_text(log.committed());
-        let ends = log_id_text(last.max(base));
+        let ends = log_id_text(last.max(snapshot_end));
         let why = format!("entry {committed} was committed, but the log and the raft snapshots end at {ends}");
         return Err(StartError::damaged(&path, why));
     }
-    if let Some((meta, _)) = &start {
+    if let Some((meta, _)) = &newest_snapshot {
         log.repair(id, meta)?;
     }
+
     let snapshots = Arc::new(snapshot_store);
     let hashes = Hashes::new(disk.metadata());
-    let machine = StateMachine::new(store, Arc::clone(&snapshots), start, progress, Arc::clone(&hashes));
+    let machine = StateMachine::new(store, Arc::clone(&snapshots), newest_snapshot, progress, Arc::clone(&hashes));
     Ok(OpenedStorage { log, snapshots, machine, hashes })
 }
 

@@ -16,12 +16,12 @@ pub(crate) struct FileSystem(pub(crate) PathBuf);
 
 impl Volume for FileSystem {
     fn usage(&self) -> Option<Usage> {
-        let found = rustix::fs::statvfs(&self.0).ok().filter(|found| found.f_blocks > 0)?;
+        let statistics = rustix::fs::statvfs(&self.0).ok().filter(|statistics| statistics.f_blocks > 0)?;
         Some(Usage {
-            total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
-            available_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+            total_bytes: statistics.f_blocks.saturating_mul(statistics.f_frsize),
+            available_bytes: statistics.f_bavail.saturating_mul(statistics.f_frsize),
             // File systems that allocate inodes on demand, such as btrfs, report none at all.
-            available_files: (found.f_files > 0).then_some(found.f_favail),
+            available_files: (statistics.f_files > 0).then_some(statistics.f_favail),
         })
     }
 

@@ -19,7 +19,6 @@ use super::quorum_read::{self, ReadPoint};
 use super::reports::is_blocked;
 use crate::blocking::blocking;
 use crate::core::{Core, Leader};
-use crate::progress::Published;
 use crate::space::DiskState;
 use crate::state_machine::apply_command;
 use crate::types::{Entry, LogId, StoredMembership};
@@ -59,7 +58,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         if let Leader::Remote(leader) = core.leader()
             && !is_blocked
-            && follow(&core, leader.id).await.is_some()
+            && follow(&core, leader.id).await
         {
             continue;
         }
@@ -68,36 +67,48 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Applies the leader's next committed entries. `None` if that has brought the state no nearer to the current one.
-async fn follow(core: &Core, leader: u64) -> Option<()> {
+/// Applies the leader's next committed entries. Returns whether the state is now current, or nearer to that.
+async fn follow(core: &Core, leader: u64) -> bool {
     let asked_at = Instant::now();
-    let from = core.progress.published().next_index();
-    let fetched: Fetched = member_calls::ask_for(core, leader, NAME, &Wanted { from, upto: None }, ANSWER_MAX).await?;
-    let has_helped = fetched.is_current || !fetched.entries.is_empty();
-    apply(core, fetched.entries).await?;
-    if fetched.is_current {
+    let wanted = Wanted { from: core.progress.published().next_index(), upto: None };
+    let Some(Fetched { entries, is_current }) = member_calls::ask_for(core, leader, NAME, &wanted, ANSWER_MAX).await
+    else {
+        return false;
+    };
+
+    let has_entries = !entries.is_empty();
+    if apply(core, entries).await.is_none() {
+        return false;
+    }
+    if is_current {
         core.reports.record_current(asked_at);
     }
-    has_helped.then_some(())
+    is_current || has_entries
 }
 
 /// Applies the entries up to a read point, from this server's own log or from any other.
 pub(super) async fn catch_up(core: &Core, point: ReadPoint) -> Option<()> {
+    // The sources are tried from the end of the list, so this server's own log comes first.
     let mut sources = core.member_ids();
     sources.sort_by_key(|id| *id == core.id);
+
     loop {
         let from = core.progress.published().next_index();
         if from > point.last.index {
             return Some(());
         }
+
         let wanted = Wanted { from, upto: Some(point.last) };
         let fetched: Option<Fetched> = member_calls::ask_for(core, *sources.last()?, NAME, &wanted, ANSWER_MAX).await;
         let entries = fetched.map(|fetched| fetched.entries).unwrap_or_default();
+
+        // The read point was decided with the known voters, and does not hold beyond a change of them.
         let is_unknown_change =
             |entry: &Entry| matches!(entry.payload, EntryPayload::Membership(_)) && Some(entry.log_id) > point.known;
         if entries.iter().any(is_unknown_change) {
             return None;
         }
+
         if entries.is_empty() {
             sources.pop();
         }
@@ -110,12 +121,14 @@ async fn apply(core: &Core, entries: Vec<Entry>) -> Option<()> {
     if entries.is_empty() {
         return Some(());
     }
+
     let progress = Arc::clone(&core.progress);
     let store = Arc::clone(&core.store);
     let applying = move || {
         let (mut published, mut state) = progress.published_with_state(&store);
         let from = published.next_index();
         let mut changes = Changes::default();
+
         for Entry { log_id, payload } in entries.into_iter().skip_while(|entry| entry.log_id.index < from) {
             match payload {
                 EntryPayload::Blank => {}
@@ -123,41 +136,48 @@ async fn apply(core: &Core, entries: Vec<Entry>) -> Option<()> {
                     published.membership = Arc::new(StoredMembership::new(Some(log_id), members));
                 }
                 EntryPayload::Normal(request) => {
-                    let outcome = apply_command(&state, log_id.index, &request.envelope()?)?;
-                    state = Arc::new(outcome.state);
-                    changes.extend(outcome.changed);
+                    let applied = apply_command(&state, log_id.index, &request.envelope()?)?;
+                    state = Arc::new(applied.state);
+                    changes.extend(applied.changed);
                 }
             }
-            published = Published { applied: Some(log_id), ..published };
+            published.applied = Some(log_id);
         }
+
         progress.publish(&store, published, state, &changes);
         Ok(())
     };
+
     blocking(applying).await.inspect_err(|error| tracing::error!(%error, "cannot apply committed entries")).ok()
 }
 
+/// Answers another server's mirror with committed entries from this server's log. See [`Wanted`] for the request.
 pub(crate) async fn serve(core: &Core, body: &[u8]) -> io::Result<Bytes> {
-    let Wanted { from, upto: wanted } = wire::decode(body)?;
-    if wanted.is_none() {
+    let Wanted { from, upto: requested_end } = wire::decode(body)?;
+    if requested_end.is_none() {
+        // A long poll: wait briefly until there is an entry to send.
         drop(timeout(core.config.heartbeat * 2, core.progress.wait_applied(from)).await);
     }
+
     let mut log = core.storage().ok_or_else(|| io::Error::other("this server is stopping"))?.log;
     let committed = log.committed();
-    let upto = wanted.or(committed).ok_or_else(|| io::Error::other("this server has no committed entry"))?;
-    // A log that has a committed entry equals the committed log up to it.
-    if Some(upto) > committed
-        && log.try_get_log_entries(upto.index..=upto.index).await?.first().is_none_or(|entry| entry.log_id != upto)
-    {
-        return Err(io::Error::other(format!("this server's log lacks entry {upto}")));
+    let upto = requested_end.or(committed).ok_or_else(|| io::Error::other("this server has no committed entry"))?;
+
+    // The caller knows of a later commit than this server. If this log has that entry, all before it are committed too.
+    if Some(upto) > committed {
+        let stored = log.try_get_log_entries(upto.index..=upto.index).await?;
+        if stored.first().is_none_or(|entry| entry.log_id != upto) {
+            return Err(io::Error::other(format!("this server's log lacks entry {upto}")));
+        }
     }
+
     let entries = log.limited_get_log_entries(from, upto.index + 1).await?;
     if from <= upto.index && entries.first().is_none_or(|entry| entry.log_id.index != from) {
         return Err(io::Error::other(format!("this server has purged entry {from}")));
     }
+
     let is_complete = from + entries.len() as u64 > upto.index;
     let contact = crate::cluster_state::leader_contact(core);
-    wire::encode(&Fetched {
-        entries,
-        is_current: is_complete && contact.known_leader && contact.leader == Some(core.id),
-    })
+    let leads_with_quorum = contact.known_leader && contact.leader == Some(core.id);
+    wire::encode(&Fetched { entries, is_current: is_complete && leads_with_quorum })
 }

@@ -71,31 +71,61 @@ pub(super) fn is_quorum(voters: &[BTreeSet<u64>], fits: impl Fn(u64) -> bool) ->
     !voters.is_empty() && voters.iter().all(|set| set.iter().filter(|id| fits(**id)).count() * 2 > set.len())
 }
 
+/// Finds the entry up to which a state must be applied to be current. `None` if the servers' positions do not prove
+/// one.
 fn decide(voters: &[BTreeSet<u64>], positions: &[Position]) -> Option<ReadPoint> {
-    let quorum = |fits: &dyn Fn(&Position) -> bool| {
-        is_quorum(voters, |id| positions.iter().any(|position| position.id == id && fits(position)))
-    };
-    // That a server has nothing newer proves nothing if it may be an older copy, unless all voters agree.
-    let is_newest = |fits: &dyn Fn(&Position) -> bool| {
-        let has_answered = |id: &u64| positions.iter().any(|position| position.id == *id && fits(position));
-        quorum(&|position| !position.is_fenced && fits(position))
-            || (quorum(fits) && voters.iter().flatten().all(has_answered))
-    };
-    // Raft's read index: no quorum has moved on to a later term than the leader's.
-    let mut commits = positions.iter().filter_map(|position| position.leads_at);
-    if let Some(commit) = commits.find(|commit| is_newest(&|position| position.term() <= commit.leader_id.term)) {
-        return Some(ReadPoint::known(commit));
+    let answers = Answers { voters, positions };
+
+    // Raft's read index: a leader's commit index is current if no quorum has moved on to a later term.
+    for commit in positions.iter().filter_map(|position| position.leads_at) {
+        if answers.prove_nothing_newer(|position| position.term() <= commit.leader_id.term) {
+            return Some(ReadPoint::known(commit));
+        }
     }
-    // Raft's rule of commitment: a quorum has stored the entry in the entry's own term. The leader of that term must
-    // have ended, because it may not know of the commit, and would confirm an earlier state to the next reader.
-    let is_committed = |entry: &LogId| {
-        let term = entry.leader_id.term;
-        let has_ended = |it: &Position| it.term() == term && it.elected() == Some(it.id) && it.is_term_inherited;
-        positions.iter().any(has_ended) && quorum(&|position| position.term() == term && position.last >= Some(*entry))
-    };
+
+    // Without such a leader, take the last entry that is certainly committed, if the logs of a quorum end within it.
     let known = positions.iter().filter_map(|position| position.applied).max();
-    let last = positions.iter().filter_map(|position| position.last).filter(is_committed).max().max(known)?;
-    is_newest(&|position| position.last.is_none_or(|end| end.index <= last.index)).then_some(ReadPoint { last, known })
+    let log_ends = positions.iter().filter_map(|position| position.last);
+    let last_proven = log_ends.filter(|end| answers.prove_committed(*end)).max();
+    let last = last_proven.max(known)?;
+    let is_current = answers.prove_nothing_newer(|position| position.last.is_none_or(|end| end.index <= last.index));
+    is_current.then_some(ReadPoint { last, known })
+}
+
+/// The positions that servers have reported so far.
+struct Answers<'a> {
+    voters: &'a [BTreeSet<u64>],
+    positions: &'a [Position],
+}
+
+impl Answers<'_> {
+    fn server_reports(&self, id: u64, fits: impl Fn(&Position) -> bool) -> bool {
+        self.positions.iter().any(|position| position.id == id && fits(position))
+    }
+
+    fn quorum_reports(&self, fits: impl Fn(&Position) -> bool) -> bool {
+        is_quorum(self.voters, |id| self.server_reports(id, &fits))
+    }
+
+    /// Whether a quorum has nothing newer. A fenced server may run on an older copy of its data, so its answer counts
+    /// only if all voters agree.
+    fn prove_nothing_newer(&self, has_nothing_newer: impl Fn(&Position) -> bool) -> bool {
+        if self.quorum_reports(|position| !position.is_fenced && has_nothing_newer(position)) {
+            return true;
+        }
+        self.quorum_reports(&has_nothing_newer)
+            && self.voters.iter().flatten().all(|id| self.server_reports(*id, &has_nothing_newer))
+    }
+
+    /// Raft's commit rule: a quorum has stored the entry in the entry's own term. The leader of that term must have
+    /// ended, because it may not know of the commit, and would confirm an earlier state to the next reader.
+    fn prove_committed(&self, entry: LogId) -> bool {
+        let term = entry.leader_id.term;
+        let leader_has_ended = self.positions.iter().any(|position| {
+            position.term() == term && position.elected() == Some(position.id) && position.is_term_inherited
+        });
+        leader_has_ended && self.quorum_reports(|position| position.term() == term && position.last >= Some(entry))
+    }
 }
 
 #[cfg(test)]

@@ -58,31 +58,34 @@ pub(crate) struct Db {
 }
 
 impl Db {
+    /// Opens the database, or creates it at a server's first start. Repairs a write that a crash has torn; any other
+    /// damage is an error.
     pub(crate) fn open(dir: Arc<DataDir>, durability: Durability, access: Access) -> Result<Self, StartError> {
         let path = dir.log();
-        let is_known = dir.metadata().join(watermark::NAME).exists();
-        if is_known && !active(Mutant::OpenDamagedLog) {
+
+        // A watermark proves that there was a log, which must not be replaced silently with an empty one.
+        let must_exist = dir.metadata().join(watermark::NAME).exists();
+        if must_exist && !active(Mutant::OpenDamagedLog) {
             refuse_missing(&path)?;
         }
+
         let family = family_options(&Cache::new_lru_cache(BLOCK_CACHE));
         let open = || {
             let names = [DEFAULT_COLUMN_FAMILY_NAME, META, LOGS];
             let families = names.map(|name| ColumnFamilyDescriptor::new(name, family.clone()));
             match access {
-                Access::Write => DB::open_cf_descriptors(&options(!is_known), &path, families),
+                Access::Write => DB::open_cf_descriptors(&options(!must_exist), &path, families),
                 Access::Read => DB::open_cf_descriptors_read_only(&options(false), &path, families, false),
             }
         };
-        let rocks = match open() {
-            Err(error)
-                if error.kind() == ErrorKind::Corruption
-                    && torn_writes::repair(&path).map_err(StartError::io(&path))? =>
-            {
-                open()
-            }
-            opened => opened,
-        };
-        let rocks = rocks.map_err(|error| open_error(&path, error))?;
+
+        let mut opened = open();
+        let is_corrupt = opened.as_ref().is_err_and(|error| error.kind() == ErrorKind::Corruption);
+        if is_corrupt && torn_writes::repair(&path).map_err(StartError::io(&path))? {
+            opened = open();
+        }
+        let rocks = opened.map_err(|error| open_error(&path, error))?;
+
         if access == Access::Read {
             sync_write_ahead_logs(&path).map_err(StartError::io(&path))?;
         }
@@ -155,7 +158,7 @@ impl Records for Db {
 
     fn write(&self, batch: RecordBatch) -> io::Result<()> {
         let mut writes = WriteBatch::default();
-        let mut purged = None;
+        let mut last_purged = None;
         for change in batch.changes() {
             match change {
                 RecordChange::Metadata(name, bytes) => writes.put_cf(self.meta(), name, bytes),
@@ -163,12 +166,18 @@ impl Records for Db {
                 RecordChange::Remove(range) => {
                     writes.delete_range_cf(self.logs(), key(range.start), key(range.end));
                     let is_purge = range.start == 0 && range.end != u64::MAX;
-                    purged = purged.max(range.clone().next_back().filter(|_| is_purge));
+                    if is_purge && !range.is_empty() {
+                        last_purged = last_purged.max(Some(range.end - 1));
+                    }
                 }
             }
         }
+
         self.rocks.write_opt(writes, &WriteOptions::default()).map_err(io_error)?;
-        purged.map_or(Ok(()), |last| self.delete_tables_through(last))
+        if let Some(last) = last_purged {
+            self.delete_tables_through(last)?;
+        }
+        Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -188,10 +197,12 @@ impl Records for Db {
         for family in [self.logs(), self.meta()] {
             self.rocks.flush_cf(family).map_err(io_error)?;
         }
+
         let before = self.tables()?;
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         self.rocks.compact_range_cf_opt(self.logs(), None::<&[u8]>, None::<&[u8]>, &options);
+
         // RocksDB's C interface drops the status of a compaction.
         match self.tables()?.intersection(&before).next() {
             Some(table) => Err(io::Error::other(format!("the compaction has not rewritten the table file {table}"))),
@@ -215,13 +226,16 @@ fn index(key: &[u8]) -> io::Result<u64> {
     Ok(u64::from_be_bytes(bytes))
 }
 
+/// The options of the whole database. With `create`, a missing database is created.
 fn options(create: bool) -> Options {
     let mut options = Options::default();
     options.create_if_missing(create);
     options.create_missing_column_families(create);
     options.set_paranoid_checks(true);
+
     // The log's writer flushes the write-ahead log, once for all waiting jobs.
     options.set_manual_wal_flush(true);
+
     // RocksDB's default recovery silently stops at the first bad record, which would drop acknowledged
     // entries. This mode tolerates only an incomplete last record, which a crash can leave and which was
     // never acknowledged. All other damage is an error.
@@ -231,10 +245,12 @@ fn options(create: bool) -> Options {
         DBRecoveryMode::TolerateCorruptedTailRecords
     });
     options.set_track_and_verify_wals_in_manifest(!active(Mutant::OpenDamagedLog));
+
     options.set_max_total_wal_size(WAL_MAX);
     // RocksDB's default takes 4 MB of the disk for a file that stays small.
     options.set_manifest_preallocation_size(64 << 10);
     options.set_max_open_files(256);
+
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(4);
     options.set_stats_dump_period_sec(0);

@@ -81,7 +81,8 @@ impl LogStore {
         self.write_now([vote_record(&vote)?])?;
         let purged = cache.purged;
         cache.truncate_after(purged);
-        (cache.vote, cache.committed) = (Some(vote), purged);
+        cache.vote = Some(vote);
+        cache.committed = purged;
         Ok(())
     }
 
@@ -91,7 +92,11 @@ impl LogStore {
             let mut cache = self.inner.cache.lock();
             (cache.gap.take(), cache.purged)
         };
-        let (Some(_), Some(purged)) = (gap, purged) else { return Ok(()) };
+        if gap.is_none() {
+            return Ok(());
+        }
+
+        let Some(purged) = purged else { return Ok(()) };
         self.inner.queue.submit(Job::Committed(purged)).await?;
         self.inner.queue.complete(|done| Job::Truncate { after: Some(purged), done }).await
     }

@@ -44,11 +44,15 @@ impl LogStore {
             limit(&mut recent, bytes);
             return Ok(recent);
         }
+
+        // Entries may be removed while this waits for the lock, so the range is located again.
         let _removal = self.inner.removal.read().await;
         let (Range { start, end }, recent) = self.locate(&range);
         let records = Arc::clone(&self.inner.records);
         let mut entries = blocking(move || stored(&*records, start, end, bytes)).await?;
-        if start + entries.len() as u64 == end {
+
+        let reaches_cached_entries = start + entries.len() as u64 == end;
+        if reaches_cached_entries {
             entries.extend(recent);
             limit(&mut entries, bytes);
         }
@@ -64,13 +68,16 @@ impl LogStore {
     }
 }
 
+/// Drops the entries that follow the one with which the total size reaches `bytes`.
 fn limit(entries: &mut Vec<Entry>, bytes: usize) {
-    let mut sum = 0_usize;
-    let enough = entries.iter().position(|entry| {
-        sum = sum.saturating_add(wire::size(entry));
-        sum >= bytes
-    });
-    entries.truncate(enough.map_or(entries.len(), |last| last + 1));
+    let mut total = 0_usize;
+    for (position, entry) in entries.iter().enumerate() {
+        total = total.saturating_add(wire::size(entry));
+        if total >= bytes {
+            entries.truncate(position + 1);
+            return;
+        }
+    }
 }
 
 fn clamp(range: &impl RangeBounds<u64>, (first, next): (u64, u64)) -> (u64, u64) {
@@ -92,6 +99,7 @@ fn stored(records: &dyn Records, start: u64, end: u64, bytes: usize) -> io::Resu
     let mut entries = Vec::new();
     let mut sum = 0_usize;
     let read = records.entries(start, end, &mut |index, value| {
+        // `Interrupted` only stops the iteration, at the size limit or at a gap.
         if sum >= bytes || index != start + entries.len() as u64 {
             return Err(io::ErrorKind::Interrupted.into());
         }
@@ -100,10 +108,12 @@ fn stored(records: &dyn Records, start: u64, end: u64, bytes: usize) -> io::Resu
         entries.push(entry);
         Ok(())
     });
-    match read {
-        Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
-        Ok(()) | Err(_) => {}
+    if let Err(error) = read
+        && error.kind() != io::ErrorKind::Interrupted
+    {
+        return Err(error);
     }
+
     let found = entries.len() as u64;
     if found != end - start && sum < bytes {
         return Err(io::Error::other(format!("expected log entries {start} to {end}, found only the first {found}")));

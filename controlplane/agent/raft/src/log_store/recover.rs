@@ -31,22 +31,27 @@ pub(crate) struct Recovered {
 pub(super) fn recover(records: &dyn Records, watermark: &Watermark) -> Result<Recovered, StartError> {
     let damaged = |error: io::Error| StartError::damaged(records.path(), error.to_string());
     let purged = read_metadata(records, PURGED).map_err(damaged)?;
-    let mut found = Recovered {
+    let mut recovered = Recovered {
         vote: read_metadata(records, VOTE).map_err(damaged)?,
         committed: read_metadata(records, COMMITTED).map_err(damaged)?,
         purged,
         last: purged,
         gap: None,
     };
-    scan(records, &mut found).map_err(damaged)?;
-    if let (Some(purged), Some(end)) = (purged, watermark.log().max(found.committed))
-        && found.last == Some(purged)
+    scan(records, &mut recovered).map_err(damaged)?;
+
+    // The log is empty, but is known to have had exactly one more entry: that entry is a gap at its end.
+    if let Some(purged) = purged
+        && let Some(end) = watermark.log().max(recovered.committed)
+        && recovered.last == Some(purged)
         && end.index == purged.index + 1
     {
-        (found.last, found.gap) = (Some(end), Some(Gap { index: end.index, next: None }));
+        recovered.last = Some(end);
+        recovered.gap = Some(Gap { index: end.index, next: None });
     }
-    watermark.check(&found, records.path())?;
-    Ok(found)
+
+    watermark.check(&recovered, records.path())?;
+    Ok(recovered)
 }
 
 /// Reads and decodes a metadata value of the log, such as the vote.
@@ -55,20 +60,20 @@ pub(super) fn read_metadata<T: DeserializeOwned>(records: &dyn Records, name: &s
 }
 
 /// Finds the last entry of the log, and its gap.
-fn scan(records: &dyn Records, found: &mut Recovered) -> io::Result<()> {
-    let start = found.purged.map_or(0, |purged| purged.index + 1);
+fn scan(records: &dyn Records, recovered: &mut Recovered) -> io::Result<()> {
+    let start = recovered.purged.map_or(0, |purged| purged.index + 1);
     records.entries(start, u64::MAX, &mut |index, value| {
-        let last = found.last;
+        let last = recovered.last;
         let next = codec::decode_log_id(index, value)?;
         let mut expected = last.map_or(0, |last| last.index + 1);
         if last.is_some() && expected == start && index == start + 1 {
-            found.gap = Some(Gap { index: start, next: Some(next) });
+            recovered.gap = Some(Gap { index: start, next: Some(next) });
             expected = index;
         }
         if index != expected || Some(next.leader_id) < last.map(|last| last.leader_id) {
             return Err(io::Error::other(format!("entry {next} follows {}", log_id_text(last))));
         }
-        found.last = Some(next);
+        recovered.last = Some(next);
         Ok(())
     })
 }

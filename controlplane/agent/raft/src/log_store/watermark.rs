@@ -114,7 +114,8 @@ impl Watermark {
         if self.mark != Some(mark) || self.has_failed {
             self.has_failed = true;
             write_file(&*self.files, NAME, print(mark).as_bytes())?;
-            (self.mark, self.has_failed) = (Some(mark), false);
+            self.mark = Some(mark);
+            self.has_failed = false;
         }
         Ok(())
     }

@@ -77,6 +77,8 @@ impl WriteGroup {
         group
     }
 
+    /// Adds a job's changes to the group's batch, and notes whom to notify once the batch is durable. Writes nothing
+    /// yet. `delayed` matters only to mutants: bugs that tests switch on deliberately.
     pub(super) fn add(&mut self, job: Job, delayed: &mut DelayedWrites) -> io::Result<()> {
         match job {
             Job::Append { entries, committed, done } => {
@@ -91,6 +93,7 @@ impl WriteGroup {
                 }
                 self.acks.push(Ack::Appended(done));
             }
+
             Job::Vote { vote, done } => {
                 failpoint::hit("log.vote");
                 let vote = codec::encode_record(&vote)?;
@@ -101,26 +104,31 @@ impl WriteGroup {
                 }
                 self.acks.push(Ack::Voted(done));
             }
+
             Job::Committed(committed) => {
                 self.batch.add(RecordChange::Metadata(COMMITTED, codec::encode_record(&committed)?));
             }
+
             Job::Truncate { after, done } => {
                 failpoint::hit("log.truncate");
-                let next = after.map_or(0, |after| after.index + 1);
+                let first_removed = after.map_or(0, |after| after.index + 1);
                 if active(Mutant::LateLogTruncation) {
-                    delayed.truncation = Some((next, DELAY));
+                    delayed.truncation = Some((first_removed, DELAY));
                 } else {
-                    self.batch.add(RecordChange::Remove(next..u64::MAX));
+                    self.batch.add(RecordChange::Remove(first_removed..u64::MAX));
                 }
+                // The truncation may remove entries that an earlier job of this group has appended.
                 self.last = self.last.min(after);
                 self.acks.push(Ack::Done(done));
             }
+
             Job::Purge { upto, done } => {
                 failpoint::hit("log.purge");
                 self.batch.add(RecordChange::Metadata(PURGED, codec::encode_record(&upto)?));
                 self.batch.add(RecordChange::Remove(0..upto.index + 1));
                 self.acks.push(Ack::Done(done));
             }
+
             Job::Stop(done) => {
                 self.stop = true;
                 self.acks.push(Ack::Done(done));

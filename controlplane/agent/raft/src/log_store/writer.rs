@@ -55,23 +55,28 @@ impl Writer {
     /// Writes the log until [`Job::Stop`] arrives or the last handle to the log is dropped. Blocks, except in a
     /// simulation.
     pub(super) async fn run(mut self) {
+        // After a start on a full disk, wait until the database can be opened for writing.
         if let Err(error) = self.records.check_writable()
-            && !self.write_again(&WriteGroup::default(), error).await
+            && !self.retry_until_durable(&WriteGroup::default(), error).await
         {
             return;
         }
+
         while let Some(first) = self.jobs.recv().await {
             let group = self.collect_group(first).unwrap_or_else(|error| abort_process("encode a log entry", &error));
+
             let written = self.records.write(group.batch.clone());
             failpoint::hit("log.written");
             if simulation::active() {
                 pause(self.records.latency()).await;
             }
             if let Err(error) = written.and_then(|()| self.sync_group(&group))
-                && !self.write_again(&group, error).await
+                && !self.retry_until_durable(&group, error).await
             {
                 return;
             }
+
+            // The group is durable, so its jobs can be acknowledged.
             let stop = group.stop;
             self.complete_group(group);
             if stop {
@@ -82,21 +87,27 @@ impl Writer {
 
     /// Makes a group durable after an error, as soon as there is space. Returns false if the server stops first. A
     /// failed sync is never just repeated, because the kernel may have dropped the data and would then report success.
-    async fn write_again(&self, group: &WriteGroup, mut error: io::Error) -> bool {
+    async fn retry_until_durable(&self, group: &WriteGroup, mut error: io::Error) -> bool {
         let space = &self.progress.space;
         let mut stall = None;
         let mut pauses = 1;
+
         loop {
             if is_no_space(&error) && space.has_room() {
                 let written = self.records.reopen().and_then(|()| self.records.write(group.batch.clone()));
                 match written.and_then(|()| self.sync_group(group)) {
                     Ok(()) => return true,
-                    Err(next) => (error, pauses) = (next, PAUSES_MAX.min(pauses * 2)),
+                    Err(next_error) => {
+                        error = next_error;
+                        pauses = PAUSES_MAX.min(pauses * 2);
+                    }
                 }
             }
             if !is_no_space(&error) {
                 abort_process("write the raft log", &error);
             }
+
+            // Report the stall once. It lasts until this function returns.
             stall.get_or_insert_with(|| space.stall(group.batch.bytes() as u64, &error));
             for _ in 0..pauses {
                 if space.is_closed() || self.jobs.is_closed() {

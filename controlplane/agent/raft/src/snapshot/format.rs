@@ -60,25 +60,30 @@ impl<W: Write> Write for HashingWriter<'_, W> {
     }
 }
 
+/// Verifies the checksum and the version of a raft snapshot, and decodes its metadata and its state.
 pub(super) fn decode(bytes: &[u8]) -> Result<(SnapshotMeta, State), ReadError> {
     let damaged = |why: &str| ReadError::Damaged(why.to_owned());
     if active(Mutant::UnsyncedSnapshot)
-        && let Some(read) = careless(bytes)
+        && let Some(read) = decode_unchecked(bytes)
     {
         return Ok(read);
     }
+
     let (content, digest) = bytes.split_last_chunk::<DIGEST>().ok_or_else(|| damaged("it is truncated"))?;
     if Sha256::digest(content).as_slice() != digest {
         return Err(damaged("its checksum does not match"));
     }
+
     let rest = content.strip_prefix(MAGIC).ok_or_else(|| damaged("it is not a raft snapshot"))?;
-    let (version, rest) = number(rest).ok_or_else(|| damaged("it has no version"))?;
+    let (version, rest) = split_u32(rest).ok_or_else(|| damaged("it has no version"))?;
     if version != VERSION {
         return Err(ReadError::Format(version.to_string()));
     }
-    let (length, rest) = number(rest).ok_or_else(|| damaged("it has no metadata"))?;
+
+    let (length, rest) = split_u32(rest).ok_or_else(|| damaged("it has no metadata"))?;
     let (meta, state) = rest.split_at_checked(length as usize).ok_or_else(|| damaged("its metadata is truncated"))?;
     let meta = msgpack::from_slice(meta).map_err(|error| damaged(&error.to_string()))?;
+
     let state = State::decode(state).map_err(|error| match error {
         DecodeError::Format(format) => ReadError::Format(format!("{VERSION} with state format {format}")),
         DecodeError::Level(level) => ReadError::Format(format!("{VERSION} with feature level {level}")),
@@ -89,7 +94,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<(SnapshotMeta, State), ReadError> {
 
 /// Mutant M7 only: accepts the readable part of a damaged raft snapshot. It ignores the checksum, which would
 /// show the mistake before the lost state does.
-fn careless(bytes: &[u8]) -> Option<(SnapshotMeta, State)> {
+fn decode_unchecked(bytes: &[u8]) -> Option<(SnapshotMeta, State)> {
     let meta = bytes.get(MAGIC.len() + 8..head(bytes))?;
     let state = bytes.get(head(bytes)..bytes.len().checked_sub(DIGEST)?).unwrap_or_default();
     Some((msgpack::from_slice(meta).ok()?, State::decode(state).unwrap_or_default()))
@@ -97,11 +102,11 @@ fn careless(bytes: &[u8]) -> Option<(SnapshotMeta, State)> {
 
 /// The offset of the state in a complete raft snapshot.
 pub(super) fn head(bytes: &[u8]) -> usize {
-    let length = bytes.get(MAGIC.len() + 4..).and_then(number).map_or(0, |(length, _)| length as usize);
+    let length = bytes.get(MAGIC.len() + 4..).and_then(split_u32).map_or(0, |(length, _)| length as usize);
     (MAGIC.len() + 8 + length).min(bytes.len())
 }
 
-fn number(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    let (number, rest) = bytes.split_first_chunk()?;
-    Some((u32::from_be_bytes(*number), rest))
+fn split_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    let (split_u32, rest) = bytes.split_first_chunk()?;
+    Some((u32::from_be_bytes(*split_u32), rest))
 }

@@ -43,29 +43,37 @@ impl SnapshotStore {
         log: LogBounds,
     ) -> Result<(Self, Option<(SnapshotMeta, State)>), StartError> {
         let snapshot_store = Self { files, current: Mutex::new(None) };
+
+        // The names are sorted from the newest to the oldest.
         let mut damaged = Vec::new();
-        let mut found = None;
+        let mut newest_intact = None;
         for name in snapshot_store.names().map_err(StartError::io(snapshot_store.files.path()))? {
             match snapshot_store.read(&name)? {
-                Ok(snapshot) => {
-                    *snapshot_store.current.lock() = Some((snapshot.0.clone(), name));
-                    found = Some(snapshot);
+                Ok((meta, state)) => {
+                    *snapshot_store.current.lock() = Some((meta.clone(), name));
+                    newest_intact = Some((meta, state));
                     break;
                 }
                 Err(why) => damaged.push((name, why)),
             }
         }
-        let base = found.as_ref().and_then(|(meta, _)| meta.last_log_id);
-        snapshot_store.check_complete(base, log, &damaged)?;
+
+        let snapshot_end = newest_intact.as_ref().and_then(|(meta, _)| meta.last_log_id);
+        snapshot_store.check_complete(snapshot_end, log, &damaged)?;
         for (name, why) in &damaged {
-            tracing::warn!(file = name, why, "renamed a damaged raft snapshot; an older one and the log replace it");
-            let aside = snapshot_store.files.rename(name, &format!("{name}.damaged"));
-            // Without space for the new name, the next start finds the damage again.
-            if !aside.as_ref().is_err_and(is_no_space) {
-                aside.map_err(StartError::io(&snapshot_store.path(name)))?;
-            }
+            snapshot_store.set_aside(name, why)?;
         }
-        Ok((snapshot_store, found))
+        Ok((snapshot_store, newest_intact))
+    }
+
+    /// Renames a damaged raft snapshot, so that the next start ignores it.
+    fn set_aside(&self, name: &str, why: &str) -> Result<(), StartError> {
+        tracing::warn!(file = name, why, "renamed a damaged raft snapshot; an older one and the log replace it");
+        match self.files.rename(name, &format!("{name}.damaged")) {
+            // Without space for the new name, the next start finds the damage again.
+            Err(error) if is_no_space(&error) => Ok(()),
+            renamed => renamed.map_err(StartError::io(&self.path(name))),
+        }
     }
 
     /// Writes `state` as a raft snapshot, unless that takes the space that the log needs. Blocks.
@@ -143,9 +151,11 @@ impl SnapshotStore {
             writer.sync()?;
         }
         failpoint::hit("snapshot.synced");
+
         let name = name(meta.last_log_id);
         writer.commit()?;
         failpoint::hit("snapshot.named");
+
         let file = self.files.open(&name)?;
         {
             // The lock is released before old raft snapshots are removed, because the state machine needs it for
@@ -156,6 +166,7 @@ impl SnapshotStore {
                 *current = Some((meta.clone(), name));
             }
         }
+
         self.prune()?;
         Ok(SnapshotFile(file))
     }
