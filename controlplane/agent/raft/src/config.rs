@@ -75,6 +75,7 @@ impl Config {
         self.election_timeout * 4 + Duration::from_secs(1)
     }
 
+    /// Translates these settings into openraft's configuration, and validates it.
     pub(crate) fn openraft(&self) -> Result<openraft::Config, StartError> {
         let election = millis(self.election_timeout);
         let config = openraft::Config {
@@ -84,6 +85,7 @@ impl Config {
             election_timeout_max: election,
             install_snapshot_timeout: 60_000,
             max_payload_entries: 512,
+
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_after.max(1)),
             // Mutant M8 loses raft snapshots; log entries kept below a snapshot would hide the
             // loss.
@@ -91,6 +93,7 @@ impl Config {
             // A follower is sent a raft snapshot only when it lags by more than this number of entries, which
             // is more than the log still holds.
             replication_lag_threshold: self.log_kept.saturating_mul(2).max(1),
+
             // A server that was cut off must not depose a working leader when it returns.
             enable_pre_vote: Some(true),
             // A restarted leader must start a new term, because the first entry of the new term
@@ -98,6 +101,7 @@ impl Config {
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
         };
+
         config.validate().map_err(|error| StartError::Config(error.to_string()))
     }
 }

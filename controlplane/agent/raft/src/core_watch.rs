@@ -18,34 +18,39 @@ use crate::types::ServerMetrics;
 
 const MARK_EVERY: Duration = Duration::from_secs(5);
 
-/// Watches openraft's core until Raft is shut down.
+/// Follows openraft's metrics to record changes of the members and the leader, and saves the log's watermark
+/// periodically. Returns when Raft is shut down, and aborts the process if openraft ends for another reason.
 pub(crate) async fn watch(core: Arc<Core>) {
     let mut metrics = core.raft.server_metrics();
-    let mut members = BTreeMap::new();
-    let mut leader = None;
-    let mut marks = interval(MARK_EVERY);
-    marks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut known_members = BTreeMap::new();
+    let mut logged_leader = None;
+    let mut watermark_timer = interval(MARK_EVERY);
+    watermark_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         {
             let metrics = metrics.borrow_watched();
-            note_removed(&core, &metrics, &mut members);
+            note_removed(&core, &metrics, &mut known_members);
             note_leading(&core, &metrics);
-            tell_leader(&metrics, &mut leader);
+            log_new_leader(&metrics, &mut logged_leader);
         }
+
         tokio::select! {
             biased;
-            _ = marks.tick() => {
+            _ = watermark_timer.tick() => {
                 let Some(storage) = core.storage() else { return };
                 if let Err(error) = storage.log.save_watermark().await {
                     abort_process("save the watermark of the raft log", &error);
                 }
+
+                // A previous leader may have failed in the middle of a membership change.
                 if is_joint(&metrics.borrow_watched()) {
                     weft_tasks::spawn(membership::finish_earlier_change(Arc::clone(&core)));
                 }
             }
             changed = metrics.changed() => {
                 if changed.is_err() {
-                    return ended(&core).await;
+                    return abort_unless_shut_down(&core).await;
                 }
             }
         }
@@ -65,13 +70,15 @@ fn note_leading(core: &Core, metrics: &ServerMetrics) {
 }
 
 /// Logs each change of leader once.
-fn tell_leader(metrics: &ServerMetrics, told: &mut Option<u64>) {
-    let leader = metrics.current_leader.filter(|leader| *told != Some(*leader));
-    // A new server knows the leader's name only once it has received the membership in the log.
-    let Some((leader, server)) = leader.and_then(|id| Some((id, metrics.membership_config.get_node(&id)?))) else {
+fn log_new_leader(metrics: &ServerMetrics, logged: &mut Option<u64>) {
+    let Some(leader) = metrics.current_leader else { return };
+    if *logged == Some(leader) {
         return;
-    };
-    *told = Some(leader);
+    }
+    // A new server knows the leader's name only once it has received the membership in the log.
+    let Some(server) = metrics.membership_config.get_node(&leader) else { return };
+
+    *logged = Some(leader);
     let term = metrics.vote.leader_id.term;
     let name = &server.name;
     if leader == metrics.id {
@@ -97,7 +104,7 @@ fn note_removed(core: &Core, metrics: &ServerMetrics, members: &mut BTreeMap<u64
 }
 
 /// Aborts the process, unless openraft's core has ended because of a shutdown.
-async fn ended(core: &Core) {
+async fn abort_unless_shut_down(core: &Core) {
     *core.leading_since.lock() = None;
     let running = core.raft.metrics().borrow_watched().running_state.clone();
     match running {

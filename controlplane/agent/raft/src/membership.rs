@@ -59,13 +59,17 @@ pub(crate) async fn serve(core: &Core, body: &[u8]) -> Result<(), ChangeError> {
     let Ok(_membership_lock) = timeout(QUEUE_MAX, core.membership_lock.lock()).await else {
         return Err(refused("another membership change is in progress; try again when it has finished".to_owned()));
     };
-    if let Some(why) = full_disk::full_voters(core).filter(|_| full_disk::is_blocked(core)) {
+
+    if let Some(why) = full_disk::full_voters(core)
+        && full_disk::is_blocked(core)
+    {
         return Err(refused(why));
     }
     // A leader with a full disk is handing the leadership over.
     if core.progress.space.is_full() && !matches!(change, Change::Transfer(_)) {
         return Err(ChangeError::NotLeader);
     }
+
     match &change {
         Change::AddLearner(_, server) => tracing::info!("{server} joins the cluster"),
         Change::Promote(_) | Change::Remove(_) | Change::SetServer(..) | Change::Transfer(_) => {
@@ -77,55 +81,72 @@ pub(crate) async fn serve(core: &Core, body: &[u8]) -> Result<(), ChangeError> {
 
 async fn apply_change(core: &Core, change: Change) -> Result<(), ChangeError> {
     finish_joint(core).await?;
+
     let metrics = metrics(core);
-    let members = &metrics.membership_config;
-    let is_voter = |id: u64| members.voter_ids().any(|voter| voter == id);
-    let known = |id: u64| members.get_node(&id).ok_or_else(|| refused(format!("server {id} is not in the cluster")));
-    let display_name = |id: u64| display_name(&metrics, id);
     match change {
-        Change::AddLearner(id, server) => {
-            refuse_retired(core, id).await?;
-            match members.get_node(&id) {
-                Some(known) if *known == server => Ok(()),
-                Some(_) if is_voter(id) => update_server(core, id, server).await,
-                Some(_) | None => {
-                    refuse_duplicate(&metrics, id, &server)?;
-                    check_written(timeout(COMMIT_MAX, core.raft.add_learner(id, server, false)).await)
-                }
-            }
-        }
-        Change::Promote(id) => {
-            let server = known(id)?;
-            if is_voter(id) {
-                return Ok(());
-            }
-            if server.read_replica {
-                return Err(refused(format!("{} is a read replica", display_name(id))));
-            }
-            refuse_lagging(&metrics, id)?;
-            commit_change(core, ChangeMembers::AddVoterIds(BTreeSet::from([id])), RemovedVoters::Leave).await
-        }
-        Change::Remove(id) => {
-            if members.get_node(&id).is_none() {
-                return Ok(());
-            }
-            if is_voter(id) {
-                refuse_only_voter(&metrics, id)?;
-                transfer_away(core, id).await?;
-            }
-            retire(core, id).await?;
-            if is_voter(id) {
-                commit_change(core, ChangeMembers::RemoveVoters(BTreeSet::from([id])), RemovedVoters::Leave).await
-            } else {
-                commit_change(core, ChangeMembers::RemoveNodes(BTreeSet::from([id])), RemovedVoters::Leave).await
-            }
-        }
+        Change::AddLearner(id, server) => add_learner(core, &metrics, id, server).await,
+        Change::Promote(id) => promote(core, &metrics, id).await,
+        Change::Remove(id) => remove(core, &metrics, id).await,
         Change::SetServer(id, server) => {
-            known(id)?;
+            require_member(&metrics, id)?;
             update_server(core, id, server).await
         }
         Change::Transfer(to) => transfer(core, to).await,
     }
+}
+
+/// Adds a server that does not vote yet. A voter with this id stays a voter, and only its record is updated.
+async fn add_learner(core: &Core, metrics: &Metrics, id: u64, server: Server) -> Result<(), ChangeError> {
+    refuse_retired(core, id).await?;
+
+    match metrics.membership_config.get_node(&id) {
+        Some(member) if *member == server => Ok(()),
+        Some(_) if is_voter(metrics, id) => update_server(core, id, server).await,
+        Some(_) | None => {
+            refuse_duplicate(metrics, id, &server)?;
+            check_written(timeout(COMMIT_MAX, core.raft.add_learner(id, server, false)).await)
+        }
+    }
+}
+
+/// Makes a learner a voter, if it has nearly all of the log.
+async fn promote(core: &Core, metrics: &Metrics, id: u64) -> Result<(), ChangeError> {
+    let server = require_member(metrics, id)?;
+    if is_voter(metrics, id) {
+        return Ok(());
+    }
+    if server.read_replica {
+        return Err(refused(format!("{} is a read replica", display_name(metrics, id))));
+    }
+    refuse_lagging(metrics, id)?;
+
+    commit_change(core, ChangeMembers::AddVoterIds(BTreeSet::from([id])), RemovedVoters::Leave).await
+}
+
+/// Retires a server's id and removes the server. Does nothing if it is not a member.
+async fn remove(core: &Core, metrics: &Metrics, id: u64) -> Result<(), ChangeError> {
+    if metrics.membership_config.get_node(&id).is_none() {
+        return Ok(());
+    }
+
+    let removal = if is_voter(metrics, id) {
+        refuse_only_voter(metrics, id)?;
+        transfer_away(core, id).await?;
+        ChangeMembers::RemoveVoters(BTreeSet::from([id]))
+    } else {
+        ChangeMembers::RemoveNodes(BTreeSet::from([id]))
+    };
+
+    retire(core, id).await?;
+    commit_change(core, removal, RemovedVoters::Leave).await
+}
+
+fn is_voter(metrics: &Metrics, id: u64) -> bool {
+    metrics.membership_config.voter_ids().any(|voter| voter == id)
+}
+
+fn require_member(metrics: &Metrics, id: u64) -> Result<&Server, ChangeError> {
+    metrics.membership_config.get_node(&id).ok_or_else(|| refused(format!("server {id} is not in the cluster")))
 }
 
 /// Finishes the membership change of an earlier leader, if this server leads and no other change is in

@@ -45,25 +45,23 @@ pub struct Status {
 }
 
 impl Status {
+    /// Combines openraft's metrics, which lag behind answered writes, with this server's own counters.
     pub(crate) fn new(metrics: &RaftMetrics<Types>, core: &Core) -> Self {
         let progress = &core.progress;
         let peers = &core.peers;
         let leader = core.leader_id(metrics);
         let applied_index = progress.applied_from_log().max(index(metrics.last_applied));
         let commit_index = index(metrics.local_committed).max(applied_index);
+
+        // An address that was learned at run time overrides the one in the membership.
         let mut members: BTreeMap<u64, Server> = BTreeMap::new();
         for (id, server) in metrics.membership_config.nodes() {
             let address = peers.address(*id, &server.address).address;
             members.insert(*id, Server { address, ..server.clone() });
         }
+
         Self {
-            role: match role(metrics.state) {
-                Role::Leader if leader != metrics.current_leader => Role::Follower,
-                Role::Follower | Role::Candidate if leader == Some(core.id) && leader != metrics.current_leader => {
-                    Role::Leader
-                }
-                role @ (Role::Leader | Role::Candidate | Role::Follower | Role::Learner | Role::ShutDown) => role,
-            },
+            role: reported_role(metrics, leader, core.id),
             term: metrics.current_term,
             last_log_index: metrics.last_log_index.unwrap_or(0).max(commit_index),
             commit_index,
@@ -76,6 +74,21 @@ impl Status {
             log_syncs: progress.syncs(),
             disk: progress.space.state(),
         }
+    }
+}
+
+/// This server's role. If `leader` differs from the leader in openraft's metrics, as it can on a full disk, the role is
+/// made to agree with `leader`.
+fn reported_role(metrics: &RaftMetrics<Types>, leader: Option<u64>, own_id: u64) -> Role {
+    let role = role(metrics.state);
+    if leader == metrics.current_leader {
+        return role;
+    }
+
+    match role {
+        Role::Leader => Role::Follower,
+        Role::Follower | Role::Candidate if leader == Some(own_id) => Role::Leader,
+        Role::Follower | Role::Candidate | Role::Learner | Role::ShutDown => role,
     }
 }
 

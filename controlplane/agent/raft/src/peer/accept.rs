@@ -55,6 +55,7 @@ pub fn serve(
     Box::pin(accept_all(listener, tls, inbound, others, identity, stop))
 }
 
+/// Accepts TCP connections until `stop` is cancelled, serves each in a task of its own, and then waits for these tasks.
 async fn accept_all(
     listener: TcpListener,
     tls: Tls,
@@ -65,12 +66,16 @@ async fn accept_all(
 ) {
     let context = Arc::new(ServiceContext { inbound, identity, log_throttle: LogThrottle::default() });
     let tls = Arc::new(tls);
-    let connection_limit = Arc::new(ConnectionLimit::for_servers());
-    let limits = [
+
+    // Every connection counts as a server's until its handshake names another protocol. Each other protocol has a limit
+    // of its own, because there may be many more client agents than servers.
+    let server_limit = Arc::new(ConnectionLimit::for_servers());
+    let protocol_limits = [
         (ALPN_CLIENT, Arc::new(ConnectionLimit::for_clients())),
         (ALPN_DATACENTER, Arc::new(ConnectionLimit::for_datacenters())),
         (ALPN_TOKEN, Arc::new(ConnectionLimit::for_datacenters())),
     ];
+
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -86,36 +91,47 @@ async fn accept_all(
                 continue;
             }
         };
-        let Some(permit) = connection_limit.try_acquire(remote.ip()) else {
+        let Some(server_permit) = server_limit.try_acquire(remote.ip()) else {
             context.log_throttle.warn(remote.ip(), "too many connections");
             continue;
         };
+
         let tls = Arc::clone(&tls);
         let context = Arc::clone(&context);
         let stop = stop.clone();
-        let limits = limits.clone();
+        let protocol_limits = protocol_limits.clone();
         let others = others.clone();
         weft_tasks::spawn_in(&mut connections, async move {
-            let permit = permit;
+            let server_permit = server_permit;
             let Some(stream) = accept_tls(socket, remote, &tls, &context.log_throttle).await else { return };
+
             let session = stream.get_ref().1;
             let protocol = session.alpn_protocol().unwrap_or_default();
-            // Each other protocol has a limit of its own: there may be many more client agents than servers.
-            let Some((protocol, limit)) = limits.iter().find(|(name, _)| *name == protocol) else {
+            let Some((protocol, limit)) = protocol_limits.iter().find(|(name, _)| *name == protocol) else {
+                // The other end is a server of this cluster.
                 let owner = session.peer_certificates().and_then(|chain| chain.first()).and_then(tls.owner);
                 return serve_connection(stream, Service { context, remote, owner }, &stop).await;
             };
-            let other_permit = limit.try_acquire(remote.ip());
-            drop(permit);
-            match (other_permit.zip(others), *protocol) {
-                (Some((_permit, others)), ALPN_CLIENT) => others.serve_client(stream, remote, stop).await,
-                (Some((_permit, others)), ALPN_DATACENTER) => others.serve_datacenter(stream, remote, stop).await,
-                (Some((_permit, others)), _) => others.serve_token(stream, remote, stop).await,
-                (None, ALPN_CLIENT) => context.log_throttle.warn(remote.ip(), "too many client agents"),
-                (None, _) => context.log_throttle.warn(remote.ip(), "too many other servers"),
+
+            // Move the connection from the servers' limit to that of its protocol.
+            let protocol_permit = limit.try_acquire(remote.ip());
+            drop(server_permit);
+            if let Some(_permit) = protocol_permit
+                && let Some(others) = others
+            {
+                match *protocol {
+                    ALPN_CLIENT => others.serve_client(stream, remote, stop).await,
+                    ALPN_DATACENTER => others.serve_datacenter(stream, remote, stop).await,
+                    _ => others.serve_token(stream, remote, stop).await,
+                }
+            } else if *protocol == ALPN_CLIENT {
+                context.log_throttle.warn(remote.ip(), "too many client agents");
+            } else {
+                context.log_throttle.warn(remote.ip(), "too many other servers");
             }
         });
     }
+
     drop(listener);
     while connections.join_next().await.is_some() {}
 }
@@ -144,14 +160,19 @@ async fn accept_tls(
 async fn handshake(socket: TcpStream, tls: &Tls, protocol: &mut Vec<u8>) -> io::Result<TlsStream<TcpStream>> {
     socket.set_nodelay(true)?;
     let start = LazyConfigAcceptor::new(Acceptor::default(), socket).await?;
-    let wants = |protocol| start.client_hello().alpn().is_some_and(|mut wanted| wanted.any(|one| one == protocol));
-    let config = match () {
-        () if wants(ALPN_CLIENT) => &tls.agents,
-        () if wants(ALPN_DATACENTER) => &tls.datacenters,
-        () if wants(ALPN_TOKEN) => &tls.tokens,
-        () => &tls.server,
+
+    let wants = |protocol| start.client_hello().alpn().is_some_and(|mut wanted| wanted.any(|name| name == protocol));
+    let config = if wants(ALPN_CLIENT) {
+        &tls.agents
+    } else if wants(ALPN_DATACENTER) {
+        &tls.datacenters
+    } else if wants(ALPN_TOKEN) {
+        &tls.tokens
+    } else {
+        &tls.server
     };
     *protocol = config.alpn_protocols.concat();
+
     let mut stream = start.into_stream(Arc::clone(config)).await?;
     stream.write_all(GREETING).await?;
     stream.flush().await?;

@@ -48,13 +48,18 @@ const OTHER_CLUSTER: &str = "one cluster does not know the CA of the other one. 
                              connected, and then continue the rotation. If a cluster was rebuilt, restore its snapshot. \
                              A token for a machine, datacenter or peer from before the change needs to be created again";
 
+/// Explains a TLS error that means that one end does not trust the other. `None` for any other error. `remedy` is the
+/// advice for an unknown CA.
 fn distrust(cause: &Error, remedy: &str) -> Option<String> {
+    // This end has refused the other one.
     if let Error::InvalidCertificate(fault) = cause {
         return Some(certificate(fault, remedy));
     }
     if let Error::NoCertificatesPresented = cause {
         return Some("the other end sent no certificate: it is neither a server nor a client agent".to_owned());
     }
+
+    // The other end has refused this one, and its alert says why.
     let Error::AlertReceived(alert) = cause else { return None };
     let text = match *alert {
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {

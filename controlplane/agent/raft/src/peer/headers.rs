@@ -77,20 +77,25 @@ impl RequestHeaders {
     ///
     /// # Errors
     /// The reason and what to do, for the sender.
-    pub(super) fn check(&self, receiver: &PeerIdentity, owner: Option<u64>) -> Result<(), String> {
+    pub(super) fn check(&self, receiver: &PeerIdentity, certificate_owner: Option<u64>) -> Result<(), String> {
         let Self { protocol, from, to, cluster, datacenter, method } = self;
         let here = receiver.id();
+
         if *protocol != PROTOCOL {
             return Err(format!(
                 "server {here} uses version {PROTOCOL} of the servers' protocol, server {from} version {protocol}: \
                  upgrade the older one"
             ));
         }
-        if let Some(owner) = owner.filter(|owner| owner != from) {
+
+        if let Some(owner) = certificate_owner
+            && owner != *from
+        {
             return Err(format!(
                 "the certificate belongs to server {owner}, but the request claims to be server {from}'s"
             ));
         }
+
         if datacenter != receiver.datacenter() {
             return Err(format!(
                 "server {from} is in datacenter {datacenter:?}, server {here} in {:?}: check --datacenter and \
@@ -98,22 +103,25 @@ impl RequestHeaders {
                 receiver.datacenter()
             ));
         }
+
+        // A request to id 0 is meant for any server at this address.
         if *to != 0 && *to != here {
             return Err(format!(
                 "expected server {to} at this address, found server {here}. If server {to} is gone for good, remove it: \
                  weft operator raft remove-peer"
             ));
         }
-        let own = receiver.cluster();
-        if *method == Method::Hello || (!own.is_empty() && *own == **cluster) {
+
+        let own_cluster = receiver.cluster();
+        if *method == Method::Hello || (!own_cluster.is_empty() && *own_cluster == **cluster) {
             return Ok(());
         }
-        Err(match (cluster.is_empty(), own.is_empty()) {
-            (true, _) => format!("server {from} has not joined cluster {own:?} yet"),
+        Err(match (cluster.is_empty(), own_cluster.is_empty()) {
+            (true, _) => format!("server {from} has not joined cluster {own_cluster:?} yet"),
             (false, true) => format!("server {here} belongs to no cluster yet"),
             (false, false) => format!(
-                "server {from} belongs to cluster {cluster}, server {here} to cluster {own}: check --retry-join, or \
-                 start one of them with an empty --data-dir if its data is not needed"
+                "server {from} belongs to cluster {cluster}, server {here} to cluster {own_cluster}: check \
+                 --retry-join, or start one of them with an empty --data-dir if its data is not needed"
             ),
         })
     }

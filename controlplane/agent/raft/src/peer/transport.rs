@@ -86,6 +86,8 @@ impl GrpcTransport {
 }
 
 impl Transport for GrpcTransport {
+    /// Sends one request and waits for its answer. `deadline` covers connecting too. A request that may have arrived is
+    /// never sent again.
     fn call(
         &self,
         to: PeerAddress,
@@ -95,10 +97,12 @@ impl Transport for GrpcTransport {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let connection = self.connection(&to.address, method);
         let identity = Arc::clone(&self.identity);
+
         Box::pin(async move {
             let until = TokioInstant::now() + deadline;
             check_size(body.len())?;
             let headers = RequestHeaders::new(&identity, to.id, method);
+
             // A connection that turns out to be closed is replaced once, and the request is sent again.
             for _ in 0..2 {
                 let client = open(&connection, &to, until).await?;
