@@ -17,15 +17,15 @@ pub type AliasTarget = (NodeName, ServiceId);
 pub(super) struct Aliases(BTreeMap<AliasTarget, BTreeSet<CheckId>>);
 
 impl Aliases {
-    pub(super) fn add(&mut self, of: AliasTarget, check: CheckId) {
-        self.0.entry(of).or_default().insert(check);
+    pub(super) fn add(&mut self, target: AliasTarget, check: CheckId) {
+        self.0.entry(target).or_default().insert(check);
     }
 
-    pub(super) fn remove(&mut self, of: &AliasTarget, check: &CheckId) {
-        let Some(checks) = self.0.get_mut(of) else { return };
+    pub(super) fn remove(&mut self, target: &AliasTarget, check: &CheckId) {
+        let Some(checks) = self.0.get_mut(target) else { return };
         checks.remove(check);
         if checks.is_empty() {
-            self.0.remove(of);
+            self.0.remove(target);
         }
     }
 
@@ -42,12 +42,11 @@ impl Aliases {
     /// instances.
     pub(super) fn affected_by(&self, (node, service): &AliasTarget) -> impl Iterator<Item = &CheckId> {
         let from = (node.clone(), service.clone());
-        let on = node.clone();
-        let id = service.clone();
-        let touched = self
-            .0
-            .range(from..)
-            .take_while(move |((node, service), _)| *node == on && (id.is_empty() || *service == id));
+        let changed_node = node.clone();
+        let changed_service = service.clone();
+        let touched = self.0.range(from..).take_while(move |((node, service), _)| {
+            *node == changed_node && (changed_service.is_empty() || *service == changed_service)
+        });
         touched.flat_map(|(_, checks)| checks)
     }
 }
@@ -56,11 +55,11 @@ impl Aliases {
 pub fn alias_health(view: &StateView<'_>, node: &NodeName, service: &ServiceId) -> CheckResult {
     let mut checks = view.instance_checks(node, &ServiceId::default());
     if !service.is_empty() {
-        let own = view.instance_checks(node, service);
-        if own.is_empty() && view.service(node, service).is_none() {
+        let service_checks = view.instance_checks(node, service);
+        if service_checks.is_empty() && view.service(node, service).is_none() {
             return CheckResult::critical(format!("Service {service} could not be found on node {node}"));
         }
-        checks.extend(own);
+        checks.extend(service_checks);
     }
     worst(&checks)
 }

@@ -68,13 +68,17 @@ impl Exposure {
     /// Looks the address up. Without an answer of the servers, the last address stays.
     async fn has_moved(&mut self) -> bool {
         let has_sidecar = || exposed_checks::sidecar(&StateView::new(&self.store.current()), &self.check).is_some();
-        let address = match self.servers.as_ref().filter(|_| has_sidecar()) {
-            Some(servers) => servers.exposed_at(Arc::clone(&self.check)).await.unwrap_or_else(|_| self.address.clone()),
-            None => exposed_checks::address(&StateView::new(&self.store.current()), &self.check),
+        let address = match &self.servers {
+            Some(servers) if has_sidecar() => {
+                servers.exposed_at(Arc::clone(&self.check)).await.unwrap_or_else(|_| self.address.clone())
+            }
+            Some(_) | None => exposed_checks::address(&StateView::new(&self.store.current()), &self.check),
         };
+
         let has_moved = address != self.address;
         if has_moved {
-            (self.address, self.has_passed) = (address, false);
+            self.address = address;
+            self.has_passed = false;
         }
         has_moved
     }

@@ -36,21 +36,18 @@ async fn connect(address: &str, tls_options: Option<&TlsOptions>, tls: &Tls) -> 
     answer.map_err(|error| dial::reason(&error))
 }
 
+/// Opens an HTTP/2 connection with a PING, and reads frames until the server acknowledges it.
 async fn ping(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Result<()> {
     stream.write_all(HELLO).await?;
     stream.flush().await?;
+
     let mut payload = vec![0; FRAME_MAX];
     for _ in 0..FRAMES_MAX {
-        let mut header = [0; 9];
-        stream.read_exact(&mut header).await?;
-        let [high, middle, low, kind, flags, ..] = header;
-        let length = u32::from_be_bytes([0, high, middle, low]) as usize;
-        let Some(payload) = payload.get_mut(..length) else {
-            return Err(std::io::Error::other("the server does not speak HTTP/2"));
-        };
-        stream.read_exact(payload).await?;
+        let FrameHeader { kind, flags } = read_frame(&mut stream, &mut payload).await?;
         match (kind, flags & ACK) {
             (PING, ACK) => return Ok(()),
+
+            // The protocol requires a client to acknowledge the server's settings.
             (SETTINGS, 0) => {
                 stream.write_all(SETTINGS_ACK).await?;
                 stream.flush().await?;
@@ -59,5 +56,26 @@ async fn ping(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Resul
             _ => {}
         }
     }
+
     Err(std::io::Error::other("the server did not answer the ping"))
+}
+
+struct FrameHeader {
+    kind: u8,
+    flags: u8,
+}
+
+/// Reads one HTTP/2 frame and returns its header. The payload goes to `buffer`.
+async fn read_frame(stream: &mut (impl AsyncRead + Unpin), buffer: &mut [u8]) -> std::io::Result<FrameHeader> {
+    let mut header = [0; 9];
+    stream.read_exact(&mut header).await?;
+    let [high, middle, low, kind, flags, ..] = header;
+    let length = u32::from_be_bytes([0, high, middle, low]) as usize;
+
+    // The text of another protocol reads as a huge length.
+    let Some(payload) = buffer.get_mut(..length) else {
+        return Err(std::io::Error::other("the server does not speak HTTP/2"));
+    };
+    stream.read_exact(payload).await?;
+    Ok(FrameHeader { kind, flags })
 }

@@ -35,13 +35,17 @@ async fn follow_redirects(request: &Request, output_max: usize, tls: &Tls) -> Re
     let mut uri: Uri = request.url.parse()?;
     let mut method = Method::from_bytes(request.method.as_bytes())?;
     let mut body = request.body.clone();
+
     for _ in 0..=REDIRECTS_MAX {
         let response = call(request, &uri, &method, body.clone(), tls).await?;
         let code = response.status();
-        let Some(next) = redirect_target(&response, &uri).filter(|_| request.follows_redirects) else {
+        let redirect = if request.follows_redirects { redirect_target(&response, &uri) } else { None };
+        let Some(next) = redirect else {
             return Ok((code, response.into_body().start(output_max).await));
         };
         let next = next?;
+
+        // Only 307 and 308 repeat the method and the body.
         if !matches!(code, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
             body.clear();
             method = if method == Method::HEAD { Method::HEAD } else { Method::GET };
@@ -57,19 +61,22 @@ fn redirect_target(response: &Response<ResponseBody>, from: &Uri) -> Option<Resu
     if !matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308) {
         return None;
     }
+
     let location = response.headers().get(LOCATION)?.to_str().ok()?;
-    let path = location.starts_with('/') && !location.starts_with("//");
-    let absolute: Uri = if path {
-        let parts = (from.scheme_str()?, from.authority()?.as_str());
-        match Uri::builder().scheme(parts.0).authority(parts.1).path_and_query(location).build() {
+    let is_path = location.starts_with('/') && !location.starts_with("//");
+    let absolute: Uri = if is_path {
+        let scheme = from.scheme_str()?;
+        let authority = from.authority()?.as_str();
+        match Uri::builder().scheme(scheme).authority(authority).path_and_query(location).build() {
             Ok(uri) => uri,
             Err(error) => return Some(Err(error.into())),
         }
     } else {
         location.parse().ok()?
     };
-    let same = absolute.scheme() == from.scheme() && absolute.authority() == from.authority();
-    same.then_some(Ok(absolute))
+
+    let is_same_origin = absolute.scheme() == from.scheme() && absolute.authority() == from.authority();
+    is_same_origin.then_some(Ok(absolute))
 }
 
 async fn call(

@@ -95,7 +95,7 @@ impl Checks {
     /// Creates the runner of health checks, which the caller must run, and its handle.
     pub fn new(node: NodeName, store: Arc<Store>, settings: CheckSettings) -> (Self, Runner) {
         let (messages, receiver) = mpsc::channel(QUEUE);
-        let runner = Runner::new(node, store, settings, (receiver, messages.downgrade()));
+        let runner = Runner::new(node, store, settings, receiver, messages.downgrade());
         (Self { messages, soon: Arc::default() }, runner)
     }
 

@@ -70,9 +70,12 @@ impl Method {
     /// `serfHealth`.
     pub(super) fn of(check: &Check, settings: &CheckSettings) -> Option<Self> {
         let definition = &*check.definition;
+
+        // Only a check that was registered directly in the catalog has a public definition.
         if check.definition_public {
             return None;
         }
+
         let tls_if = |wanted: bool| wanted.then(|| tls_options(definition));
         let target = match check.kind.as_str() {
             "" | "maintenance" => return None,
@@ -87,20 +90,23 @@ impl Method {
             "http" => ProbeTarget::Http(Box::new(Request::of(definition))),
             "grpc" => ProbeTarget::Grpc(definition.grpc.clone(), tls_if(definition.grpc_use_tls)),
             "h2ping" => {
-                ProbeTarget::H2Ping(definition.h2ping.clone(), tls_if(definition.h2ping_use_tls != Some(false)))
+                // Unlike the other probes, this one uses TLS by default.
+                let uses_tls = definition.h2ping_use_tls.unwrap_or(true);
+                ProbeTarget::H2Ping(definition.h2ping.clone(), tls_if(uses_tls))
             }
-            "script" => match refusal(settings.scripts, definition) {
+            "script" => match script_refusal(settings.scripts, definition) {
                 None => ProbeTarget::Script(definition.script_args.clone()),
                 Some(why) => return Some(Self::Refused(why.to_owned())),
             },
             other => return Some(Self::Refused(format!("check type {other} is not supported"))),
         };
+
         Some(Self::Probe(Box::new(Probe::of(definition, target, settings))))
     }
 }
 
 /// The reason why a script check must not run; `None` if it may.
-fn refusal(scripts: Scripts, definition: &CheckDefinition) -> Option<&'static str> {
+fn script_refusal(scripts: Scripts, definition: &CheckDefinition) -> Option<&'static str> {
     match (scripts, definition.from_file) {
         (Scripts::FromAnyone, _) | (Scripts::FromFiles, true) => None,
         (Scripts::None, true) => Some(
@@ -119,12 +125,12 @@ fn tls_options(definition: &CheckDefinition) -> TlsOptions {
 
 impl Probe {
     fn of(definition: &CheckDefinition, target: ProbeTarget, settings: &CheckSettings) -> Self {
-        let usual = if matches!(target, ProbeTarget::Script(_)) { SCRIPT_TIMEOUT } else { TIMEOUT };
+        let default_timeout = if matches!(target, ProbeTarget::Script(_)) { SCRIPT_TIMEOUT } else { TIMEOUT };
         Self {
             target,
             // A health check with a zero interval would probe in a busy loop.
             interval: definition.interval.0.max(Duration::from_millis(100)),
-            timeout: if definition.timeout.is_zero() { usual } else { definition.timeout.0 },
+            timeout: if definition.timeout.is_zero() { default_timeout } else { definition.timeout.0 },
             thresholds: Thresholds::of(definition),
             output_max: output_max(definition, settings),
         }
@@ -134,7 +140,7 @@ impl Probe {
 /// The maximum output of a check in bytes: the smaller of the check's own limit and the agent's limit.
 pub(super) fn output_max(definition: &CheckDefinition, settings: &CheckSettings) -> usize {
     match usize::try_from(definition.output_max_size) {
-        Ok(own @ 1..) => own.min(settings.output_max),
+        Ok(check_limit @ 1..) => check_limit.min(settings.output_max),
         Ok(0) | Err(_) => settings.output_max,
     }
 }

@@ -34,32 +34,35 @@ pub(super) struct Prober {
     /// Whether the first probes follow each other quickly until one succeeds.
     pub(super) starts_quickly: bool,
     /// Notified to run the probe at once, before its interval has passed.
-    pub(super) soon: Arc<Notify>,
-    pub(super) gate: Arc<Semaphore>,
+    pub(super) probe_now: Arc<Notify>,
+    pub(super) probe_permits: Arc<Semaphore>,
     pub(super) tls: Arc<Tls>,
     pub(super) results: mpsc::WeakSender<Message>,
 }
 
 impl Prober {
     /// Repeats a health check's probe until the runner of health checks ends.
-    pub(super) async fn run(mut self, first: Duration) {
-        let mut pause = first;
-        let mut first_probes = if self.starts_quickly { FIRST_PROBES } else { 0 };
+    pub(super) async fn run(mut self, first_delay: Duration) {
+        let mut pause = first_delay;
+        let mut quick_probes_left = if self.starts_quickly { FIRST_PROBES } else { 0 };
         loop {
             tokio::select! {
                 () = sleep(pause) => {}
-                () = self.soon.notified() => {}
+                () = self.probe_now.notified() => {}
             }
-            let Ok(_turn) = self.gate.acquire().await else { return };
+
+            let Ok(_permit) = self.probe_permits.acquire().await else { return };
             let result = self.exposure.run(&self.probe, &self.tls).await;
-            first_probes = if result.status == CheckStatus::Critical { first_probes.saturating_sub(1) } else { 0 };
+            quick_probes_left =
+                if result.status == CheckStatus::Critical { quick_probes_left.saturating_sub(1) } else { 0 };
             let Some(results) = self.results.upgrade() else { return };
             if results.send(Message::Probed { check: self.check.clone(), run: self.run, result }).await.is_err() {
                 return;
             }
+
             // Random variation keeps checks with equal intervals from running at the same time.
             pause = self.probe.interval.mul_f64(rand::random_range(0.95..1.05));
-            if first_probes > 0 {
+            if quick_probes_left > 0 {
                 pause = pause.min(FIRST_PAUSE);
             }
         }

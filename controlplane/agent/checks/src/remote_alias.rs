@@ -18,16 +18,16 @@ const PAUSE: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The pause after a query was refused for a missing permission: the alias check's token may get the permission later.
-const DENIED: Duration = Duration::from_secs(15);
+const RETRY_DENIED: Duration = Duration::from_secs(15);
 
 /// What the checks of a client agent need from the servers.
 pub trait RemoteHealth: Send + Sync {
-    /// Blocks until the health of the target `of` has changed since `index`. Returns the new index and the result for
+    /// Blocks until the health of `target` has changed since `index`. Returns the new index and the result for
     /// `check`.
     fn health(
         &self,
         check: Arc<Check>,
-        of: AliasTarget,
+        target: AliasTarget,
         index: u64,
     ) -> BoxFuture<'static, Result<(u64, CheckResult), RemoteHealthError>>;
 
@@ -48,33 +48,38 @@ pub enum RemoteHealthError {
 pub(super) async fn watch(
     remote_health: Arc<dyn RemoteHealth>,
     check: Arc<Check>,
-    of: AliasTarget,
+    target: AliasTarget,
     run: u64,
     results: mpsc::WeakSender<Message>,
 ) {
+    // The index of the blocking query. With 0, as after an error, the server answers immediately.
     let mut index = 0;
     loop {
-        let (result, pause) = match remote_health.health(Arc::clone(&check), of.clone(), index).await {
-            Ok((newer, result)) => {
-                index = newer;
+        let (result, pause) = match remote_health.health(Arc::clone(&check), target.clone(), index).await {
+            Ok((next_index, result)) => {
+                index = next_index;
                 (Some(result), PAUSE)
             }
             Err(RemoteHealthError::Denied(why)) => {
                 index = 0;
-                (Some(CheckResult::critical(format!("Cannot read the health of the aliased service: {why}"))), DENIED)
+                let output = format!("Cannot read the health of the aliased service: {why}");
+                (Some(CheckResult::critical(output)), RETRY_DENIED)
             }
             Err(RemoteHealthError::Unavailable(why)) => {
+                // The check keeps its last result while no server answers.
                 tracing::debug!(check = %check.id, %why, "cannot read the health of the aliased service, retrying");
                 index = 0;
                 (None, RETRY)
             }
         };
+
         if let Some(result) = result {
             let Some(results) = results.upgrade() else { return };
             if results.send(Message::RemoteHealth { check: check.id.clone(), run, result }).await.is_err() {
                 return;
             }
         }
+
         sleep(pause.mul_f64(rand::random_range(1.0..1.25))).await;
     }
 }

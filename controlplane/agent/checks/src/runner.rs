@@ -50,7 +50,7 @@ pub struct Runner {
     pub(super) unsettled: BTreeSet<CheckId>,
     pub(super) timers: Timers,
     pub(super) writes: Writes,
-    pub(super) gate: Arc<Semaphore>,
+    pub(super) probe_permits: Arc<Semaphore>,
     /// The number of probes and watches started so far; identifies each of them.
     pub(super) runs: u64,
     pub(super) passes: u64,
@@ -78,7 +78,7 @@ pub(super) enum Work {
     },
     Probe {
         run: u64,
-        soon: Arc<Notify>,
+        probe_now: Arc<Notify>,
         streak: Streak,
         written: Option<Instant>,
         _task: AbortOnDropHandle<()>,
@@ -86,18 +86,24 @@ pub(super) enum Work {
 }
 
 impl Runner {
+    /// Creates an idle runner. `results` is the sending end of `messages`, for the tasks of checks. It is weak, so that
+    /// these tasks do not keep the runner alive.
     pub(super) fn new(
         node: NodeName,
         store: Arc<Store>,
         settings: CheckSettings,
-        (messages, results): (mpsc::Receiver<Message>, mpsc::WeakSender<Message>),
+        messages: mpsc::Receiver<Message>,
+        results: mpsc::WeakSender<Message>,
     ) -> Self {
+        let tls = Arc::new(Tls::new(settings.certificates.clone()));
+        let writes = Writes::new(node.clone(), Arc::clone(&store));
+
         Self {
-            tls: Arc::new(Tls::new(settings.certificates.clone())),
-            settings,
-            writes: Writes::new(node.clone(), Arc::clone(&store)),
             node,
             store,
+            settings,
+            tls,
+            writes,
             messages,
             results,
             running: HashMap::new(),
@@ -106,7 +112,7 @@ impl Runner {
             remote_health: None,
             unsettled: BTreeSet::new(),
             timers: Timers::default(),
-            gate: Arc::new(Semaphore::new(probe::CONCURRENT_MAX)),
+            probe_permits: Arc::new(Semaphore::new(probe::CONCURRENT_MAX)),
             runs: 0,
             passes: 0,
             deregister_min: deregistration::MIN,
@@ -122,8 +128,10 @@ impl Runner {
     pub async fn run(mut self) {
         let mut watched = BTreeSet::from([Topic::Node(self.node.clone())]);
         let mut subscription = self.store.subscribe(watched.clone());
-        let mut pass_at = Some(Instant::now());
-        let mut rested = Instant::now();
+        // When the next pass compares the running checks with the state; `None` until something changes.
+        let mut next_pass = Some(Instant::now());
+        let mut earliest_pass = Instant::now();
+
         loop {
             tokio::select! {
                 // Handle a heartbeat before the TTL expiry that it prevents.
@@ -132,30 +140,31 @@ impl Runner {
                     Some(message) => self.receive(message),
                     None => return,
                 },
-                ending = self.writes.next() => if ending == WriteStatus::Unknown {
+                status = self.writes.next() => if status == WriteStatus::Unknown {
                     self.timers.set(TimerKey::Retry, RETRY);
                 },
                 timer_key = self.timers.next() => match timer_key {
                     TimerKey::TtlExpired(check) => self.expire(&check),
                     TimerKey::DeregisterCritical(check) => self.deregister_critical(&check),
                     TimerKey::Retry => {
+                        // A write may have failed, so compare every check with the state again.
                         self.unsettled = self.running.keys().cloned().collect();
-                        pass_at = Some(rested);
+                        next_pass = Some(earliest_pass);
                     }
                 },
-                () = sleep_until(pass_at.unwrap_or(rested)), if pass_at.is_some() => {
+                () = sleep_until(next_pass.unwrap_or(earliest_pass)), if next_pass.is_some() => {
                     let started = Instant::now();
                     let topics = self.reconcile();
-                    // A single change is handled at once. After many changes, passes over the health checks are
-                    // rate-limited.
-                    rested = Instant::now() + started.elapsed() * PASS_SHARE;
-                    // Changes to a topic before its subscription are not notified: run another pass over the health
-                    // checks.
-                    pass_at = (topics != watched).then_some(rested);
+
+                    // A single change is handled immediately, but a stream of changes gets a limited share of the CPU.
+                    earliest_pass = Instant::now() + started.elapsed() * PASS_SHARE;
+
+                    // A new topic may have changed before it is subscribed to, which only another pass can notice.
+                    next_pass = if topics == watched { None } else { Some(earliest_pass) };
                     watched.clone_from(&topics);
                     subscription.watch(topics);
                 }
-                _ = subscription.changed(), if pass_at.is_none() => pass_at = Some(rested),
+                _ = subscription.changed(), if next_pass.is_none() => next_pass = Some(earliest_pass),
             }
         }
     }
@@ -178,11 +187,11 @@ impl Runner {
             service.is_some_and(|service| service.value.kind != ServiceKind::Typical)
         };
         for Running { seen, work, .. } in self.running.values() {
-            if let Work::Probe { soon, .. } = work
+            if let Work::Probe { probe_now, .. } = work
                 && seen.status != CheckStatus::Passing
                 && is_sidecar(&seen.service_id)
             {
-                soon.notify_one();
+                probe_now.notify_one();
             }
         }
     }
@@ -196,23 +205,29 @@ impl Runner {
         }
     }
 
+    /// Handles the result of a probe. A new status is written once its threshold is reached; new output alone is
+    /// written at most once in `output_every`.
     fn probed(&mut self, id: &CheckId, run: u64, result: CheckResult) {
         let Some(check) = self.stored(id) else { return };
-        let Some(Running { work: Work::Probe { run: current, streak, written, .. }, method, .. }) =
+        let Some(Running { work: Work::Probe { run: current_run, streak, written, .. }, method, .. }) =
             self.running.get_mut(id)
         else {
             return;
         };
         let Method::Probe(probe) = method else { return };
-        if *current != run {
+        if *current_run != run {
             return;
         }
+
         let Some(status) = streak.add(result.status, probe.thresholds) else { return };
-        let same_status = check.status == status && !(status == CheckStatus::Critical && self.writes.has_recovered(id));
-        let recent = written.is_some_and(|written| written.elapsed() < self.settings.output_every);
-        if same_status && recent {
+        // If the write of a recovery has failed, the state still says critical, but this failure is a new one.
+        let has_failed_again = status == CheckStatus::Critical && self.writes.has_recovered(id);
+        let same_status = check.status == status && !has_failed_again;
+        let was_written_recently = written.is_some_and(|written| written.elapsed() < self.settings.output_every);
+        if same_status && was_written_recently {
             return;
         }
+
         *written = Some(Instant::now());
         if !same_status {
             tracing::info!(check = %id, %status, "check status changed");
@@ -228,14 +243,15 @@ impl Runner {
             && self
                 .stored(&check)
                 .is_some_and(|stored| stored.status == result.status && stored.output == result.output);
-        if unchanged {
-            self.writes.settle(&check);
+        if !unchanged {
+            self.writes.update(check, result, reply);
+            return;
         }
-        match (unchanged, reply) {
+
+        self.writes.settle(&check);
+        if let Some(reply) = reply {
             // Sending the reply fails if the client has disconnected.
-            (true, Some(reply)) => drop(reply.send(Ok(()))),
-            (true, None) => {}
-            (false, reply) => self.writes.update(check, result, reply),
+            drop(reply.send(Ok(())));
         }
     }
 

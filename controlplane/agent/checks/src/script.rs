@@ -42,37 +42,29 @@ pub async fn execute(
     input: &str,
     output_max: usize,
 ) -> std::io::Result<(ExitStatus, String)> {
-    let Some((program, arguments)) = command.split_first() else {
-        return Err(std::io::Error::other("the command is empty"));
-    };
-    let (reader, writer) = std::io::pipe()?;
-    let mut reader = Receiver::from_owned_fd(OwnedFd::from(reader))?;
-    let child = {
-        let mut command = Command::new(program);
-        let stdin = if input.is_empty() { Stdio::null() } else { Stdio::piped() };
-        command.args(arguments).stdin(stdin).stdout(writer.try_clone()?).stderr(writer);
-        command.envs(environment.iter().map(|(name, value)| (name, value)));
-        // A process group of its own, so that `Running` can also kill the child processes.
-        command.process_group(0).spawn()?
-    };
-    let mut running = Running(child);
+    let stdin = if input.is_empty() { Stdio::null() } else { Stdio::piped() };
+    let (mut running, mut reader) = spawn(command, environment, stdin)?;
+
+    // The input is written while the output is read, because either pipe can fill up.
     let mut stdin = running.0.stdin.take();
-    let mut give = pin!(async {
+    let mut write_input = pin!(async {
         if let Some(mut stdin) = stdin.take() {
             drop(stdin.write_all(input.as_bytes()).await);
         }
     });
-    let mut is_given = false;
+    let mut is_input_written = false;
+
     let mut output = Tail::new(output_max);
     let mut buffer = [0; 4096];
     let status = loop {
         tokio::select! {
-            () = &mut give, if !is_given => is_given = true,
+            () = &mut write_input, if !is_input_written => is_input_written = true,
             read = reader.read(&mut buffer) => match read? {
                 0 => break running.0.wait().await?,
                 length => output.push(&buffer[..length]),
             },
             status = running.0.wait() => {
+                // Read the rest of the output. A background process may keep the pipe open, so do not wait for its end.
                 while let Ok(Ok(length @ 1..)) = timeout(OUTPUT_GRACE, reader.read(&mut buffer)).await {
                     output.push(&buffer[..length]);
                 }
@@ -81,6 +73,22 @@ pub async fn execute(
         }
     };
     Ok((status, output.text()))
+}
+
+/// Starts a command, and returns it with the one pipe that gets both its standard output and its standard error.
+fn spawn(command: &[String], environment: &[(&str, String)], stdin: Stdio) -> std::io::Result<(Running, Receiver)> {
+    let Some((program, arguments)) = command.split_first() else {
+        return Err(std::io::Error::other("the command is empty"));
+    };
+    let (reader, writer) = std::io::pipe()?;
+    let reader = Receiver::from_owned_fd(OwnedFd::from(reader))?;
+
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(stdin).stdout(writer.try_clone()?).stderr(writer);
+    command.envs(environment.iter().map(|(name, value)| (name, value)));
+    // A process group of its own, so that `Running` can also kill the child processes.
+    let child = command.process_group(0).spawn()?;
+    Ok((Running(child), reader))
 }
 
 /// A running command. Dropping it kills its process group.

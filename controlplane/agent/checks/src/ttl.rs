@@ -14,32 +14,34 @@ impl Runner {
     /// Handles the heartbeat of a TTL check. Looks up the check in the state, not in `running`: a heartbeat may arrive
     /// before the pass that starts the check.
     pub(super) fn heartbeat(&mut self, check: CheckId, result: CheckResult, reply: Reply) {
-        let stored = self.stored(&check);
-        let refusal = match stored.as_ref().map(|check| Method::of(check, &self.settings)) {
-            None => HeartbeatError::Unknown(check.as_str().to_owned()),
-            Some(Some(Method::Ttl(ttl))) => {
-                let max = stored.map_or(0, |stored| method::output_max(&stored.definition, &self.settings));
-                let result = shortened(result, max);
-                self.timers.set(TimerKey::TtlExpired(check.clone()), ttl);
-                return self.write(check, result, Some(reply));
-            }
-            Some(_) => HeartbeatError::NotTtl(check.as_str().to_owned()),
+        // Sending a reply fails if the client has disconnected.
+        let Some(stored) = self.stored(&check) else {
+            drop(reply.send(Err(HeartbeatError::Unknown(check.as_str().to_owned()))));
+            return;
         };
-        // Sending the reply fails if the client has disconnected.
-        drop(reply.send(Err(refusal)));
+        let Some(Method::Ttl(ttl)) = Method::of(&stored, &self.settings) else {
+            drop(reply.send(Err(HeartbeatError::NotTtl(check.as_str().to_owned()))));
+            return;
+        };
+
+        let result = shortened(result, method::output_max(&stored.definition, &self.settings));
+        self.timers.set(TimerKey::TtlExpired(check.clone()), ttl);
+        self.write(check, result, Some(reply));
     }
 
     /// Makes a check critical whose TTL expired without a heartbeat.
     pub(super) fn expire(&mut self, id: &CheckId) {
         const EXPIRED: &str = "TTL expired";
         let Some(check) = self.stored(id) else { return };
-        let is_ttl = matches!(Method::of(&check, &self.settings), Some(Method::Ttl(_)));
-        if is_ttl {
-            self.writes.settle(id);
-        }
-        if !is_ttl || (check.status == CheckStatus::Critical && check.output.starts_with(EXPIRED)) {
+        if !matches!(Method::of(&check, &self.settings), Some(Method::Ttl(_))) {
             return;
         }
+
+        self.writes.settle(id);
+        if check.status == CheckStatus::Critical && check.output.starts_with(EXPIRED) {
+            return;
+        }
+
         let output = if check.output.is_empty() {
             EXPIRED.to_owned()
         } else {

@@ -107,7 +107,7 @@ impl Writes {
 impl Written {
     fn settle(self) -> WriteStatus {
         let check = self.check.as_ref().map(CheckId::as_str).unwrap_or_default();
-        let (answer, ending) = match self.result {
+        let (answer, status) = match self.result {
             Ok(()) => (Ok(()), WriteStatus::Settled),
             // The check was deregistered in the meantime.
             Err(ProposeError::Refused(ApplyError::NotFound(_))) => {
@@ -122,6 +122,6 @@ impl Written {
             // Sending the reply fails if the client has disconnected.
             drop(reply.send(answer));
         }
-        ending
+        status
     }
 }
