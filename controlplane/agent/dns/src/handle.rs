@@ -75,7 +75,7 @@ pub(crate) struct Pending {
 
 impl Pending {
     pub(crate) const fn needs_recursor(&self) -> bool {
-        matches!(self.reason, Reason::Recurse(_) | Reason::Alias(..))
+        matches!(self.reason, Reason::Recurse { .. } | Reason::Alias { .. })
     }
 }
 
@@ -104,19 +104,20 @@ struct Response {
     failover: Option<ServiceQuery>,
 }
 
+/// What a pending request waits for. `bytes` is the request to forward, and `from` is the client's address.
 enum Reason {
-    /// This server's state is too old and has to catch up with the leader. The second field is the client's address.
-    StaleState(Source, Option<IpAddr>),
-    /// This client agent has to ask the servers. The other fields are the request to forward and the client's address.
-    Relay(Arc<dyn Relay>, Vec<u8>, Option<IpAddr>),
-    /// The named datacenter has to answer. The other fields are the request to forward and the client's address.
-    Datacenter(Datacenter, Source, Vec<u8>, Option<IpAddr>),
-    /// A prepared query has to be run in its failover datacenters. The last field is the client's address.
-    Failover(Box<ServiceQuery>, Source, Option<IpAddr>),
-    /// A recursor has to answer. The field is the request to forward.
-    Recurse(Vec<u8>),
-    /// The answer ends with a CNAME record whose target a recursor has to resolve.
-    Alias(Box<Message>, Name),
+    /// This server's state is too old and has to catch up with the leader.
+    StaleState { source: Source, from: Option<IpAddr> },
+    /// This client agent has to ask the servers.
+    Relay { relay: Arc<dyn Relay>, bytes: Vec<u8>, from: Option<IpAddr> },
+    /// The named datacenter has to answer.
+    Datacenter { name: Datacenter, source: Source, bytes: Vec<u8>, from: Option<IpAddr> },
+    /// A prepared query has to be run in its failover datacenters.
+    Failover { query: Box<ServiceQuery>, source: Source, from: Option<IpAddr> },
+    /// A recursor has to answer.
+    Recurse { bytes: Vec<u8> },
+    /// The answer ends with a CNAME record whose target `host` a recursor has to resolve.
+    Alias { answer: Box<Message>, host: Name },
 }
 
 impl Handler {
@@ -186,9 +187,10 @@ impl Handler {
         if let Some(code) = refusal(&message) {
             return self.done(&message, self.empty(&message, code), transport);
         }
+
         let asked = message.queries.first().map(|query| parse_name(&query.name, &self.settings.load()));
         let timing = self.timing(asked.as_ref());
-        let mut next = self.begin_with(asked.as_ref(), message, request, transport, from);
+        let mut next = self.dispatch(asked.as_ref(), message, request, transport, from);
         if let Next::Pending(pending) = &mut next {
             pending.timing = timing;
         }
@@ -226,7 +228,8 @@ impl Handler {
         Some(Timer { metrics, begun: Instant::now(), is_address: matches!(asked, ParsedName::Reverse(_)) })
     }
 
-    fn begin_with(
+    /// Decides who answers a valid request, and answers it if the local state can.
+    fn dispatch(
         &self,
         asked: Option<&ParsedName>,
         message: Message,
@@ -235,15 +238,18 @@ impl Handler {
         from: Option<IpAddr>,
     ) -> Next {
         let reason = match (asked, &self.backend) {
-            (Some(ParsedName::OutsideDomain), _) => Reason::Recurse(request.to_vec()),
-            (_, Backend::Servers(relay)) => Reason::Relay(Arc::clone(relay), request.to_vec(), from),
+            (Some(ParsedName::OutsideDomain), _) => Reason::Recurse { bytes: request.to_vec() },
+            (_, Backend::Servers(relay)) => Reason::Relay { relay: Arc::clone(relay), bytes: request.to_vec(), from },
             (Some(ParsedName::Unknown), Backend::State(source))
-                if let Some(name) = self.datacenter_of(source, &message) =>
+                if self.datacenters.is_some()
+                    && let Some(name) = self.datacenter_of(source, &message) =>
             {
-                Reason::Datacenter(name, source.clone(), request.to_vec(), from)
+                Reason::Datacenter { name, source: source.clone(), bytes: request.to_vec(), from }
             }
-            (_, Backend::State(source)) if self.is_too_old(source) => Reason::StaleState(source.clone(), from),
-            (_, Backend::State(source)) => return self.answer(source, message, request, transport, (from, None)),
+            (_, Backend::State(source)) if self.is_too_old(source) => {
+                Reason::StaleState { source: source.clone(), from }
+            }
+            (_, Backend::State(source)) => return self.answer(source, message, request, transport, from, None),
         };
         self.defer(message, transport, reason)
     }
@@ -254,43 +260,53 @@ impl Handler {
         self.end(self.begin(request, transport, from)).await
     }
 
-    /// Waits for the leader, a server or a recursor, and returns the response or the next thing to wait for.
+    /// Does what a pending request waits for. Returns the response, or the next thing to wait for: an answer of a
+    /// server may still need a recursor.
     pub(crate) async fn advance(&self, pending: Pending) -> Next {
         let Pending { request, transport, reason, timing } = pending;
+
         let mut next = match reason {
-            Reason::StaleState(source, from) if source.freshness.catch_up().await => {
+            Reason::StaleState { source, from } if source.freshness.catch_up().await => {
                 let Ok(bytes) = request.to_vec() else { return Next::Done(None) };
                 // This server's state is current now, so only a recursor can delay the answer further.
-                self.answer(&source, request, &bytes, transport, (from, None))
+                self.answer(&source, request, &bytes, transport, from, None)
             }
-            Reason::StaleState(..) => Next::Done(self.failure(&request, transport)),
-            Reason::Relay(relay, bytes, from) => {
-                let response = relay.ask(bytes.clone(), transport, from, Settings::clone(&self.settings.load())).await;
-                self.complete(request, &bytes, transport, response)
+            Reason::StaleState { .. } => Next::Done(self.server_failure(&request, transport)),
+
+            Reason::Relay { relay, bytes, from } => {
+                let settings = Settings::clone(&self.settings.load());
+                let response = relay.ask(bytes.clone(), transport, from, settings).await;
+                self.complete_forwarded(request, &bytes, transport, response)
             }
-            Reason::Datacenter(name, source, bytes, from) => {
+
+            Reason::Datacenter { name, source, bytes, from } => {
                 let settings = Settings { datacenter: name.to_string(), ..Settings::clone(&self.settings.load()) };
                 let Some(datacenters) = &self.datacenters else { return Next::Done(None) };
                 let response = datacenters.ask(bytes.clone(), transport, from, settings, source.access.token()).await;
-                self.complete(request, &bytes, transport, response)
+                self.complete_forwarded(request, &bytes, transport, response)
             }
-            Reason::Failover(query, source, from) => {
+
+            Reason::Failover { query, source, from } => {
                 let Some(datacenters) = &self.datacenters else { return Next::Done(None) };
-                let found = datacenters.fail_over(*query, source.access.token()).await;
+                let failover_result = datacenters.fail_over(*query, source.access.token()).await;
                 let Ok(bytes) = request.to_vec() else { return Next::Done(None) };
-                self.answer(&source, request, &bytes, transport, (from, Some(&found)))
+                self.answer(&source, request, &bytes, transport, from, Some(&failover_result))
             }
-            Reason::Recurse(bytes) => {
+
+            Reason::Recurse { bytes } => {
                 let size_limit = self.size_limit(&request, transport).length;
                 let response = recursor::ask(&self.settings.load_full(), &bytes, transport, size_limit).await;
-                Next::Done(response.or_else(|| self.failure(&request, transport)))
+                Next::Done(response.or_else(|| self.server_failure(&request, transport)))
             }
-            Reason::Alias(mut answer, host) => {
+
+            Reason::Alias { mut answer, host } => {
                 let kind = request.queries.first().map_or(RecordType::A, |query| query.query_type);
                 answer.answers.extend(recursor::resolve(&self.settings.load_full(), host, kind).await);
                 Next::Done(self.truncate(*answer, &request, transport))
             }
         };
+
+        // Dropping the timer records the response time, so it stays with a request that is still pending.
         if let Next::Pending(later) = &mut next {
             later.timing = timing;
         }
@@ -307,14 +323,14 @@ impl Handler {
         }
     }
 
-    fn failure(&self, request: &Message, transport: Transport) -> Option<Vec<u8>> {
+    fn server_failure(&self, request: &Message, transport: Transport) -> Option<Vec<u8>> {
         self.truncate(self.empty(request, ResponseCode::ServFail), request, transport)
     }
 
     /// Defers a DNS request until the leader, a server or a recursor has answered. Names outside weft's domain are
     /// refused if there are no recursors.
     fn defer(&self, request: Message, transport: Transport, reason: Reason) -> Next {
-        if matches!(reason, Reason::Recurse(_)) && self.settings.load().recursors.is_empty() {
+        if matches!(reason, Reason::Recurse { .. }) && self.settings.load().recursors.is_empty() {
             return self.done(&request, self.empty(&request, ResponseCode::Refused), transport);
         }
         Next::Pending(Box::new(Pending { request, transport, reason, timing: None }))
@@ -322,7 +338,7 @@ impl Handler {
 
     /// The other datacenter to which the name in a request belongs.
     fn datacenter_of(&self, source: &Source, request: &Message) -> Option<Datacenter> {
-        let query = request.queries.first().filter(|_| self.datacenters.is_some())?;
+        let query = request.queries.first()?;
         let settings = self.settings.load();
         let others = StateView::new(&source.store.current()).datacenters();
         others.keys().find(|name| parse_name_in(&query.name, &settings, name.as_str()) != ParsedName::Unknown).cloned()
@@ -336,23 +352,31 @@ impl Handler {
         }
     }
 
+    /// Answers a request from the state, or defers it if the answer needs other datacenters or a recursor.
+    /// `failover_result` is `None` until the failover datacenters of a prepared query have been asked.
     fn answer(
         &self,
         source: &Source,
         request: Message,
         bytes: &[u8],
         transport: Transport,
-        (from, found): (Option<IpAddr>, Option<&FailoverResult>),
+        from: Option<IpAddr>,
+        failover_result: Option<&FailoverResult>,
     ) -> Next {
         let Some(query) = request.queries.first() else { return Next::Done(None) };
         let Response { message, lists_instances, basis, failover } =
-            self.reply_to(source, &request, query, from, found);
-        if let Some(query) = failover.filter(|_| self.datacenters.is_some()) {
-            return self.defer(request, transport, Reason::Failover(Box::new(query), source.clone(), from));
+            self.reply_to(source, &request, query, from, failover_result);
+
+        if let Some(query) = failover
+            && self.datacenters.is_some()
+        {
+            let reason = Reason::Failover { query: Box::new(query), source: source.clone(), from };
+            return self.defer(request, transport, reason);
         }
         if let Some(reason) = self.needs_recursion(&message, bytes) {
             return self.defer(request, transport, reason);
         }
+
         let response = truncate(message, self.size_limit(&request, transport), lists_instances, &self.settings.load());
         match (response, basis) {
             (Some(response), Some(basis)) => Next::Cacheable(response, basis),
@@ -362,12 +386,21 @@ impl Handler {
 
     /// Completes the response that this client agent got from a server: if a part needs a recursor, the agent asks its
     /// own recursors, because servers do not ask them. `None`: no server has answered.
-    fn complete(&self, request: Message, bytes: &[u8], transport: Transport, response: Option<Vec<u8>>) -> Next {
-        let Some(mut response) = response else { return Next::Done(self.failure(&request, transport)) };
+    fn complete_forwarded(
+        &self,
+        request: Message,
+        bytes: &[u8],
+        transport: Transport,
+        response: Option<Vec<u8>>,
+    ) -> Next {
+        let Some(mut response) = response else { return Next::Done(self.server_failure(&request, transport)) };
         if self.settings.load().recursors.is_empty() {
             return Next::Done(Some(response));
         }
-        response.get_mut(3).into_iter().for_each(|flags| *flags |= RECURSION_AVAILABLE);
+
+        if let Some(flags) = response.get_mut(3) {
+            *flags |= RECURSION_AVAILABLE;
+        }
         match Message::from_vec(&response).ok().and_then(|message| self.needs_recursion(&message, bytes)) {
             Some(reason) => self.defer(request, transport, reason),
             None => Next::Done(Some(response)),
@@ -381,9 +414,9 @@ impl Handler {
         // Servers without recursors answer reverse lookups of unknown addresses with REFUSED.
         let unknown = matches!(message.metadata.response_code, ResponseCode::NXDomain | ResponseCode::Refused);
         if unknown && matches!(parse_name(&query.name, &self.settings.load()), ParsedName::Reverse(_)) {
-            return Some(Reason::Recurse(bytes.to_vec()));
+            return Some(Reason::Recurse { bytes: bytes.to_vec() });
         }
-        self.unresolved_alias(message).map(|host| Reason::Alias(Box::new(message.clone()), host))
+        self.unresolved_alias(message).map(|host| Reason::Alias { answer: Box::new(message.clone()), host })
     }
 
     /// Answers a DNS question from the current state.
@@ -409,6 +442,7 @@ impl Handler {
             failover,
         };
         let reply = question.answer(&parse_name(&query.name, &context.settings));
+
         let mut message = self.empty(request, reply.code());
         message.metadata.authoritative = true;
         // A negative answer has an SOA record, which contains the TTL for caching it (RFC 2308).
@@ -417,12 +451,14 @@ impl Handler {
         }
         message.authorities.extend(reply.authorities);
         message.answers = reply.answers;
+        message.additionals = reply.additionals;
         if reply.depends_on_client
             && let Some(edns) = &mut message.edns
         {
-            set_scope(edns);
+            limit_to_client_subnet(edns);
         }
-        message.additionals = reply.additionals;
+
+        // An answer that depends on a single topic can be cached until that topic changes.
         let basis = reply.source.map(|(topic, is_random)| {
             let changed = state.touched_at(&topic);
             Basis { context, topic, changed, is_random }
@@ -437,8 +473,10 @@ impl Handler {
         }
         let wants_alias = message.queries.first().is_some_and(|query| query.query_type == RecordType::CNAME);
         let Some(RData::CNAME(host)) = message.answers.last().map(|record| &record.data) else { return None };
-        (!wants_alias && parse_name(&host.0, &self.settings.load()) == ParsedName::OutsideDomain)
-            .then(|| host.0.clone())
+        if wants_alias || parse_name(&host.0, &self.settings.load()) != ParsedName::OutsideDomain {
+            return None;
+        }
+        Some(host.0.clone())
     }
 
     fn done(&self, request: &Message, response: Message, transport: Transport) -> Next {
@@ -504,7 +542,7 @@ fn subnet_of(edns: &Edns) -> Option<&ClientSubnet> {
 }
 
 /// Marks the answer as valid only for the client subnet of the request (EDNS scope).
-fn set_scope(edns: &mut Edns) {
+fn limit_to_client_subnet(edns: &mut Edns) {
     if let Some(subnet) = subnet_of(edns).copied() {
         let of_these = ClientSubnet::new(subnet.addr(), subnet.source_prefix(), subnet.source_prefix());
         edns.options_mut().remove(EdnsCode::Subnet);

@@ -63,7 +63,7 @@ pub(crate) fn parse_name_in(name: &Name, settings: &Settings, datacenter: &str) 
     if labels.is_empty() {
         return ParsedName::Apex;
     }
-    with_namespace(labelled(labels, settings.prefer_namespace), datacenter)
+    parse_with_namespace(normalize_suffix(labels, settings.prefer_namespace), datacenter)
 }
 
 /// The labels that say what the label before them names.
@@ -71,18 +71,25 @@ const MARKS: [&str; 5] = ["ns", "ap", "dc", "peer", "sg"];
 
 /// Rewrites the other forms of Consul Enterprise after a label such as `service`: `NAMESPACE.DATACENTER`, a namespace alone
 /// if that is preferred to a datacenter, and `PEER.peer` before other marks.
-fn labelled(mut labels: Vec<&str>, prefer_namespace: bool) -> Vec<&str> {
-    let is_among = |label: &str, words: &[&str]| words.iter().any(|word| is(label, word));
-    let kind = labels.iter().rposition(|label| is_among(label, &KINDS));
-    let by_protocol = matches!(labels[..], [service, tag, ..] if service.starts_with('_') && tag.starts_with('_'));
-    let Some(at) = kind.or(by_protocol.then_some(1)).filter(|at| !is_among(labels[*at], &["addr", "query"])) else {
-        return labels;
+fn normalize_suffix(mut labels: Vec<&str>, prefer_namespace: bool) -> Vec<&str> {
+    let starts_with_protocol =
+        matches!(labels[..], [service, tag, ..] if service.starts_with('_') && tag.starts_with('_'));
+    let at = match labels.iter().rposition(|label| is_kind(label)) {
+        Some(at) => at,
+        // In `_NAME._TAG`, the label `service` is optional.
+        None if starts_with_protocol => 1,
+        None => return labels,
     };
+    if is_among(labels[at], &["addr", "query"]) {
+        return labels;
+    }
+
     let is_of_service = !is(labels[at], "node");
     match labels[at + 1..] {
         [_] if prefer_namespace && is_of_service => labels.push("ns"),
         [_, place] if !is_among(place, &MARKS) => labels.insert(at + 2, "ns"),
         _ => {
+            // Move `PEER.peer` to the end.
             let suffix = &mut labels[at + 1..];
             if let Some(pair) = suffix.chunks_exact(2).position(|pair| is(pair[1], "peer")) {
                 suffix[2 * pair..].rotate_left(2);
@@ -93,17 +100,34 @@ fn labelled(mut labels: Vec<&str>, prefer_namespace: bool) -> Vec<&str> {
 }
 
 /// Parses the labels below the domain. `NAMESPACE.ns` may follow a label such as `service`, and services get their full names.
-fn with_namespace(mut labels: Vec<&str>, datacenter: &str) -> ParsedName {
-    let is_kind = |label: &&str| KINDS.iter().any(|kind| is(label, kind));
-    let mark = labels.iter().rposition(|label| is(label, "ns")).filter(|at| !labels[*at..].iter().any(is_kind));
-    let value =
-        mark.and_then(|at| at.checked_sub(1)).filter(|at| !is_kind(&labels[*at]) || labels[..*at].iter().any(is_kind));
-    let named = value.map(|at| (at, labels[at].to_ascii_lowercase()));
-    let Some((at, given)) = named.filter(|(_, given)| namespace::is_valid(given) && given != namespace::DEFAULT) else {
-        return below(&labels, datacenter);
-    };
+fn parse_with_namespace(mut labels: Vec<&str>, datacenter: &str) -> ParsedName {
+    let Some(at) = namespace_position(&labels) else { return parse_with_peer(&labels, datacenter) };
+    let given = labels[at].to_ascii_lowercase();
+    if !namespace::is_valid(&given) || given == namespace::DEFAULT {
+        return parse_with_peer(&labels, datacenter);
+    }
+
+    // Parse the name as one of the default namespace, and then move the result.
     labels[at] = namespace::DEFAULT;
-    below(&labels, datacenter).within(&given)
+    parse_with_peer(&labels, datacenter).within(&given)
+}
+
+/// The position of `NAMESPACE` in a name with `NAMESPACE.ns`.
+fn namespace_position(labels: &[&str]) -> Option<usize> {
+    let has_kind = |labels: &[&str]| labels.iter().any(|label| is_kind(label));
+
+    // Before a label such as `service`, `ns` is a tag or a name.
+    let mark = labels.iter().rposition(|label| is(label, "ns"))?;
+    if has_kind(&labels[mark..]) {
+        return None;
+    }
+
+    // In `web.service.ns`, `service` is the kind of the name, and not a namespace.
+    let at = mark.checked_sub(1)?;
+    if is_kind(labels[at]) && !has_kind(&labels[..at]) {
+        return None;
+    }
+    Some(at)
 }
 
 impl ParsedName {
@@ -130,9 +154,14 @@ impl ParsedName {
     }
 }
 
+/// The address that a name under `in-addr.arpa` or `ip6.arpa` stands for. `None` for a whole network.
 fn reverse(name: &Name) -> Option<IpAddr> {
     let is_arpa = name.iter().next_back().is_some_and(|label| label.eq_ignore_ascii_case(b"arpa"));
-    let net = is_arpa.then(|| name.parse_arpa_name().ok())??;
+    if !is_arpa {
+        return None;
+    }
+
+    let net = name.parse_arpa_name().ok()?;
     let whole = if net.addr().is_ipv4() { 32 } else { 128 };
     (net.prefix_len() == whole).then(|| net.addr())
 }
@@ -140,40 +169,56 @@ fn reverse(name: &Name) -> Option<IpAddr> {
 /// The labels that determine what a DNS name in weft's domain refers to.
 const KINDS: [&str; 7] = ["service", "connect", "node", "addr", "query", "ingress", "virtual"];
 
-fn below(labels: &[&str], datacenter: &str) -> ParsedName {
+fn parse_with_peer(labels: &[&str], datacenter: &str) -> ParsedName {
     // `peer` alone may be the name of a datacenter, as in `web.service.peer`.
     if let [before @ .., peer, mark] = labels
         && is(mark, "peer")
-        && !KINDS.iter().any(|kind| is(peer, kind))
+        && !is_kind(peer)
         && !peer.starts_with('_')
     {
-        return ParsedName::Peer(peer.to_ascii_lowercase(), Box::new(of_cluster(before, "")));
+        return ParsedName::Peer(peer.to_ascii_lowercase(), Box::new(parse_in_cluster(before, "")));
     }
-    of_cluster(labels, datacenter)
+    parse_in_cluster(labels, datacenter)
 }
 
-fn of_cluster(labels: &[&str], datacenter: &str) -> ParsedName {
-    if let Some(asked) = by_protocol(labels, datacenter) {
+/// Parses labels of the form `NAME.KIND[.PLACE]`, where `KIND` is one of [`KINDS`] and `PLACE` must mean `datacenter`.
+/// Only addresses and virtual IPs can be looked up for other places.
+fn parse_in_cluster(labels: &[&str], datacenter: &str) -> ParsedName {
+    if let Some(asked) = parse_protocol_form(labels, datacenter) {
         return asked;
     }
+
     // Take the last label such as `service` or `node`, because a tag or a service may have the same name.
-    let Some(at) = labels.iter().rposition(|label| KINDS.iter().any(|kind| is(label, kind))) else {
+    let Some(at) = labels.iter().rposition(|label| is_kind(label)) else {
         let is_branch = is_here(labels, datacenter) || matches!(labels, [label] if label.starts_with('_'));
         return if is_branch { ParsedName::EmptyNonTerminal } else { ParsedName::Unknown };
     };
     let before = &labels[..at];
     let kind = labels[at];
     let suffix = &labels[at + 1..];
+
     // Names such as `0a000001.addr` contain the address itself, so any datacenter is accepted after them.
-    if let (true, [hex], [] | [_]) = (is(kind, "addr"), before, suffix) {
+    if is(kind, "addr")
+        && suffix.len() <= 1
+        && let [hex] = before
+    {
         return address(hex).map_or(ParsedName::Unknown, ParsedName::Address);
     }
+
     if !is_here(suffix, datacenter) {
-        return before
-            .last()
-            .filter(|_| is(kind, "virtual"))
-            .map_or(ParsedName::Unknown, |name| ParsedName::ImportedVirtual((*name).to_owned(), origins(suffix)));
+        if is(kind, "virtual")
+            && let Some(name) = before.last()
+        {
+            return ParsedName::ImportedVirtual((*name).to_owned(), origins(suffix));
+        }
+        return ParsedName::Unknown;
     }
+
+    parse_by_kind(kind, before)
+}
+
+/// Parses the labels `before` a label such as `service` or `node`.
+fn parse_by_kind(kind: &str, before: &[&str]) -> ParsedName {
     match (kind.to_ascii_lowercase().as_str(), before) {
         (_, []) => ParsedName::EmptyNonTerminal,
         ("service", [name]) => ParsedName::Service { name: (*name).to_owned(), tag: None },
@@ -204,9 +249,17 @@ fn is(label: &str, word: &str) -> bool {
     label.eq_ignore_ascii_case(word)
 }
 
+fn is_among(label: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| is(label, word))
+}
+
+fn is_kind(label: &str) -> bool {
+    is_among(label, &KINDS)
+}
+
 /// `_NAME._TAG[.service]` (RFC 2782), where the tag `tcp` matches all instances. In longer names such as
 /// `_sip._udp.NAME.service`, `_sip._udp` is an ordinary tag.
-fn by_protocol(labels: &[&str], datacenter: &str) -> Option<ParsedName> {
+fn parse_protocol_form(labels: &[&str], datacenter: &str) -> Option<ParsedName> {
     let [service, tag, rest @ ..] = labels else { return None };
     let service = service.strip_prefix('_')?;
     let tag = tag.strip_prefix('_')?;

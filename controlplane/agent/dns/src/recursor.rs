@@ -68,15 +68,19 @@ async fn ask_one(
     size_limit: usize,
     time_limit: Duration,
 ) -> std::io::Result<Vec<u8>> {
-    if transport == Transport::Udp {
-        let response = timeout(time_limit, over_udp(recursor, request)).await??;
-        if response.get(2).is_none_or(|flags| flags & TRUNCATED == 0) {
-            return Ok(response);
-        }
-        let whole = timeout(time_limit, over_tcp(recursor, request)).await;
-        return Ok(whole.ok().and_then(Result::ok).filter(|whole| whole.len() <= size_limit).unwrap_or(response));
+    if transport == Transport::Tcp {
+        return timeout(time_limit, over_tcp(recursor, request)).await?;
     }
-    timeout(time_limit, over_tcp(recursor, request)).await?
+
+    let response = timeout(time_limit, over_udp(recursor, request)).await??;
+    let is_truncated = response.get(2).is_some_and(|flags| flags & TRUNCATED != 0);
+    if is_truncated
+        && let Ok(Ok(complete)) = timeout(time_limit, over_tcp(recursor, request)).await
+        && complete.len() <= size_limit
+    {
+        return Ok(complete);
+    }
+    Ok(response)
 }
 
 async fn over_udp(recursor: SocketAddr, request: &[u8]) -> std::io::Result<Vec<u8>> {

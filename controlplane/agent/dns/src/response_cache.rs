@@ -76,8 +76,8 @@ impl ResponseCache {
     /// Returns one of the cached responses to this DNS request, in turn, with the request's id. `None` if too few
     /// responses with different orders of instances are cached, or if `holds` finds that they are outdated.
     pub(crate) fn get(&mut self, request: &[u8], holds: impl FnOnce(&Basis) -> bool) -> Option<&[u8]> {
-        let (id, rest) = request.split_first_chunk::<2>()?;
-        let entry = self.entries.get_mut(rest)?;
+        let (id, key) = request.split_first_chunk::<2>()?;
+        let entry = self.entries.get_mut(key)?;
         if entry.responses.len() < entry.basis.orders() || !holds(&entry.basis) {
             return None;
         }
@@ -90,34 +90,35 @@ impl ResponseCache {
     /// The size of the cache in bytes.
     #[cfg(test)]
     pub(crate) fn size(&self) -> usize {
-        let sum: usize = self.entries.iter().map(|(rest, entry)| entry.size(rest)).sum();
+        let sum: usize = self.entries.iter().map(|(key, entry)| entry.size(key)).sum();
         assert_eq!(sum, self.size);
         sum
     }
 
     /// Caches a response to this DNS request.
     pub(crate) fn insert(&mut self, request: &[u8], response: Vec<u8>, basis: Basis) {
-        let Some(rest) = request.get(2..) else { return };
+        let Some(key) = request.get(2..) else { return };
         let size = response.len() + OVERHEAD;
-        if self.size + size + rest.len() > SIZE_MAX {
-            (self.entries, self.size) = (HashMap::new(), 0);
+        if self.size + size + key.len() > SIZE_MAX {
+            *self = Self::default();
         }
-        if let Some(entry) =
-            self.entries.get_mut(rest).filter(|entry| entry.basis.is_unchanged(basis.changed, &basis.context))
+
+        if let Some(entry) = self.entries.get_mut(key)
+            && entry.basis.is_unchanged(basis.changed, &basis.context)
         {
             entry.responses.push(response);
         } else {
-            let old = self.entries.insert(rest.into(), Entry { basis, responses: vec![response], next: 0 });
-            let freed = old.map_or(0, |old| old.size(rest));
-            self.size = self.size + rest.len() + OVERHEAD - freed;
+            let old = self.entries.insert(key.into(), Entry { basis, responses: vec![response], next: 0 });
+            let freed = old.map_or(0, |old| old.size(key));
+            self.size = self.size + key.len() + OVERHEAD - freed;
         }
         self.size += size;
     }
 }
 
 impl Entry {
-    fn size(&self, rest: &[u8]) -> usize {
+    fn size(&self, key: &[u8]) -> usize {
         let responses: usize = self.responses.iter().map(|response| response.len() + OVERHEAD).sum();
-        responses + rest.len() + OVERHEAD
+        responses + key.len() + OVERHEAD
     }
 }

@@ -83,12 +83,14 @@ impl Sockets {
 pub async fn serve(sockets: Sockets, handler: Handler, stop: CancellationToken) {
     let Sockets { udp, tcp } = sockets;
     let mut tasks = JoinSet::new();
-    let [for_servers, for_recursors] = [(); 2].map(|()| Arc::new(Semaphore::new(UDP_PENDING_MAX)));
-    let waiting = Waiting { for_servers, for_recursors };
+    let limits = PendingLimits {
+        for_servers: Arc::new(Semaphore::new(UDP_PENDING_MAX)),
+        for_recursors: Arc::new(Semaphore::new(UDP_PENDING_MAX)),
+    };
     for _ in 0..readers() {
-        weft_tasks::spawn_in(&mut tasks, datagrams(Arc::clone(&udp), handler.clone(), waiting.clone()));
+        weft_tasks::spawn_in(&mut tasks, serve_udp(Arc::clone(&udp), handler.clone(), limits.clone()));
     }
-    weft_tasks::spawn_in(&mut tasks, connections(tcp, handler));
+    weft_tasks::spawn_in(&mut tasks, serve_tcp(tcp, handler));
     // When this function returns, the tasks of the sockets are dropped, which cancels them.
     stop.cancelled().await;
 }
@@ -98,14 +100,15 @@ fn readers() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from).min(READERS_MAX)
 }
 
-/// The room for requests over UDP that wait. A silent recursor fills only its own.
+/// Limits the number of pending requests over UDP. There are two limits, so that a silent recursor cannot block the
+/// requests that wait for servers.
 #[derive(Clone)]
-struct Waiting {
+struct PendingLimits {
     for_servers: Arc<Semaphore>,
     for_recursors: Arc<Semaphore>,
 }
 
-impl Waiting {
+impl PendingLimits {
     fn admit(&self, pending: &Pending) -> Option<OwnedSemaphorePermit> {
         let room = if pending.needs_recursor() { &self.for_recursors } else { &self.for_servers };
         Arc::clone(room).try_acquire_owned().ok()
@@ -121,19 +124,23 @@ impl Waiting {
         loop {
             let next = handler.advance(pending).await;
             drop(permit);
-            (permit, pending) = match next {
+            pending = match next {
                 Next::Done(response) => return response,
                 Next::Cacheable(response, _) => return Some(response),
-                Next::Pending(later) => (self.admit(&later)?, *later),
+                Next::Pending(later) => *later,
             };
+            permit = self.admit(&pending)?;
         }
     }
 }
 
-async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, waiting: Waiting) {
+/// Answers DNS requests over UDP forever: from this task's cache, from the state, or in a new task if a request has to
+/// wait for a server or a recursor.
+async fn serve_udp(socket: Arc<UdpSocket>, handler: Handler, limits: PendingLimits) {
     let mut tasks = JoinSet::new();
     let mut cache = ResponseCache::default();
     let mut buffer = [0; REQUEST_MAX];
+
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
@@ -142,13 +149,17 @@ async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, waiting: Waiting) {
                 continue;
             }
         };
+
+        // Free the tasks that have finished.
         while tasks.try_join_next().is_some() {}
-        // Most DNS requests are answered without waiting, so a task for each would cost more than the answer.
+
         let request = &buffer[..length];
         if let Some(response) = handler.cached(&mut cache, request) {
             send(&socket, response, from).await;
             continue;
         }
+
+        // Most DNS requests are answered without waiting, so a task for each would cost more than the answer.
         match handler.begin(request, Transport::Udp, Some(from.ip())) {
             Next::Done(None) => {}
             Next::Done(Some(response)) => send(&socket, &response, from).await,
@@ -157,12 +168,13 @@ async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, waiting: Waiting) {
                 cache.insert(request, response, basis);
             }
             Next::Pending(pending) => {
-                let Some(permit) = waiting.admit(&pending) else { continue };
+                // With too many pending requests, this one is dropped, and its client will retry.
+                let Some(permit) = limits.admit(&pending) else { continue };
                 let socket = Arc::clone(&socket);
                 let handler = handler.clone();
-                let waiting = waiting.clone();
+                let limits = limits.clone();
                 weft_tasks::spawn_in(&mut tasks, async move {
-                    if let Some(response) = waiting.finish(&handler, *pending, permit).await {
+                    if let Some(response) = limits.finish(&handler, *pending, permit).await {
                         send(&socket, &response, from).await;
                     }
                 });
@@ -177,7 +189,7 @@ async fn send(socket: &UdpSocket, response: &[u8], to: SocketAddr) {
     }
 }
 
-async fn connections(listener: TcpListener, handler: Handler) {
+async fn serve_tcp(listener: TcpListener, handler: Handler) {
     let slots = Arc::new(Semaphore::new(TCP_CONNECTIONS_MAX));
     let mut tasks = JoinSet::new();
     loop {
@@ -188,7 +200,7 @@ async fn connections(listener: TcpListener, handler: Handler) {
                 let handler = handler.clone();
                 weft_tasks::spawn_in(&mut tasks, async move {
                     // Errors of TCP connections are ignored, because clients may close a connection at any time.
-                    drop(connection(stream, &handler).await);
+                    drop(serve_connection(stream, &handler).await);
                     drop(permit);
                 });
             }
@@ -200,23 +212,28 @@ async fn connections(listener: TcpListener, handler: Handler) {
     }
 }
 
-async fn connection(mut stream: TcpStream, handler: &Handler) -> std::io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, handler: &Handler) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let from = stream.peer_addr().ok().map(|peer| peer.ip());
+
     loop {
-        let request = async {
-            let length = usize::from(stream.read_u16().await?);
-            if length > REQUEST_MAX {
-                return Err(std::io::Error::from(std::io::ErrorKind::InvalidData));
-            }
-            let mut request = vec![0; length];
-            stream.read_exact(&mut request).await?;
-            Ok(request)
-        };
-        let request = timeout(IDLE_MAX, request).await??;
+        let request = timeout(IDLE_MAX, read_request(&mut stream)).await??;
         let Some(response) = handler.respond(&request, Transport::Tcp, from).await else { return Ok(()) };
+
         let mut framed = u16::try_from(response.len()).map_err(std::io::Error::other)?.to_be_bytes().to_vec();
         framed.extend_from_slice(&response);
         timeout(IDLE_MAX, stream.write_all(&framed)).await??;
     }
+}
+
+/// Reads a DNS request over TCP, which begins with its length.
+async fn read_request(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+    let length = usize::from(stream.read_u16().await?);
+    if length > REQUEST_MAX {
+        return Err(std::io::ErrorKind::InvalidData.into());
+    }
+
+    let mut request = vec![0; length];
+    stream.read_exact(&mut request).await?;
+    Ok(request)
 }

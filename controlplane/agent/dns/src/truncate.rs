@@ -46,35 +46,39 @@ impl SizeLimit {
     }
 }
 
-/// Removes records until the DNS answer fits into the size limit, and encodes it.
+/// Removes records until the DNS answer fits into the size limit, and encodes it. `None` if it cannot be encoded, or is
+/// too large even without answers.
 pub(crate) fn truncate(
     mut message: Message,
     size_limit: SizeLimit,
     lists_instances: bool,
     settings: &Settings,
 ) -> Option<Vec<u8>> {
-    let before = message.answers.len();
-    let max = size_limit.length;
-    if let Some(most) = size_limit.instances.filter(|most| lists_instances && *most < before) {
-        keep_first(&mut message, most);
+    let original_answers = message.answers.len();
+    let max_bytes = size_limit.length;
+    if lists_instances
+        && let Some(max_instances) = size_limit.instances
+        && max_instances < original_answers
+    {
+        keep_first(&mut message, max_instances);
     }
+
     loop {
-        message.metadata.truncation = settings.enable_truncate && message.answers.len() < before;
+        message.metadata.truncation = settings.enable_truncate && message.answers.len() < original_answers;
         let bytes = encode(&message, settings.disable_compression)?;
-        if bytes.len() <= max {
+        if bytes.len() <= max_bytes {
             return Some(bytes);
         }
-        let answers = message.answers.len();
-        let others = message.additionals.len();
-        // Additional records are removed together with their answers. If at most one answer is left, remove additional
-        // records first.
-        match answers {
-            0 if others == 0 => return None,
-            0 | 1 => message.additionals.truncate(others / 2),
-            _ => keep_first(&mut message, (answers * max / bytes.len()).clamp(1, answers - 1)),
-        }
-        if (answers, others) == (1, 0) {
-            message.answers.clear();
+
+        // Additional records are removed together with their answers, but the last answer outlasts them.
+        match (message.answers.len(), message.additionals.len()) {
+            (0, 0) => return None,
+            (1, 0) => message.answers.clear(),
+            (0 | 1, additionals) => message.additionals.truncate(additionals / 2),
+            (answers, _) => {
+                let estimated_to_fit = answers * max_bytes / bytes.len();
+                keep_first(&mut message, estimated_to_fit.clamp(1, answers - 1));
+            }
         }
     }
 }

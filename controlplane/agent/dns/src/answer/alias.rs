@@ -12,7 +12,7 @@ impl Question<'_> {
     pub(super) fn alias(&self, host: Name, ttl: u32) -> Reply {
         let mut answers = vec![record::cname(self.name, ttl, host.clone())];
         if self.kind != RecordType::CNAME {
-            answers.extend(self.in_domain(&host).map(|found| found.answers).unwrap_or_default());
+            answers.extend(self.in_domain(&host).map(|reply| reply.answers).unwrap_or_default());
         }
         Reply { answers, ..Reply::default() }
     }
@@ -20,7 +20,7 @@ impl Question<'_> {
     /// The address records for the target `host` of an SRV record. Empty if `host` is outside weft's domain.
     pub(super) fn addresses_of_alias(&self, host: &Name, ttl: u32) -> Vec<Record> {
         let by_address = Question { kind: RecordType::ANY, ..*self };
-        let found = by_address.in_domain(host).map(|found| found.answers).unwrap_or_default();
+        let found = by_address.in_domain(host).map(|reply| reply.answers).unwrap_or_default();
         let addresses = found
             .into_iter()
             .filter(|record| matches!(record.record_type(), RecordType::A | RecordType::AAAA | RecordType::CNAME));

@@ -16,26 +16,24 @@ use super::{Question, Reply};
 use crate::record::{self, wants};
 
 impl Question<'_> {
+    /// Answers `[TAG.]NAME.service`. If no instance has a tag of the form `PORT.port`, that tag selects a named port.
     pub(super) fn service(&self, name: &str, tag: Option<&str>) -> Reply {
-        let all = self.find_ignoring_case(name, |name| self.view.instances(name));
-        // `_udp.NAME.service` is an empty non-terminal if an instance has the tag `_sip._udp`: it must not be answered
-        // with NXDOMAIN, because a name below it exists.
-        let is_empty_non_terminal = tag.is_some_and(|tag| {
-            let below = format!(".{}", tag.to_ascii_lowercase());
-            let has_ports = |found: &Instance| !found.service.value.ports.is_empty();
-            all.iter().any(|found| has_tag(found, |own| own.to_ascii_lowercase().ends_with(&below)))
-                || (tag.eq_ignore_ascii_case("port") && all.iter().any(has_ports))
-        });
-        let port = tag.and_then(|tag| tag.rsplit_once('.')).filter(|(_, mark)| mark.eq_ignore_ascii_case("port"));
-        let found = tagged(all.clone(), tag);
-        let found = match port {
-            Some((port, _)) if found.is_empty() => at_port(all, port),
-            Some(_) | None => found,
-        };
-        let mut reply = self.of_service(name, found);
-        // `_tcp.service` must not be answered with NXDOMAIN either, because names like `_NAME._tcp.service` exist below
-        // it.
-        reply.missing &= !name.starts_with('_') && !is_empty_non_terminal;
+        let instances = self.find_ignoring_case(name, |name| self.view.instances(name));
+        // A name with other names below it must not be answered with NXDOMAIN: `_tcp.service` has `_NAME._tcp.service`.
+        let has_names_below = name.starts_with('_') || tag.is_some_and(|tag| is_suffix_of_tag(tag, &instances));
+
+        let mut selected = tagged(instances.clone(), tag);
+        if selected.is_empty()
+            && let Some((port, mark)) = tag.and_then(|tag| tag.rsplit_once('.'))
+            && mark.eq_ignore_ascii_case("port")
+        {
+            selected = at_port(instances, port);
+        }
+
+        let mut reply = self.of_service(name, selected);
+        if has_names_below {
+            reply.missing = false;
+        }
         reply
     }
 
@@ -107,65 +105,81 @@ impl Question<'_> {
         Reply { lists_instances: true, ..reply }
     }
 
+    /// One A or AAAA record for each distinct IP address of the instances. If none has an IP address, a CNAME record
+    /// for the first host name.
     fn addresses(&self, instances: &[Instance], ttl: u32) -> Reply {
         let mut reply = Reply::default();
-        let mut seen = BTreeSet::new();
-        let mut host = None;
+        let mut seen_addresses = BTreeSet::new();
+        let mut first_host = None;
         for instance in instances {
             let service = &*instance.service.value;
             let node = &*instance.node.value;
             let mut addresses = HostAddresses::of_instance(service, node).addresses().peekable();
             if addresses.peek().is_none() {
                 // A DNS name can have only one CNAME record (RFC 1034, 3.6.2), so only the first host name is used.
-                host = host.or(record::fully_qualified(address_of(service, node)));
+                first_host = first_host.or(record::fully_qualified(address_of(service, node)));
             }
-            for address in addresses.filter(|address| seen.insert(*address)) {
-                reply.answers.extend(record::address(self.name, ttl, address, self.kind));
+            for address in addresses {
+                if seen_addresses.insert(address) {
+                    reply.answers.extend(record::address(self.name, ttl, address, self.kind));
+                }
             }
         }
-        if seen.is_empty()
-            && let Some(host) = host
+
+        if seen_addresses.is_empty()
+            && let Some(first_host) = first_host
         {
-            reply = self.alias(host, ttl);
+            reply = self.alias(first_host, ttl);
             // Limit the TTL of each record to that of the CNAME record.
-            reply.answers.iter_mut().for_each(|record| record.ttl = record.ttl.min(ttl));
+            for record in &mut reply.answers {
+                record.ttl = record.ttl.min(ttl);
+            }
         }
+
         if self.settings.a_record_limit > 0 {
             reply.answers.truncate(self.settings.a_record_limit);
         }
         reply
     }
 
+    /// One SRV record for each distinct node, address and port of the instances, with the addresses of each record's
+    /// target as additional records.
     fn srv(&self, instances: &[Instance], ttl: u32) -> Reply {
         let mut reply = Reply::default();
-        let mut seen = BTreeSet::new();
-        let mut glued = BTreeSet::new();
+        let mut seen_endpoints = BTreeSet::new();
+        let mut seen_hosts = BTreeSet::new();
+
         for instance in instances {
             let service = &*instance.service.value;
             let node = &*instance.node.value;
-            let place = address_of(service, node);
-            if !seen.insert((&node.name, place, service.port)) {
+            let host = address_of(service, node);
+            if !seen_endpoints.insert((&node.name, host, service.port)) {
                 continue;
             }
-            let address = place.parse::<IpAddr>().ok();
+
+            // The target must be a name: `HEX.addr` for the instance's own IP address, `NODE.node` for that of its
+            // node, or else the registered host name.
+            let address = host.parse::<IpAddr>().ok();
             let target = match address {
                 Some(address) if !service.address.is_empty() => self.address_name(address),
                 Some(_) => self.node_name(node),
-                None => record::fully_qualified(place),
+                None => record::fully_qualified(host),
             };
             let Some(target) = target else { continue };
             reply.answers.push(record::srv(self.name, ttl, weight(instance), service.port, target.clone()));
-            if !glued.insert((&node.name, place)) {
+
+            // Instances that differ only in their port share their additional records.
+            if !seen_hosts.insert((&node.name, host)) {
                 continue;
             }
-            let glue = |address| record::address(&target, ttl, address, RecordType::ANY);
+            let address_record = |address| record::address(&target, ttl, address, RecordType::ANY);
             match address {
-                Some(address) if !service.address.is_empty() => reply.additionals.extend(glue(address)),
-                Some(_) => reply.additionals.extend(HostAddresses::of_node(node).addresses().filter_map(glue)),
+                Some(address) if !service.address.is_empty() => reply.additionals.extend(address_record(address)),
+                Some(_) => {
+                    reply.additionals.extend(HostAddresses::of_node(node).addresses().filter_map(address_record));
+                    reply.additionals.extend(self.meta(&target, node, ttl));
+                }
                 None => reply.additionals.extend(self.addresses_of_alias(&target, ttl)),
-            }
-            if service.address.is_empty() && address.is_some() {
-                reply.additionals.extend(self.meta(&target, node, ttl));
             }
         }
         reply
@@ -183,15 +197,25 @@ impl Question<'_> {
     }
 }
 
+/// Whether a longer tag that selects one of the instances ends with these labels, as `_sip._udp` ends with `_udp`.
+fn is_suffix_of_tag(labels: &str, instances: &[Instance]) -> bool {
+    let suffix = format!(".{}", labels.to_ascii_lowercase());
+    let is_port_mark = labels.eq_ignore_ascii_case("port");
+    instances.iter().any(|instance| {
+        has_tag(instance, |tag| tag.to_ascii_lowercase().ends_with(&suffix))
+            || (is_port_mark && !instance.service.value.ports.is_empty())
+    })
+}
+
 fn has_tag(instance: &Instance, fits: impl Fn(&str) -> bool) -> bool {
     instance.service.value.tags.iter().any(|tag| fits(tag))
 }
 
 /// The instances that have a port with this name, with its number as their port.
 fn at_port(mut instances: Vec<Instance>, port: &str) -> Vec<Instance> {
-    instances.retain_mut(|found| {
-        let Some(port) = found.service.value.port_named(port) else { return false };
-        found.service.value = Arc::new(Service { port, ..Service::clone(&found.service.value) });
+    instances.retain_mut(|instance| {
+        let Some(port) = instance.service.value.port_named(port) else { return false };
+        instance.service.value = Arc::new(Service { port, ..Service::clone(&instance.service.value) });
         true
     });
     instances
@@ -199,7 +223,8 @@ fn at_port(mut instances: Vec<Instance>, port: &str) -> Vec<Instance> {
 
 /// The service instances with this tag, ignoring case; all if `tag` is `None`.
 pub(super) fn tagged(mut instances: Vec<Instance>, tag: Option<&str>) -> Vec<Instance> {
-    instances.retain(|found| tag.is_none_or(|tag| has_tag(found, |own| own.eq_ignore_ascii_case(tag))));
+    instances
+        .retain(|instance| tag.is_none_or(|tag| has_tag(instance, |candidate| candidate.eq_ignore_ascii_case(tag))));
     instances
 }
 
@@ -207,14 +232,16 @@ pub(super) fn tagged(mut instances: Vec<Instance>, tag: Option<&str>) -> Vec<Ins
 /// instances are in random order. `None` if the answer depends on several parts: on service names with a different
 /// case, or on host names that have to be resolved. An empty answer depends on the list of services.
 fn source(name: &str, instances: &[Instance]) -> Option<(Topic, bool)> {
-    let is_own = |instance: &Instance| {
+    let is_self_contained = |instance: &Instance| {
         let service = &*instance.service.value;
         let node = &*instance.node.value;
         service.name.as_str() == name && address_of(service, node).parse::<IpAddr>().is_ok()
     };
     match instances {
         [] => Some((Topic::Services, false)),
-        all => all.iter().all(is_own).then(|| (Topic::Service(name.into()), all.len() > 1)),
+        instances => {
+            instances.iter().all(is_self_contained).then(|| (Topic::Service(name.into()), instances.len() > 1))
+        }
     }
 }
 

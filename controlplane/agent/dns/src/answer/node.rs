@@ -26,13 +26,15 @@ impl Question<'_> {
     pub(super) fn node_records(&self, node: &Node) -> Reply {
         let ttl = self.settings.node_ttl;
         let mut addresses = HostAddresses::of_node(node).addresses().peekable();
-        let mut reply = match record::fully_qualified(&node.address).filter(|_| addresses.peek().is_none()) {
+        let host = if addresses.peek().is_none() { record::fully_qualified(&node.address) } else { None };
+        let mut reply = match host {
             Some(host) => self.alias(host, ttl),
             None => Reply {
                 answers: addresses.filter_map(|address| record::address(self.name, ttl, address, self.kind)).collect(),
                 ..Reply::default()
             },
         };
+
         // A name with a CNAME record must not have other records (RFC 1034, 3.6.2).
         let is_alias = reply.answers.first().is_some_and(|record| record.record_type() == RecordType::CNAME);
         if !is_alias && wants(self.kind, RecordType::TXT) {
@@ -58,17 +60,20 @@ impl Question<'_> {
         let mut names: Vec<Name> = node.and_then(|node| self.node_name(&node.value)).into_iter().collect();
         if names.is_empty() {
             let mut instances: Vec<_> = self.view.instances_at(address).collect();
-            instances.retain(|found| self.readable.instance(found));
+            instances.retain(|instance| self.readable.instance(instance));
             instances.dedup_by(|one, other| one.service.value.name == other.service.value.name);
-            let services = instances.iter().map(|found| &found.service.value);
+            let services = instances.iter().map(|instance| &instance.service.value);
             names.extend(services.filter_map(|service| match service.namespace.as_str() {
                 "" => self.named(service.name.as_str(), "service"),
                 namespace => self.named(service.name.local(), &format!("service.{namespace}")),
             }));
         }
-        let missing = names.is_empty();
-        let wanted = names.into_iter().filter(|_| wants(self.kind, RecordType::PTR));
-        Reply { missing, answers: wanted.map(|name| record::ptr(self.name, name)).collect(), ..Reply::default() }
+
+        let mut reply = Reply { missing: names.is_empty(), ..Reply::default() };
+        if wants(self.kind, RecordType::PTR) {
+            reply.answers = names.into_iter().map(|name| record::ptr(self.name, name)).collect();
+        }
+        reply
     }
 
     pub(super) fn node_name(&self, node: &Node) -> Option<Name> {
@@ -85,7 +90,7 @@ impl Question<'_> {
 
     /// The DNS name `LABELS.KIND.DATACENTER.DOMAIN`; `None` if it is invalid.
     fn named(&self, labels: &str, kind: &str) -> Option<Name> {
-        let own = format!("{labels}.{kind}.{}", self.settings.datacenter);
-        Name::from_str_relaxed(own).ok()?.append_domain(&self.settings.domain).ok()
+        let relative_name = format!("{labels}.{kind}.{}", self.settings.datacenter);
+        Name::from_str_relaxed(relative_name).ok()?.append_domain(&self.settings.domain).ok()
     }
 }

@@ -10,25 +10,31 @@ use crate::settings::Settings;
 use crate::source::Readable;
 
 impl Question<'_> {
+    /// Answers `name` from the services and nodes that were imported from `peer`.
     pub(super) fn of_peer(&self, peer: &str, name: &ParsedName) -> Reply {
+        // Such a name contains its address, so it needs neither the peer nor a permission.
         if let ParsedName::Address(address) = name {
             return self.address(*address);
         }
         if self.view.peer(peer).is_none() || !self.readable.imported() {
             return Reply::missing();
         }
+
+        // The permission for imported data was checked above. Aliases are not followed: the address of an imported
+        // instance can be a name in weft's domain, which the token may not be allowed to read.
         let settings = self.settings_of_peer(peer);
-        // The address of an imported instance can be a name in weft's domain, which the token may not be allowed to read.
         let question = Question { settings: &settings, readable: Readable(None), aliases: 0, ..*self };
-        let service = |name: &str, tag| question.instances(tagged(self.imported(peer, name), tag), name);
+        let answer_service = |name: &str, tag| question.instances(tagged(self.imported(peer, name), tag), name);
+
         match name {
             ParsedName::EmptyNonTerminal => Reply::default(),
-            ParsedName::Service { name, tag } => service(name, tag.as_deref()),
-            ParsedName::Protocol { name, tag } => service(name, Some(tag)),
+            ParsedName::Service { name, tag } => answer_service(name, tag.as_deref()),
+            ParsedName::Protocol { name, tag } => answer_service(name, Some(tag)),
             ParsedName::Node(name) => {
+                // Each imported instance has a copy of its node. Prefer a copy with the node's ID.
                 let nodes = self.view.peer_catalog(peer).into_iter().map(|instance| instance.node.value);
-                let found = nodes.filter(|node| node.name == name.as_str()).max_by_key(|node| !node.id.is_empty());
-                found.map_or_else(Reply::missing, |node| question.node_records(&node))
+                let node = nodes.filter(|node| node.name == name.as_str()).max_by_key(|node| !node.id.is_empty());
+                node.map_or_else(Reply::missing, |node| question.node_records(&node))
             }
             ParsedName::Virtual(name) => self.imported_virtual_address(name, &[Origin::Peer(peer.to_owned())]),
             ParsedName::Apex
@@ -56,9 +62,11 @@ impl Question<'_> {
             return found;
         }
         let origin = Origin::Peer(peer.to_owned());
-        let is_it =
-            |listing: &Listing| matches!(listing, Listing::Service(own) if own.as_str().eq_ignore_ascii_case(name));
-        let listings = self.view.imported_listings(&origin).into_iter().filter(is_it);
+        let has_name = |listing: &Listing| {
+            let Listing::Service(service) = listing else { return false };
+            service.as_str().eq_ignore_ascii_case(name)
+        };
+        let listings = self.view.imported_listings(&origin).into_iter().filter(has_name);
         listings.flat_map(|listing| self.view.imported(&origin, &listing)).collect()
     }
 }

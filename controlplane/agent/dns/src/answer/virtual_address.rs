@@ -11,10 +11,15 @@ use crate::record;
 impl Question<'_> {
     pub(super) fn virtual_address(&self, name: &str) -> Reply {
         let as_asked = std::iter::once(ServiceName::from(name));
-        let mut spellings = as_asked.chain(self.view.service_spellings(name)).chain(self.view.virtual_spellings(name));
-        self.with_virtual_ip(
-            spellings.find_map(|name| self.view.virtual_ip(&name).filter(|_| self.readable.service(name.as_str()))),
-        )
+        let spellings = as_asked.chain(self.view.service_spellings(name)).chain(self.view.virtual_spellings(name));
+        for service in spellings {
+            if let Some(address) = self.view.virtual_ip(&service)
+                && self.readable.service(service.as_str())
+            {
+                return self.with_virtual_ip(Some(address));
+            }
+        }
+        Reply::missing()
     }
 
     /// The answer for a service in the first of the `origins` that this cluster knows.
@@ -28,8 +33,9 @@ impl Question<'_> {
             Origin::Peer(_) => self.readable.imported(),
             Origin::Datacenter(_) => self.readable.service(service.as_str()),
         };
-        let spellings = self.view.imported_ips(origin).filter(|(own, _)| own.as_str().eq_ignore_ascii_case(name));
-        let found = spellings.filter(|(own, _)| is_readable(own)).max_by_key(|(own, _)| **own == name);
+        let spellings =
+            self.view.imported_ips(origin).filter(|(service, _)| service.as_str().eq_ignore_ascii_case(name));
+        let found = spellings.filter(|(service, _)| is_readable(service)).max_by_key(|(service, _)| **service == name);
         self.with_virtual_ip(found.map(|(_, address)| address))
     }
 
