@@ -42,7 +42,8 @@ impl LocalAuthority {
     /// The CSR is invalid, or the CA cannot sign at the moment.
     pub(crate) async fn sign_csr(
         &self,
-        (service, token): (&ServiceName, &weft_model::secret::Secret),
+        service: &ServiceName,
+        token: &weft_model::secret::Secret,
         request: &str,
         current: &str,
     ) -> Result<CsrResponse, AuthorityError> {
@@ -58,20 +59,26 @@ impl LocalAuthority {
             roots,
             _counted: Arc::clone(&leaves.requested),
         };
+
+        // The identity comes from the service. Only the public key is taken from the CSR.
         let ca = current_ca(&leaves.store)?.value;
         let invalid = |error: String| AuthorityError::Invalid(error);
         let identity = identity(&ca, &leaves.datacenter, service).map_err(|error| invalid(error.to_string()))?;
         let uri = identity.to_string();
         let checked = csr::check_key(request, Grant::of(identity));
         let checked = checked.map_err(|fault| invalid(format!("invalid CSR: {fault}")))?;
-        let kept = reusable_leaf(current, (&uri, key.holder), &ca, now())
-            .map(|leaf| (Schedule::of(&leaf, rand::random()), leaf));
-        if let Some((schedule, leaf)) = kept.filter(|(schedule, _)| !schedule.is_due(now())) {
-            return Ok(answer(None, &leaf, schedule));
+
+        // The proxy keeps a valid leaf until its renewal is due. The answer then has no chain.
+        if let Some(leaf) = reusable_leaf(current, (&uri, key.holder), &ca, now()) {
+            let schedule = Schedule::of(&leaf, rand::random());
+            if !schedule.is_due(now()) {
+                return Ok(answer(None, &leaf, schedule));
+            }
         }
-        let late =
+
+        let log_delay =
             || tracing::debug!(%service, "a proxy's certificate is delayed by CSRMaxPerSecond or CSRMaxConcurrent");
-        let _permit = leaves.rate_limiter.acquire(|| Some(leaves.csr_limit()), late).await;
+        let _permit = leaves.rate_limiter.acquire(|| Some(leaves.csr_limit()), log_delay).await;
         let holder = KeyHolder::Requester(checked);
         let issued = issue(leaves, &key, holder).await?;
         Ok(answer(Some(issued.leaf.cert_pem.clone()), &issued.leaf, Schedule::of(&issued.leaf, rand::random())))

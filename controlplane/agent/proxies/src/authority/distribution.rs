@@ -59,7 +59,8 @@ impl FirstSeen {
                 Sighting { root_id: root_id.to_owned(), at: now(), index, lacking: BTreeSet::new(), lacking_at: now() };
         }
         // After the clock was set back, the waits begin again instead of lasting until it has caught up.
-        (seen.at, seen.lacking_at) = (seen.at.min(now()), seen.lacking_at.min(now()));
+        seen.at = seen.at.min(now());
+        seen.lacking_at = seen.lacking_at.min(now());
         seen.clone()
     }
 }
@@ -121,18 +122,22 @@ impl LocalAuthority {
     pub(super) async fn distribution(&self, max_wait: Duration) -> Result<Option<RootDistribution>, AuthorityError> {
         let ca = current_ca(&self.store)?;
         let Some(root) = rotation::staged(&ca.value) else { return Ok(None) };
-        let leaf_life = config::settings(&ca.value.config).map_err(|error| refused(&error))?.leaf_cert_ttl.0;
+        let leaf_ttl = config::settings(&ca.value.config).map_err(|error| refused(&error))?.leaf_cert_ttl.0;
+
         let change = Change { index: ca.modify_index, since: self.first_seen.of(&root.id, ca.modify_index).index };
-        let elsewhere = async {
+        let other_clusters = async {
             match &self.datacenters {
                 Some(datacenters) => datacenters.distribute_root(&root.id).await,
                 None => Vec::new(),
             }
         };
-        let (proxies, mut clusters) = tokio::join!(self.rollouts.of_change(change, max_wait), elsewhere);
+        let (proxies, mut clusters) = tokio::join!(self.rollouts.of_change(change, max_wait), other_clusters);
         if mutant::active(Mutant::RootIgnoresAbsentClusters) {
             clusters.retain(|cluster| cluster.connected);
         }
+
+        // Absent proxies count until one leaf TTL after the last time that the new root was known to be lacking: at a
+        // connected proxy in two rounds in a row, or in a disconnected cluster.
         let mut seen = self.first_seen.0.lock();
         let lacking = proxies.open.iter().filter(|open| is_connected(open.standing));
         let lacking = lacking.map(|open| (open.node.clone(), open.proxy.clone())).collect();
@@ -141,7 +146,8 @@ impl LocalAuthority {
             seen.lacking_at = now();
         }
         seen.lacking = lacking;
-        let absent_count_until = seen.lacking_at.plus(leaf_life);
+        let absent_count_until = seen.lacking_at.plus(leaf_ttl);
+
         let root_id = root.id.clone();
         let index = ca.modify_index;
         Ok(Some(RootDistribution { root_id, index, proxies, clusters, absent_count_until }))
@@ -170,13 +176,18 @@ impl LocalAuthority {
         if verdict == Verdict::Wait {
             return Ok(());
         }
+
         let root_id = distribution.root_id.clone();
         let store = Arc::clone(&self.store);
         let activated = self.change(move |ca| {
             // Another root may have been staged meanwhile, and a new secondary follows the rotation of its primary.
             let is_same = rotation::staged(ca).is_some_and(|root| root.id == root_id);
-            Ok(rotation::activate(ca, now()).filter(|_| is_same && !store.current().is_secondary()))
+            if !is_same || store.current().is_secondary() {
+                return Ok(None);
+            }
+            Ok(rotation::activate(ca, now()))
         });
+
         match (activated.await?, verdict) {
             (None, _) => {}
             (Some(index), Verdict::Unproven(why)) => tracing::error!(
@@ -196,11 +207,12 @@ impl LocalAuthority {
 fn judge(ca: &CaState, distribution: &RootDistribution, now: Timestamp, is_overdue: bool) -> Result<Verdict, CaError> {
     let unconfirmed = &distribution.proxies.open;
     let active = ca.active_root().ok_or(CaError::NoActiveRoot)?;
-    let only_absent_proxies = !unconfirmed.iter().any(|one| is_connected(one.standing))
-        && distribution.clusters.iter().all(|one| one.connected);
+    let only_absent_proxies = !unconfirmed.iter().any(|proxy| is_connected(proxy.standing))
+        && distribution.clusters.iter().all(|cluster| cluster.connected);
     // No operator has asked for the root that follows a promotion, so no setting lets it stop calls.
     let would_stop_calls =
         succession::lacks_root_key(ca) && !rotation::staged(ca).is_some_and(succession::is_cross_signed);
+
     Ok(if unconfirmed.is_empty() && distribution.clusters.is_empty() {
         Verdict::Proven
     } else if now >= distribution.absent_count_until && only_absent_proxies {

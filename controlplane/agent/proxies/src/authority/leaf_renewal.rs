@@ -35,11 +35,15 @@ pub(super) async fn due(
         {
             // Calls fail with a leaf whose root is not trusted, as after the datacenter has joined a federation.
             let is_trusted = ca.value.roots.iter().any(|root| root.id == schedule.root_id());
-            schedule.note_active_root(&active.id, now(), if is_trusted { leaves.jitter() } else { Duration::ZERO });
+            let delay = if is_trusted { leaves.jitter() } else { Duration::ZERO };
+            schedule.note_active_root(&active.id, now(), delay);
         }
+
         if schedule.is_due(now()) {
             return Some(leaves);
         }
+
+        // The wait must not keep the leaves alive.
         drop(leaves);
         tokio::select! {
             () = clock.sleep(schedule.due_at().since(now())) => {}

@@ -78,31 +78,36 @@ impl RateLimiter {
         let begun = Instant::now();
         let mut place = None;
         let mut is_late = false;
+
         loop {
             let now = Instant::now();
-            let (wait, at_once) = match allowed()? {
+            let (wait, concurrent_max) = match allowed()? {
                 CsrLimit::Any => return Some(Permit::default()),
                 CsrLimit::PerSecond(rate) => match self.0.queue.lock().wait(&mut place, rate, now) {
                     Duration::ZERO => return Some(Permit::default()),
-                    wait => (wait, u64::MAX),
+                    wait => (wait, None),
                 },
                 CsrLimit::AtOnce(count) => match self.try_acquire(count) {
                     Some(permit) => return Some(permit),
-                    None => (RECHECK_INTERVAL, count),
+                    None => (RECHECK_INTERVAL, Some(count)),
                 },
             };
-            let soon = WAIT_MAX.saturating_sub(now - begun);
-            let has_place = at_once == u64::MAX;
-            if !is_late && (soon.is_zero() || has_place && wait > soon) {
+
+            let until_late = WAIT_MAX.saturating_sub(now - begun);
+            // Under a rate limit, the wait is known in advance.
+            let will_be_late = concurrent_max.is_none() && wait > until_late;
+            if !is_late && (until_late.is_zero() || will_be_late) {
                 is_late = true;
                 late();
             }
-            let wait = wait.min(if is_late { RECHECK_INTERVAL } else { soon });
-            if has_place {
-                sleep(wait).await;
-            } else {
+
+            // Wake up in between, because the limit may change.
+            let wait = wait.min(if is_late { RECHECK_INTERVAL } else { until_late });
+            if let Some(max) = concurrent_max {
                 // Try again to sign the leaf when another permit is released as well as after the timeout.
-                drop(timeout(wait, self.0.signing.subscribe().wait_for(|count| *count < at_once)).await);
+                drop(timeout(wait, self.0.signing.subscribe().wait_for(|count| *count < max)).await);
+            } else {
+                sleep(wait).await;
             }
         }
     }

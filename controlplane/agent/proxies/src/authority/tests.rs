@@ -328,21 +328,21 @@ async fn a_leaf_from_a_csr_has_the_identity_of_the_service_and_is_not_saved() {
     let rig = Rig::start(State::default(), Some(&dir)).await;
     let service = "web".into();
     let issued =
-        rig.authority.sign_csr((&service, &Default::default()), &signing_request(), "").await.unwrap().chain.unwrap();
+        rig.authority.sign_csr(&service, &Default::default(), &signing_request(), "").await.unwrap().chain.unwrap();
     let info = CertificateInfo::from_pem(&issued).unwrap();
     assert_eq!(info.uris, [format!("spiffe://{}/ns/default/dc/dc1/svc/web", rig.ca().trust_domain)]);
     assert!(!dir.path().join("leaves").exists());
 
     let index = rig.store.current().index();
     assert_eq!(
-        rig.authority.sign_csr((&service, &Default::default()), &signing_request(), &issued).await.unwrap().chain,
+        rig.authority.sign_csr(&service, &Default::default(), &signing_request(), &issued).await.unwrap().chain,
         None
     );
     assert_eq!(rig.store.current().index(), index, "a valid certificate is not issued again");
     for (service, current) in [("api", issued.as_str()), ("web", "garbage")] {
         assert!(
             rig.authority
-                .sign_csr((&service.into(), &Default::default()), &signing_request(), current)
+                .sign_csr(&service.into(), &Default::default(), &signing_request(), current)
                 .await
                 .unwrap()
                 .chain
@@ -350,7 +350,7 @@ async fn a_leaf_from_a_csr_has_the_identity_of_the_service_and_is_not_saved() {
         );
     }
     let index = rig.store.current().index();
-    let refused = rig.authority.sign_csr((&service, &Default::default()), "garbage", "").await;
+    let refused = rig.authority.sign_csr(&service, &Default::default(), "garbage", "").await;
     assert!(matches!(refused, Err(AuthorityError::Invalid(_))));
     assert_eq!(rig.store.current().index(), index, "an invalid CSR uses no serial number");
 }
@@ -359,14 +359,14 @@ async fn a_leaf_from_a_csr_has_the_identity_of_the_service_and_is_not_saved() {
 async fn a_leaf_from_a_csr_is_due_after_a_root_rotation() {
     let rig = Rig::start(State::default(), None).await;
     let service = "web".into();
-    let mut requested = rig.authority.sign_csr((&service, &Default::default()), &signing_request(), "").await.unwrap();
+    let mut requested = rig.authority.sign_csr(&service, &Default::default(), &signing_request(), "").await.unwrap();
     assert!(timeout(Duration::from_millis(100), requested.due()).await.is_err());
     rotate(&rig).await;
     timeout(Duration::from_secs(30), requested.due()).await.unwrap();
     let former = requested.chain.unwrap();
     assert!(
         rig.authority
-            .sign_csr((&service, &Default::default()), &signing_request(), &former)
+            .sign_csr(&service, &Default::default(), &signing_request(), &former)
             .await
             .unwrap()
             .chain
@@ -385,7 +385,7 @@ async fn a_revoked_leaf_is_replaced_after_revocation_is_turned_off() {
     let held = rig.authority.leaves.current(key.clone()).await.unwrap();
     let is_replaced = async || {
         let token = Secret::default();
-        let signed = rig.authority.sign_csr((&key.service, &token), &signing_request(), &held.leaf.cert_pem).await;
+        let signed = rig.authority.sign_csr(&key.service, &token, &signing_request(), &held.leaf.cert_pem).await;
         signed.unwrap().chain.is_some()
     };
     assert!(!is_replaced().await);

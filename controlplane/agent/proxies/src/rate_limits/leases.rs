@@ -40,11 +40,14 @@ pub(super) struct Leases {
 /// The leased tokens of one limit.
 struct Lease {
     /// The tokens, and until when they can be used.
-    tokens: (u32, Instant),
+    tokens: u32,
+    tokens_expire: Instant,
     /// Until when no request asks the leader, and what applies meanwhile.
-    rest: (Instant, Rest),
+    rest_until: Instant,
+    rest: Rest,
     /// The number of requests since a time.
-    asked: (u32, Instant),
+    demand: u32,
+    demand_since: Instant,
     /// When tokens were requested; `None`: the leader has answered.
     requested: Option<Instant>,
     /// Changes when the leader has answered.
@@ -75,9 +78,12 @@ enum Step {
 impl Lease {
     fn new(now: Instant) -> Self {
         Self {
-            tokens: (0, now),
-            rest: (now, Rest::Refuse),
-            asked: (0, now),
+            tokens: 0,
+            tokens_expire: now,
+            rest_until: now,
+            rest: Rest::Refuse,
+            demand: 0,
+            demand_since: now,
             requested: None,
             answered: watch::Sender::new(()),
             allowed: Window::new(now),
@@ -88,18 +94,22 @@ impl Lease {
 
     /// Decides about a request. `share` is this server's part of the limit if all servers get equally many requests.
     fn step(&mut self, now: Instant, share: impl FnOnce() -> u32) -> Step {
-        if self.tokens.0 > 0 && now < self.tokens.1 {
-            self.tokens.0 -= 1;
+        if self.tokens > 0 && now < self.tokens_expire {
+            self.tokens -= 1;
             self.allowed.add(now, 1);
             return Step::Decided(true);
         }
-        if now < self.rest.0 {
-            return Step::Decided(match self.rest.1 {
+
+        // Without tokens, the leader's last answer applies for a while.
+        if now < self.rest_until {
+            return Step::Decided(match self.rest {
                 Rest::Allow => true,
                 Rest::Refuse => false,
                 Rest::Estimate => self.estimate(now),
             });
         }
+
+        // Only one request for tokens is in flight at a time.
         match self.requested {
             // The leader is slow or gone, and the next requests do not wait for it.
             Some(requested) if now.duration_since(requested) >= WAIT_MAX => return Step::Decided(self.estimate(now)),
@@ -107,11 +117,15 @@ impl Lease {
             None => self.requested = Some(now),
         }
         if self.silence.is_none() {
+            // Fix the limit to use in case the leader does not answer.
             self.silence = Some((now, self.allowed.sum(now).max(share())));
         }
-        let since = now.saturating_duration_since(self.asked.1).max(Duration::from_millis(1));
-        let expected = f64::from(self.asked.0) * TIME.min(since).div_duration_f64(since);
-        self.asked = (0, now);
+
+        // Ask for the tokens that the recent rate needs during `TIME`, and for those that were used on credit.
+        let since = now.saturating_duration_since(self.demand_since).max(Duration::from_millis(1));
+        let expected = f64::from(self.demand) * TIME.min(since).div_duration_f64(since);
+        self.demand = 0;
+        self.demand_since = now;
         Step::Lease((expected.ceil() as u32).max(1).saturating_add(self.unpaid))
     }
 
@@ -134,20 +148,28 @@ impl Lease {
             // No token of the last second is due for them.
             self.unpaid = 0;
         }
+
         match granted {
-            Ok(Some(0)) => self.rest = (now + REST, Rest::Refuse),
+            Ok(Some(0)) => self.begin_rest(now + REST, Rest::Refuse),
             Ok(Some(tokens)) => {
                 let paid = self.unpaid.min(tokens);
                 self.unpaid -= paid;
-                self.tokens = (tokens - paid, now + LASTS);
+                self.tokens = tokens - paid;
+                self.tokens_expire = now + LASTS;
             }
-            Ok(None) => self.rest = (now + OPEN, Rest::Allow),
-            Err(()) => self.rest = (now + REST, Rest::Estimate),
+            Ok(None) => self.begin_rest(now + OPEN, Rest::Allow),
+            Err(()) => self.begin_rest(now + REST, Rest::Estimate),
         }
+
         if granted.is_ok() {
             self.silence = None;
         }
         self.answered.send_replace(());
+    }
+
+    fn begin_rest(&mut self, until: Instant, rest: Rest) {
+        self.rest_until = until;
+        self.rest = rest;
     }
 }
 
@@ -186,11 +208,12 @@ impl Leases {
     }
 
     fn count(&self, service: &ServiceName, now: Instant) {
-        let mut all = self.by_service.lock();
-        if !all.contains_key(service) {
-            all.retain(|_, lease| lease.requested.is_some() || now.duration_since(lease.asked.1) < FORGOTTEN);
+        let mut by_service = self.by_service.lock();
+        if !by_service.contains_key(service) {
+            by_service
+                .retain(|_, lease| lease.requested.is_some() || now.duration_since(lease.demand_since) < FORGOTTEN);
         }
-        all.entry(service.clone()).or_insert_with(|| Lease::new(now)).asked.0 += 1;
+        by_service.entry(service.clone()).or_insert_with(|| Lease::new(now)).demand += 1;
     }
 
     /// The limit of a service, divided by the number of servers.
@@ -233,7 +256,7 @@ mod tests {
         assert!(matches!(step(&mut lease, begun), Step::Wait(_)));
         lease.record(Ok(Some(1)), begun);
         assert!(matches!(step(&mut lease, begun), Step::Decided(true)));
-        lease.asked.0 = 200;
+        lease.demand = 200;
         assert!(matches!(step(&mut lease, begun + 2 * TIME), Step::Lease(100)));
         lease.record(Ok(Some(0)), begun + 2 * TIME);
         assert!(matches!(step(&mut lease, begun + 2 * TIME), Step::Decided(false)));

@@ -56,10 +56,12 @@ pub(crate) struct Reported {
 pub(crate) async fn answer(
     raft: &Weak<Raft>,
     store: &Store,
-    (ledger, deregistered): (&Ledger, &Deregistered),
+    ledger: &Ledger,
+    deregistered: &Deregistered,
     question: Question,
 ) -> Result<Vec<Reported>, String> {
     let (change, deadline) = applied(raft, &question).await?;
+
     let state = store.current();
     let touches = concerned::touched_by(&state, change);
     let builds_on = concerned::builds_on(&state, change);
@@ -70,25 +72,29 @@ pub(crate) async fn answer(
         builds_on: &builds_on,
     };
     drop(timeout_at(deadline, ledger.wait_policy_decided(change)).await);
-    let mut streams = ledger.policy_acks(change);
-    for stream in &mut streams {
-        if let Some(AckStatus::Refused(text)) = &mut stream.standing {
-            *text = text[..text.floor_char_boundary(REFUSAL_MAX)].into();
-        }
-    }
-    let running = deregistered.concerned(&touches).into_iter().map(|(proxy, service)| {
-        let node = proxy.node.to_string();
-        let proxy = proxy.id.to_string();
-        Reported { stream: StreamAck { node, proxy, standing: Some(AckStatus::Pending) }, deregistered: Some(service) }
-    });
-    // The stream of a proxy ends a moment after its deregistration.
+
     let view = StateView::new(&state);
-    let of_stream = |stream: StreamAck| {
-        let is_ending = stream.standing == Some(AckStatus::Pending)
-            && view.own_service(&stream.node.as_str().into(), &stream.proxy.as_str().into()).is_none();
-        Reported { stream, deregistered: is_ending.then(|| "".into()) }
-    };
-    Ok(streams.into_iter().map(of_stream).chain(running).collect())
+    let mut reports: Vec<_> = ledger.policy_acks(change).into_iter().map(|stream| report(&view, stream)).collect();
+
+    // A proxy that runs without a registration gets no resources, so the change stays pending for it.
+    for (proxy, service) in deregistered.concerned(&touches) {
+        let stream =
+            StreamAck { node: proxy.node.to_string(), proxy: proxy.id.to_string(), standing: Some(AckStatus::Pending) };
+        reports.push(Reported { stream, deregistered: Some(service) });
+    }
+    Ok(reports)
+}
+
+/// Prepares the status of a stream for the answer.
+fn report(view: &StateView<'_>, mut stream: StreamAck) -> Reported {
+    if let Some(AckStatus::Refused(text)) = &mut stream.standing {
+        *text = text[..text.floor_char_boundary(REFUSAL_MAX)].into();
+    }
+
+    // The stream of a proxy ends a moment after its deregistration. Its service is no longer known.
+    let is_ending = stream.standing == Some(AckStatus::Pending)
+        && view.own_service(&stream.node.as_str().into(), &stream.proxy.as_str().into()).is_none();
+    Reported { stream, deregistered: is_ending.then(|| "".into()) }
 }
 
 /// Answers [`PROXIES_PENDING`].

@@ -28,12 +28,12 @@ pub(crate) struct Registered {
 /// The sidecars and gateways in the catalog.
 pub(crate) fn registered(state: &State) -> Vec<Registered> {
     let view = StateView::new(state);
-    let mut all = Vec::new();
+    let mut proxies = Vec::new();
     for node in view.nodes() {
         let node = &node.value.name;
-        all.extend(view.node_services(node).iter().filter_map(|proxy| Registered::of(node, proxy)));
+        proxies.extend(view.node_services(node).iter().filter_map(|proxy| Registered::of(node, proxy)));
     }
-    all
+    proxies
 }
 
 /// The gateways, the sidecars of these services, and those of `others` that are in the catalog.
@@ -75,6 +75,7 @@ pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<Service
             services.insert(kind.destination(name)?);
         }
     }
+
     if has_routes {
         // A later change may have undone this one, so the states just before and after it count too.
         let before = state.as_of(change.index - 1)?;
@@ -82,13 +83,15 @@ pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<Service
         services.append(&mut Affected::by(&before, &after).sidecar_services()?);
         services.append(&mut Affected::by(&before, state).sidecar_services()?);
     }
+
     services.extend(state.sources_changed_since(change.since)?.cloned());
     (!services.iter().any(ServiceName::is_wildcard)).then_some(services)
 }
 
 /// Returns a function that says whether a change may have touched a topic of policy.
 pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bool + Sync + '_ {
-    let known: Option<BTreeSet<Topic>> = change.revision(state).map(|one| one.subjects().flat_map(topics).collect());
+    let known: Option<BTreeSet<Topic>> =
+        change.revision(state).map(|revision| revision.subjects().flat_map(topics).collect());
     move |topic| match &known {
         // The history does not say which of these a revision has changed.
         _ if matches!(topic, Topic::Transparent(_)) => state.touched_at(topic) >= change.since,
@@ -100,12 +103,16 @@ pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bo
 
 /// Returns a function that says whether a log entry in a range of indexes may have written something that a change names.
 pub(crate) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive<u64>) -> bool + Sync + '_ {
-    let own = state.revisions().skip_while(|one| one.index > change.index).take_while(|one| one.index >= change.since);
-    let subjects: BTreeSet<&Subject> = own.flat_map(Revision::subjects).collect();
+    let of_change = state
+        .revisions()
+        .skip_while(|revision| revision.index > change.index)
+        .take_while(|revision| revision.index >= change.since);
+    let subjects: BTreeSet<&Subject> = of_change.flat_map(Revision::subjects).collect();
     move |indexes| {
-        let mut earlier = state.revisions().filter(|one| one.index < change.index && indexes.contains(&one.index));
+        let mut earlier =
+            state.revisions().filter(|revision| revision.index < change.index && indexes.contains(&revision.index));
         (*indexes.start() <= change.index && *indexes.end() >= change.since)
-            || earlier.any(|one| one.subjects().any(|subject| subjects.contains(subject)))
+            || earlier.any(|revision| revision.subjects().any(|subject| subjects.contains(subject)))
     }
 }
 
@@ -114,9 +121,15 @@ fn topics(subject: &Subject) -> Vec<Topic> {
     let mut topics = vec![subject.topic()];
     if let Subject::Entry(kind, name) = subject {
         topics.push(Topic::ConfigKind(*kind));
-        let derived = [Kind::ServiceRouter, Kind::ServiceSplitter].into_iter().filter(|_| *kind == Kind::Canary);
-        topics.extend(derived.flat_map(|kind| [Topic::ConfigEntry(kind, name.clone()), Topic::ConfigKind(kind)]));
-        topics.extend((*kind == Kind::ProxyDefaults).then_some(Topic::ListenerDefaults));
+        // A canary acts as the router and the splitter of its service.
+        if *kind == Kind::Canary {
+            for derived in [Kind::ServiceRouter, Kind::ServiceSplitter] {
+                topics.extend([Topic::ConfigEntry(derived, name.clone()), Topic::ConfigKind(derived)]);
+            }
+        }
+        if *kind == Kind::ProxyDefaults {
+            topics.push(Topic::ListenerDefaults);
+        }
         if let Some(name) = kind.destination(name) {
             topics.extend([Topic::Intentions(name.watched_as()), Topic::Intentions(name), Topic::AllIntentions]);
         }
@@ -155,11 +168,13 @@ pub(crate) fn concerns_absent(
     if proxy.modify_index > change.since {
         return true;
     }
+
     let touches = touched_by(state, change);
     // Each proxy reads these.
     if touches(&Topic::Ca) || touches(&Topic::ConfigEntry(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME.to_owned())) {
         return true;
     }
+
     let compiler = ProxyCompiler::new(Arc::clone(resources), proxy.id.clone());
     let mut compiler = compiler.with_listeners(ListenerForm::LATEST);
     let _ = compiler.update(state, &BTreeSet::new());

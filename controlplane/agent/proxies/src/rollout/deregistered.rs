@@ -36,18 +36,18 @@ struct Running {
 
 /// A stream of a deregistered proxy. The proxy counts as running until this value is dropped.
 pub(crate) struct WaitingStream {
-    all: Deregistered,
+    proxies: Deregistered,
     proxy: ProxyId,
 }
 
 impl Deregistered {
     /// Records that the stream of a proxy ends because of its deregistration.
     pub(crate) fn ended(&self, proxy: &ProxyId, service: &ServiceName, topics: Topics) {
-        let mut all = self.0.lock();
-        forget_stopped(&mut all, proxy);
-        let streams = all.get(proxy).map_or(0, |running| running.streams);
+        let mut proxies = self.0.lock();
+        forget_stopped(&mut proxies, proxy);
+        let streams = proxies.get(proxy).map_or(0, |running| running.streams);
         let until = Instant::now() + RECONNECT_MAX;
-        all.insert(proxy.clone(), Running { service: service.clone(), topics: Some(topics), streams, until });
+        proxies.insert(proxy.clone(), Running { service: service.clone(), topics: Some(topics), streams, until });
     }
 
     /// The service of a proxy that counts as running.
@@ -57,31 +57,36 @@ impl Deregistered {
 
     /// Records a stream that waits for the registration of its proxy.
     pub(crate) fn waiting(&self, proxy: &ProxyId, service: ServiceName) -> WaitingStream {
-        let mut all = self.0.lock();
-        forget_stopped(&mut all, proxy);
-        let running =
-            all.entry(proxy.clone()).or_insert(Running { service, topics: None, streams: 0, until: Instant::now() });
-        (running.streams, running.until) = (running.streams + 1, Instant::now());
-        WaitingStream { all: self.clone(), proxy: proxy.clone() }
+        let mut proxies = self.0.lock();
+        forget_stopped(&mut proxies, proxy);
+        let running = proxies.entry(proxy.clone()).or_insert(Running {
+            service,
+            topics: None,
+            streams: 0,
+            until: Instant::now(),
+        });
+        running.streams += 1;
+        running.until = Instant::now();
+        WaitingStream { proxies: self.clone(), proxy: proxy.clone() }
     }
 
     /// The running proxies whose resources may be built from a topic that a change touches, with their services.
     pub(crate) fn concerned(&self, touches: impl Fn(&Topic) -> bool) -> Vec<(ProxyId, ServiceName)> {
         let is_concerned = |topics: &Topics| topics.iter().any(|topic| is_policy(topic) && touches(topic));
-        let all = self.0.lock();
+        let proxies = self.0.lock();
         let concerned =
-            all.iter().filter(|(_, running)| running.counts() && running.topics.as_ref().is_none_or(is_concerned));
+            proxies.iter().filter(|(_, running)| running.counts() && running.topics.as_ref().is_none_or(is_concerned));
         concerned.map(|(proxy, running)| (proxy.clone(), running.service.clone())).collect()
     }
 }
 
 /// Removes `proxy` if it has stopped. Looks at all others only now and then, because thousands may be deregistered at once.
-fn forget_stopped(all: &mut BTreeMap<ProxyId, Running>, proxy: &ProxyId) {
+fn forget_stopped(proxies: &mut BTreeMap<ProxyId, Running>, proxy: &ProxyId) {
     const CHECKED_ON_AVERAGE: usize = 16;
-    if rand::random_range(0..=all.len()) < CHECKED_ON_AVERAGE {
-        all.retain(|_, running| running.counts());
-    } else if all.get(proxy).is_some_and(|running| !running.counts()) {
-        all.remove(proxy);
+    if rand::random_range(0..=proxies.len()) < CHECKED_ON_AVERAGE {
+        proxies.retain(|_, running| running.counts());
+    } else if proxies.get(proxy).is_some_and(|running| !running.counts()) {
+        proxies.remove(proxy);
     }
 }
 
@@ -94,7 +99,7 @@ impl Running {
 impl WaitingStream {
     /// Ends the wait because the proxy is registered again. It counts as running until its stream can be in the ledger.
     pub(crate) fn registered(self) {
-        if let Some(running) = self.all.0.lock().get_mut(&self.proxy) {
+        if let Some(running) = self.proxies.0.lock().get_mut(&self.proxy) {
             running.until = Instant::now() + RECONNECT_MAX;
         }
     }
@@ -102,7 +107,7 @@ impl WaitingStream {
 
 impl Drop for WaitingStream {
     fn drop(&mut self) {
-        if let Some(running) = self.all.0.lock().get_mut(&self.proxy) {
+        if let Some(running) = self.proxies.0.lock().get_mut(&self.proxy) {
             running.streams -= 1;
         }
     }

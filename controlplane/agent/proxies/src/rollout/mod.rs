@@ -69,18 +69,21 @@ impl Rollouts {
         let state = self.store.current();
         let exported: BTreeSet<_> = {
             let view = StateView::untracked(&state);
-            let names = view.mesh_destinations().into_iter().map(|it| it.name);
+            let names = view.mesh_destinations().into_iter().map(|destination| destination.name);
             names.filter(|service| view.consumers_of(service).iter().any(|name| name == peer)).collect()
         };
+
         let streams = crate::streams::ledger::ask_all(&self.all, Some(exported.clone())).await;
-        let mut refuses = BTreeMap::new();
+        let mut rejects_revoked = BTreeMap::new();
         for stream in &streams {
-            *refuses.entry((&stream.node, &stream.id)).or_insert(true) &= stream.ignores_revocations().is_none();
+            *rejects_revoked.entry((&stream.node, &stream.id)).or_insert(true) &=
+                stream.ignores_revocations().is_none();
         }
+
         // A proxy without a stream may be connected to a server that has not answered.
-        StateView::untracked(&state).proxies_of(Some(&exported)).into_iter().any(|(node, one)| {
-            let service = if one.native { Some(&one.name) } else { one.proxy_identity() };
-            (one.native || refuses.get(&(node, &one.id)) != Some(&true))
+        StateView::untracked(&state).proxies_of(Some(&exported)).into_iter().any(|(node, registration)| {
+            let service = if registration.native { Some(&registration.name) } else { registration.proxy_identity() };
+            (registration.native || rejects_revoked.get(&(node, &registration.id)) != Some(&true))
                 && service.is_some_and(|service| exported.contains(service))
         })
     }
@@ -105,15 +108,20 @@ impl Rollouts {
         rounds.await.unwrap_or_else(|_| lagging(&self.store.current()))
     }
 
+    /// Asks all servers in rounds of growing length, until every concerned proxy has accepted or refused the change,
+    /// `max_wait` has passed, or the server shuts down. Returns the result of the last round.
     async fn rounds(self, change: Change, max_wait: Duration, counted: Counted) -> Enforcement {
         let deadline = Instant::now() + max_wait;
         // Whether the change concerns each proxy that was absent in a round.
         let mut is_concerned = BTreeMap::new();
-        let mut round = ROUND_FIRST;
+        let mut round_length = ROUND_FIRST;
+
         loop {
-            let round_end = deadline.min(Instant::now() + round);
+            let round_end = deadline.min(Instant::now() + round_length);
             let services = concerned::services(&self.store.current(), change);
             let answers = self.ask(change, services.clone(), round_end.saturating_duration_since(Instant::now())).await;
+
+            // Until this server has applied the change, it cannot tell which proxies are concerned.
             let state = self.store.current();
             if state.index() < change.index {
                 if Instant::now() >= deadline {
@@ -122,34 +130,28 @@ impl Rollouts {
                 sleep_until(round_end).await;
                 continue;
             }
-            let (answers, mut deregistered) = split(answers);
-            let reported = answers.by_server.iter().flat_map(|(_, streams)| streams);
-            let reported =
-                reported.map(|one| ProxyId { node: one.node.as_str().into(), id: one.proxy.as_str().into() });
-            let registered = match &services {
-                Some(services) => concerned::registered_of(&state, services, reported),
-                None => concerned::registered(&state),
-            };
+
+            let (answers, deregistered) = split(answers);
+            let registered = candidates(&state, services.as_ref(), &answers);
             let (mut enforcement, absent) = merge(registered, answers);
-            let unknown: Vec<_> =
+
+            // A proxy without a stream counts only if the change concerns it. Finding that out is costly, so it is done
+            // once.
+            let newly_absent: Vec<_> =
                 absent.iter().filter(|proxy| !is_concerned.contains_key(&proxy.id)).cloned().collect();
-            is_concerned.extend(self.concerns(state, change, unknown).await);
+            is_concerned.extend(self.concerns(state, change, newly_absent).await);
             let absent = absent.into_iter().filter(|proxy| is_concerned.get(&proxy.id) != Some(&false));
             add_absent(&mut enforcement, absent);
 
             if counted == Counted::Running {
-                // A proxy that is registered again may be listed already.
-                deregistered.retain(|one| {
-                    !enforcement.open.iter().any(|open| open.node == one.node && open.proxy == one.proxy)
-                });
-                enforcement.open.append(&mut deregistered);
+                add_deregistered(&mut enforcement, deregistered);
             }
 
             if enforcement.is_decided() || Instant::now() >= deadline {
                 return enforcement;
             }
             tokio::select! {
-                () = sleep_until(round_end) => round = ROUND_MAX.min(round * 2),
+                () = sleep_until(round_end) => round_length = ROUND_MAX.min(round_length * 2),
                 () = self.store.waits_ended() => return enforcement,
             }
         }
@@ -176,69 +178,115 @@ impl Rollouts {
         let resources = Arc::clone(&self.resources);
         let turn = Arc::clone(&self.compiling).acquire_owned().await;
         absent.sort_by(|one, other| one.service.cmp(&other.service));
-        let mut last = None;
-        let judge = move |proxy: Registered| {
-            let is_concerned = concerned::concerns_absent(&resources, &state, change, &proxy, &mut last);
-            (proxy.id, is_concerned)
-        };
-        weft_tasks::spawn_blocking(move || (absent.into_iter().map(judge).collect(), turn).0).await.unwrap_or_default()
+
+        let compiling = weft_tasks::spawn_blocking(move || {
+            // The permit is held until the work ends, even if the caller has gone.
+            let _turn = turn;
+            let mut last_compiler = None;
+            let mut results = Vec::with_capacity(absent.len());
+            for proxy in absent {
+                let is_concerned = concerned::concerns_absent(&resources, &state, change, &proxy, &mut last_compiler);
+                results.push((proxy.id, is_concerned));
+            }
+            results
+        });
+        compiling.await.unwrap_or_default()
     }
+}
+
+/// The registered proxies that a change may concern: all, or with `services` their sidecars, the gateways, and the
+/// proxies that a server has reported.
+fn candidates(
+    state: &State,
+    services: Option<&BTreeSet<ServiceName>>,
+    answers: &Answers<Vec<StreamAck>>,
+) -> Vec<Registered> {
+    let Some(services) = services else { return concerned::registered(state) };
+    let streams = answers.by_server.iter().flat_map(|(_, streams)| streams);
+    let reported =
+        streams.map(|stream| ProxyId { node: stream.node.as_str().into(), id: stream.proxy.as_str().into() });
+    concerned::registered_of(state, services, reported)
+}
+
+/// Identifies a proxy across the answers of servers. Node names are case-insensitive.
+fn proxy_key(node: &str, id: &str) -> (String, String) {
+    (node.to_ascii_lowercase(), id.to_owned())
 }
 
 /// Separates the streams from the deregistered proxies. A proxy that has a stream again is not among the latter.
 fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamAck>>, Vec<UnconfirmedProxy>) {
-    let key = |stream: &StreamAck| (stream.node.to_ascii_lowercase(), stream.proxy.clone());
     let mut by_server = Vec::new();
     let mut connected = BTreeSet::new();
     let mut deregistered = BTreeMap::new();
+
     for (server, reported) in answers.by_server {
         let mut streams = Vec::new();
         for Reported { stream, deregistered: service } in reported {
-            let Some(service) = service else {
-                connected.insert(key(&stream));
+            let key = proxy_key(&stream.node, &stream.proxy);
+            if let Some(service) = service {
+                deregistered.insert(key, deregistered_proxy(&stream, service));
+            } else {
+                connected.insert(key);
                 streams.push(stream);
-                continue;
-            };
-            let node = stream.node.as_str().into();
-            let proxy = stream.proxy.as_str().into();
-            let why = "the proxy still runs with its former rules: stop it, or register it again".to_owned();
-            deregistered.insert(
-                key(&stream),
-                UnconfirmedProxy { node, proxy, service, standing: UnconfirmedReason::Deregistered, why },
-            );
+            }
         }
         by_server.push((server, streams));
     }
+
     deregistered.retain(|key, _| !connected.contains(key));
     (Answers { by_server, servers: answers.servers }, deregistered.into_values().collect())
+}
+
+fn deregistered_proxy(stream: &StreamAck, service: ServiceName) -> UnconfirmedProxy {
+    UnconfirmedProxy {
+        node: stream.node.as_str().into(),
+        proxy: stream.proxy.as_str().into(),
+        service,
+        standing: UnconfirmedReason::Deregistered,
+        why: "the proxy still runs with its former rules: stop it, or register it again".to_owned(),
+    }
+}
+
+/// The worst status among the streams of one proxy, and the server that has that stream.
+#[derive(Default)]
+struct WorstStream<'a> {
+    /// `None` if the change does not concern the proxy.
+    status: Option<AckStatus>,
+    server: &'a str,
 }
 
 /// Merges the answers of the servers by proxy, and returns the proxies without a stream too. Of two streams of a proxy,
 /// the worse one counts.
 fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamAck>>) -> (Enforcement, Vec<Registered>) {
-    let key = |node: &str, id: &str| (node.to_ascii_lowercase(), id.to_owned());
-    let mut worst = BTreeMap::<_, (Option<AckStatus>, &str)>::new();
+    let mut by_proxy = BTreeMap::<_, WorstStream<'_>>::new();
     for (server, streams) in &answers.by_server {
         for StreamAck { node, proxy, standing } in streams {
-            let known = worst.entry(key(node, proxy)).or_default();
-            if *standing > known.0 {
-                *known = (standing.clone(), server);
+            let worst = by_proxy.entry(proxy_key(node, proxy)).or_default();
+            if *standing > worst.status {
+                *worst = WorstStream { status: standing.clone(), server };
             }
         }
     }
+
     let mut enforcement = Enforcement { servers: answers.servers, ..Enforcement::default() };
     let mut absent = Vec::new();
     for proxy in registered {
-        match worst.get(&key(proxy.id.node.as_str(), proxy.id.id.as_str())) {
-            None => absent.push(proxy),
-            Some((None, _)) => {}
-            Some((Some(AckStatus::Enforcing), _)) => enforcement.enforced += 1,
-            Some((Some(AckStatus::Pending), server)) => {
+        let key = proxy_key(proxy.id.node.as_str(), proxy.id.id.as_str());
+        let Some(WorstStream { status, server }) = by_proxy.get(&key) else {
+            absent.push(proxy);
+            continue;
+        };
+
+        match status {
+            // The change does not concern this proxy.
+            None => {}
+            Some(AckStatus::Enforcing) => enforcement.enforced += 1,
+            Some(AckStatus::Pending) => {
                 let why = format!("the proxy has not acknowledged the change to the server {server}");
-                enforcement.open.push(open(proxy, UnconfirmedReason::Waits, why));
+                enforcement.open.push(unconfirmed(proxy, UnconfirmedReason::Waits, why));
             }
-            Some((Some(AckStatus::Refused(text)), _)) => {
-                enforcement.open.push(open(proxy, UnconfirmedReason::Refused, text.to_string()));
+            Some(AckStatus::Refused(text)) => {
+                enforcement.open.push(unconfirmed(proxy, UnconfirmedReason::Refused, text.to_string()));
             }
         }
     }
@@ -250,7 +298,7 @@ fn lagging(state: &State) -> Enforcement {
     let why = "the server that has answered does not have the change yet";
     let open = concerned::registered(state)
         .into_iter()
-        .map(|proxy| open(proxy, UnconfirmedReason::Unreported, why.to_owned()));
+        .map(|proxy| unconfirmed(proxy, UnconfirmedReason::Unreported, why.to_owned()));
     Enforcement { open: open.collect(), ..Enforcement::default() }
 }
 
@@ -267,10 +315,18 @@ fn add_absent(enforcement: &mut Enforcement, absent: impl Iterator<Item = Regist
             format!("the proxy may be connected to a server that has not answered: {names}"),
         ),
     };
-    enforcement.open.extend(absent.map(|proxy| open(proxy, standing, why.clone())));
+    enforcement.open.extend(absent.map(|proxy| unconfirmed(proxy, standing, why.clone())));
 }
 
-fn open(proxy: Registered, standing: UnconfirmedReason, why: String) -> UnconfirmedProxy {
+/// Adds the proxies that still run after their deregistration. One that is registered again may be listed already.
+fn add_deregistered(enforcement: &mut Enforcement, mut deregistered: Vec<UnconfirmedProxy>) {
+    deregistered.retain(|running| {
+        !enforcement.open.iter().any(|listed| listed.node == running.node && listed.proxy == running.proxy)
+    });
+    enforcement.open.append(&mut deregistered);
+}
+
+fn unconfirmed(proxy: Registered, standing: UnconfirmedReason, why: String) -> UnconfirmedProxy {
     UnconfirmedProxy { node: proxy.id.node, proxy: proxy.id.id, service: proxy.service, standing, why }
 }
 

@@ -61,12 +61,14 @@ impl CertificateService for Issuer {
         let token = weft_xds::authenticator::token(&request);
         let shared = Arc::clone(&self.shared);
         let request = request.into_inner();
+
         if !request.current.is_empty() && shared.lags_behind_proxies() {
             return Err(Status::unavailable("the cluster is being rebuilt, and the proxy keeps its certificate"));
         }
         if !self.quota.lock().take(&proxy, Instant::now()) {
             return Err(Status::resource_exhausted("this proxy has requested too many certificates; try again later"));
         }
+
         let held = shared.own_leaves.of(&proxy);
         let steps = stream::try_unfold(Step::Issue { shared, token, service, request, held }, Step::take);
         Ok(Response::new(steps.boxed()))
@@ -82,13 +84,15 @@ impl Step {
                 let IssueRequest { signing_request, current, .. } = request;
                 let issued = shared
                     .authority
-                    .sign_csr((&service, &shared.acl.or_default(&token)), &signing_request, &current)
+                    .sign_csr(&service, &shared.acl.or_default(&token), &signing_request, &current)
                     .await;
                 let mut issued = issued.inspect_err(|_| held.note_failure()).map_err(status)?;
+
                 // The leaf of a token that was deleted meanwhile would name no holder.
                 if shared.acl.enabled() && shared.acl.bearer(&token, &shared.store.current()).is_err() {
                     return Err(Status::permission_denied("ACL not found"));
                 }
+
                 held.set([(issued.validity.clone(), issued.root_id.clone())]);
                 let response = IssueResponse { certificate_chain: issued.chain.take().unwrap_or_default() };
                 Ok(Some((response, Self::Wait { shared, issued, _held: held })))

@@ -43,14 +43,15 @@ impl Freshness {
         let index = move |wanted: u64| {
             let state = store.current();
             let mut read = read.lock();
-            let topics = read.topics.as_ref().filter(|_| read.at < wanted.min(state.index()));
+            let is_behind = read.at < wanted.min(state.index());
             // If the state has changed in one of the topics, keep the index. Then a change that was once reported as
             // enforced stays so.
-            if topics.is_some_and(|topics| topics.changed_at(&state) <= read.at) {
+            if is_behind && read.topics.as_ref().is_some_and(|topics| topics.changed_at(&state) <= read.at) {
                 read.at = state.index().max(read.at);
             }
             read.at
         };
+
         let read = Arc::clone(&self.read);
         let topics = Arc::new(move || read.lock().topics.clone());
         source::Freshness { index: Arc::new(index), topics, moved: Arc::clone(&self.moved) }

@@ -21,11 +21,22 @@ use crate::authority::LeafWatch;
 pub(super) struct GatewayLeaves {
     /// The service of the gateway when the watches began.
     service: ServiceName,
-    /// The watch of each leaf, and the index of the leaf that the compiler has.
-    watched: BTreeMap<LeafRequest, (LeafWatch, u64)>,
+    watched: BTreeMap<LeafRequest, WatchedLeaf>,
     /// Why the gateway does not get the leaves of some linked services.
     refused: BTreeMap<ServiceName, String>,
     pub(super) held: HeldLeaves,
+}
+
+struct WatchedLeaf {
+    watch: LeafWatch,
+    /// The index of the leaf that the compiler has. Leaves have indexes above 0.
+    compiled_index: u64,
+}
+
+impl WatchedLeaf {
+    fn new(watch: LeafWatch) -> Self {
+        Self { watch, compiled_index: 0 }
+    }
 }
 
 impl GatewayLeaves {
@@ -37,61 +48,84 @@ impl GatewayLeaves {
         token: &Secret,
         compiler: &mut ProxyCompiler,
     ) -> Update {
-        let (requests, Some(own)) = (compiler.leaf_requests(), compiler.service().cloned()) else {
-            return Update::default();
-        };
+        let requests = compiler.leaf_requests();
+        let Some(gateway) = compiler.service() else { return Update::default() };
         if requests.is_empty() && self.watched.is_empty() && self.refused.is_empty() {
             return Update::default();
         }
-        if self.service != own {
-            *self = Self { service: own.clone(), held: self.held.clone(), ..Self::default() };
+
+        // A gateway that is now registered as another service needs new leaves.
+        if self.service != *gateway {
+            *self = Self { service: gateway.clone(), held: self.held.clone(), ..Self::default() };
         }
-        let bearer = shared.acl.enabled().then(|| shared.acl.bearer(token, state).ok());
-        let permit = |service: &ServiceName| {
+
+        self.watch_requested(shared, state, token, requests);
+        self.pass_new_leaves(compiler);
+        let refused: BTreeSet<_> = self.refused.keys().cloned().collect();
+        compiler.settle_leaves(state, refused)
+    }
+
+    /// Makes `watched` match `requests`, keeping the watches that exist. A linked service whose leaf the gateway cannot
+    /// get goes into `refused` instead.
+    fn watch_requested(
+        &mut self,
+        shared: &Shared,
+        state: &State,
+        token: &Secret,
+        requests: impl IntoIterator<Item = LeafRequest>,
+    ) {
+        let has_acls = shared.acl.enabled();
+        let bearer = if has_acls { shared.acl.bearer(token, state).ok() } else { None };
+        let may_write = |service: &ServiceName| {
             let need = Permission::Named(NamedResource::Service, service.to_string(), AccessLevel::Write);
-            match &bearer {
-                None => Ok(()),
-                Some(Some(bearer)) if bearer.authorizer.allows(&need) => Ok(()),
-                Some(_) => Err(format!("the gateway's token lacks service:write for {service}")),
-            }
+            !has_acls || bearer.as_ref().is_some_and(|bearer| bearer.authorizer.allows(&need))
         };
-        let mut former = std::mem::take(&mut self.watched);
+
+        let mut previous = std::mem::take(&mut self.watched);
         self.refused.clear();
         for request in requests {
-            let known = former.remove(&request);
+            let existing = previous.remove(&request);
+            // The permission is checked for an existing watch too, because the token may have lost it.
+            if let LeafRequest::Linked(service) = &request
+                && !may_write(service)
+            {
+                self.refused.insert(service.clone(), format!("the gateway's token lacks service:write for {service}"));
+                continue;
+            }
+            if let Some(existing) = existing {
+                self.watched.insert(request, existing);
+                continue;
+            }
+
+            let token = shared.acl.or_default(token);
             let watch = match &request {
-                LeafRequest::Hosts(hosts) => known.unwrap_or_else(|| {
-                    (shared.authority.watch_with_hosts(own.clone(), &shared.acl.or_default(token), hosts.clone()), 0)
-                }),
-                LeafRequest::Linked(service) => {
-                    let new = || {
-                        shared
-                            .authority
-                            .watch(service.clone(), &shared.acl.or_default(token))
-                            .map(|watch| (watch, 0))
-                            .map_err(|why| why.to_string())
-                    };
-                    match permit(service).and_then(|()| known.map_or_else(new, Ok)) {
-                        Ok(watch) => watch,
-                        Err(why) => {
-                            self.refused.insert(service.clone(), why);
-                            continue;
-                        }
-                    }
+                LeafRequest::Hosts(hosts) => {
+                    shared.authority.watch_with_hosts(self.service.clone(), &token, hosts.clone())
                 }
+                LeafRequest::Linked(service) => match shared.authority.watch(service.clone(), &token) {
+                    Ok(watch) => watch,
+                    Err(error) => {
+                        self.refused.insert(service.clone(), error.to_string());
+                        continue;
+                    }
+                },
             };
-            self.watched.insert(request, watch);
+            self.watched.insert(request, WatchedLeaf::new(watch));
         }
+    }
+
+    /// Gives the compiler the leaves that it does not have yet, and records the validity of all leaves for the ledger.
+    fn pass_new_leaves(&mut self, compiler: &mut ProxyCompiler) {
         let mut validities = Vec::new();
-        for (request, (watch, index)) in &mut self.watched {
-            let Some(issued) = watch.current() else { continue };
+        for (request, leaf) in &mut self.watched {
+            let Some(issued) = leaf.watch.current() else { continue };
             validities.push((issued.leaf.valid_after..issued.leaf.valid_before, issued.leaf.root_id.clone()));
-            if std::mem::replace(index, issued.index) != issued.index {
+            if leaf.compiled_index != issued.index {
+                leaf.compiled_index = issued.index;
                 compiler.set_requested_leaf(request, &issued.leaf);
             }
         }
         self.held.set(validities);
-        compiler.settle_leaves(state, self.refused.keys().cloned().collect::<BTreeSet<_>>())
     }
 
     /// Waits until a leaf has changed since the last update.
@@ -99,7 +133,7 @@ impl GatewayLeaves {
         if self.watched.is_empty() {
             return std::future::pending().await;
         }
-        drop(select_all(self.watched.values_mut().map(|(watch, _)| Box::pin(watch.changed()))).await);
+        drop(select_all(self.watched.values_mut().map(|leaf| Box::pin(leaf.watch.changed()))).await);
     }
 
     /// A notice for each linked service whose leaf the gateway does not get.

@@ -41,16 +41,20 @@ impl HeldLeaves {
         }
     }
 
-    /// A function for the ledger that returns the first fault of these leaves.
-    pub(super) fn reader(all: [Self; 2]) -> source::CertificateFault {
-        let roots =
-            |leaves: &Self| if let Held::Valid(_, roots) = &*leaves.0.lock() { roots.clone() } else { BTreeSet::new() };
+    /// A function for the ledger that returns the first fault of these leaves, and the IDs of their roots.
+    pub(super) fn reader(groups: [Self; 2]) -> source::CertificateFault {
         Arc::new(move || {
-            (
-                all.iter().find_map(|leaves| leaves.fault(weft_host::now())),
-                BTreeSet::from_iter(all.iter().flat_map(roots)),
-            )
+            let fault = groups.iter().find_map(|leaves| leaves.fault(weft_host::now()));
+            let root_ids = groups.iter().flat_map(Self::root_ids).collect();
+            (fault, root_ids)
         })
+    }
+
+    fn root_ids(&self) -> BTreeSet<String> {
+        match &*self.0.lock() {
+            Held::Valid(_, root_ids) => root_ids.clone(),
+            Held::Unknown | Held::Lacking => BTreeSet::new(),
+        }
     }
 
     fn fault(&self, now: Timestamp) -> Option<String> {

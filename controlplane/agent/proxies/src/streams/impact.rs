@@ -70,11 +70,13 @@ impl Planner {
     }
 }
 
-/// `None` if the deadline has passed.
+/// Sums up by service how a change affects the proxies. Replicas in one group get the same configuration, so most of
+/// them are not compiled. `None` if the deadline has passed.
 fn impact(scope: &Scope, before: &State, after: &State, deadline: Instant) -> Option<Vec<ServiceImpact>> {
     let candidates = Affected::by(before, after).proxies();
     let comparison = Comparison::new(scope, &candidates, [before, after]);
     let effect_on = |proxy: &Replica<'_>| (Instant::now() <= deadline).then(|| comparison.effect(&proxy.id()));
+
     let mut services = BTreeMap::<&ServiceName, ServiceImpact>::new();
     let mut detailed = 0;
     for group in &candidates.groups {
@@ -82,44 +84,57 @@ fn impact(scope: &Scope, before: &State, after: &State, deadline: Instant) -> Op
         if !effect.is_changed && effect.notices.is_empty() {
             continue;
         }
+
         for (position, proxy) in group.iter().enumerate() {
-            // Listeners and notices have the addresses and IDs of their proxies.
+            // Listeners and notices contain the address and ID of their proxy, so some further replicas are compiled.
             let has_notices = !effect.notices.is_empty();
             let is_detailed = detailed < DETAILED_MAX && (has_notices || !effect.listeners.is_empty());
-            if position > 0 && (is_detailed || (has_notices && proxy.service != group[position - 1].service)) {
-                (effect, detailed) = (effect_on(proxy)?, detailed + 1);
+            let starts_service = position > 0 && proxy.service != group[position - 1].service;
+            if (position > 0 && is_detailed) || (starts_service && has_notices) {
+                effect = effect_on(proxy)?;
+                detailed += 1;
             }
             effect.add_to(services.entry(proxy.service).or_default());
         }
     }
+
     Some(services.into_iter().map(|(service, row)| ServiceImpact { service: service.clone(), ..row }).collect())
 }
 
+/// Finds the services whose Envoys close connections because of a committed write, by comparing the listeners of one
+/// proxy for each service. The flag is true if the search stopped at its limit, so that there may be more.
 fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: &State) -> (Vec<ServiceImpact>, bool) {
     let candidates = Affected::by(before, after).enforcing_proxies();
     let groups = &candidates.groups;
+
+    // Both states are committed, so the streams' cache can serve them. But for a transparent proxy it would plan all
+    // destinations, so that case gets a smaller cache.
     let views = [before, after].map(StateView::untracked);
-    // Both states are committed, so one cache serves them. That of the streams would plan all destinations.
-    let cache = if groups.iter().any(|group| views.iter().any(|view| is_transparent(view, group[0].registration))) {
+    let has_transparent_proxy =
+        groups.iter().any(|group| views.iter().any(|view| is_transparent(view, group[0].registration)));
+    let cache = if has_transparent_proxy {
         SharedResources::new(Arc::new(candidates.mesh(live.mesh().scope())))
     } else {
         Arc::clone(live)
     };
+
     let deadline = Instant::now() + SAMPLE_TIME;
-    let mut found = Vec::new();
+    let mut impacts = Vec::new();
     for (position, proxy) in envoys(before, groups, ledger).enumerate() {
         if position == SAMPLE_MAX || Instant::now() > deadline {
-            return (found, true);
+            return (impacts, true);
         }
+
         let id = proxy.id();
-        let [was, is] = [before, after].map(|state| listeners(&cache, state, &id));
-        let (closed, _) = closed_listeners(&id, [(before, &was), (after, &is)]);
+        let old = Compiled { state: before, resources: &listeners(&cache, before, &id) };
+        let new = Compiled { state: after, resources: &listeners(&cache, after, &id) };
+        let closed = compare_listeners(&id, old, new).closed;
         let listeners: BTreeSet<_> = closed.into_iter().take(LISTENERS_MAX).collect();
         if !listeners.is_empty() {
-            found.push(ServiceImpact { service: proxy.service.clone(), listeners, ..Default::default() });
+            impacts.push(ServiceImpact { service: proxy.service.clone(), listeners, ..Default::default() });
         }
     }
-    (found, false)
+    (impacts, false)
 }
 
 /// One running proxy of each service that may be an Envoy.
@@ -129,21 +144,33 @@ fn envoys<'a>(
     ledger: &Ledger,
 ) -> impl Iterator<Item = &'a Replica<'a>> {
     let services = groups.iter().flatten().map(|proxy| proxy.service.clone()).collect();
-    let is_envoy: BTreeMap<_, _> = ledger.identities_of(&services, |it| {
-        (ProxyId { node: it.node_name.as_str().into(), id: it.node.as_str().into() }, it.agent.starts_with("envoy"))
+    let is_envoy: BTreeMap<_, _> = ledger.identities_of(&services, |identity| {
+        let proxy = ProxyId { node: identity.node_name.as_str().into(), id: identity.node.as_str().into() };
+        (proxy, identity.agent.starts_with("envoy"))
     });
+
     let view = StateView::untracked(state);
-    let mut seen = BTreeSet::new();
+    let mut sampled_services = BTreeSet::new();
     groups.iter().flatten().filter(move |proxy| {
-        // Of a proxy on another server, only the health is known.
-        let is_healthy = || {
-            let mut checks = view.instance(proxy.node, &proxy.registration.id).into_iter().flat_map(|it| it.checks);
-            checks.all(|check| check.value.status != CheckStatus::Critical)
+        if sampled_services.contains(proxy.service) {
+            return false;
+        }
+
+        let may_be_envoy = match is_envoy.get(&proxy.id()) {
+            Some(is_envoy) => *is_envoy,
+            // Of a proxy on another server, only the health is known.
+            None => !is_critical(&view, proxy),
         };
-        !seen.contains(proxy.service)
-            && is_envoy.get(&proxy.id()).copied().unwrap_or_else(is_healthy)
-            && seen.insert(proxy.service)
+        if may_be_envoy {
+            sampled_services.insert(proxy.service);
+        }
+        may_be_envoy
     })
+}
+
+fn is_critical(view: &StateView<'_>, proxy: &Replica<'_>) -> bool {
+    let Some(instance) = view.instance(proxy.node, &proxy.registration.id) else { return false };
+    instance.checks.iter().any(|check| check.value.status == CheckStatus::Critical)
 }
 
 impl<'a> Comparison<'a> {
@@ -160,30 +187,68 @@ impl<'a> Comparison<'a> {
             let _ = compiler.update(state, &BTreeSet::new());
             compiler
         });
-        let was = old.compiled();
-        let is = new.compiled();
+
+        let [(state_before, _), (state_after, _)] = &self.0;
+        let before = Compiled { state: state_before, resources: old.compiled() };
+        let after = Compiled { state: state_after, resources: new.compiled() };
+        let listeners = compare_listeners(proxy, before, after);
+        let is_changed = before.resources != after.resources || listeners.has_other_destination_mode;
+
         let known = BTreeSet::from_iter(old.notices());
-        let (listeners, asks_otherwise) = closed_listeners(proxy, [(self.0[0].0, was), (self.0[1].0, is)]);
         let notices = new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
-        Effect { is_changed: was != is || asks_otherwise, listeners, notices }
+        Effect { is_changed, listeners: listeners.closed, notices }
     }
 }
 
-/// The listeners whose connections a running Envoy closes between two states, and whether its `transparent_destinations` differ.
-fn closed_listeners(proxy: &ProxyId, states: [(&State, &ResourceSet); 2]) -> (Vec<String>, bool) {
-    let mut listeners = replaced_listeners(states[0].1, states[1].1);
+/// A proxy's resources, with the state from which they were compiled.
+#[derive(Clone, Copy)]
+struct Compiled<'a> {
+    state: &'a State,
+    resources: &'a ResourceSet,
+}
+
+struct ListenerChanges {
+    /// The listeners whose connections a running Envoy closes.
+    closed: Vec<String>,
+    /// Whether the proxy's `transparent_destinations` setting has changed.
+    has_other_destination_mode: bool,
+}
+
+fn compare_listeners(proxy: &ProxyId, before: Compiled<'_>, after: Compiled<'_>) -> ListenerChanges {
+    let mut closed = replaced_listeners(before.resources, after.resources);
     // That filter chain of a transparent proxy closes all its connections anyway.
-    listeners.retain(|name| !name.ends_with(" (refused)"));
+    closed.retain(|name| !name.ends_with(" (refused)"));
+
     // Both sets have all destinations, so they do not show a change of that setting.
-    let [asked, asks] = states.map(|(state, _)| {
-        let view = StateView::untracked(state);
-        let own = view.own_service(&proxy.node, &proxy.id).filter(|own| is_transparent(&view, &own.value))?;
-        Some((is_on_demand(&view, &own.value), is_on_demand_after_restart(&view, &own.value)))
-    });
-    if asked.is_some() && asked != asks && matches!(asks, Some((_, false))) {
-        listeners.push(INTERNAL_LISTENER.to_owned());
+    let old_mode = DestinationMode::of(before.state, proxy);
+    let new_mode = DestinationMode::of(after.state, proxy);
+    let has_other_destination_mode = old_mode != new_mode;
+    if has_other_destination_mode && old_mode.is_some() && new_mode.is_some_and(|mode| !mode.on_demand_after_restart) {
+        closed.push(INTERNAL_LISTENER.to_owned());
     }
-    (listeners, asked != asks)
+    ListenerChanges { closed, has_other_destination_mode }
+}
+
+/// Whether a transparent proxy gets its destinations on demand.
+#[derive(PartialEq)]
+struct DestinationMode {
+    on_demand: bool,
+    on_demand_after_restart: bool,
+}
+
+impl DestinationMode {
+    /// `None` unless the proxy is registered and transparent.
+    fn of(state: &State, proxy: &ProxyId) -> Option<Self> {
+        let view = StateView::untracked(state);
+        let registration = view.own_service(&proxy.node, &proxy.id)?.value;
+        if !is_transparent(&view, &registration) {
+            return None;
+        }
+        Some(Self {
+            on_demand: is_on_demand(&view, &registration),
+            on_demand_after_restart: is_on_demand_after_restart(&view, &registration),
+        })
+    }
 }
 
 impl Effect {

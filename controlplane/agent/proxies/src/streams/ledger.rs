@@ -41,11 +41,13 @@ impl LedgerView {
         if names.is_empty() {
             return services;
         }
+
         let (mut servers, mut has_envoy) = self.envoys(Some(names.clone())).await;
         // A service without a stream is taken to be like the others.
         if !has_envoy.values().any(|has| *has) && names.into_iter().any(|name| !has_envoy.contains_key(&Some(name))) {
             (servers, has_envoy) = self.envoys(None).await;
         }
+
         let by_default = has_envoy.is_empty() || has_envoy.values().any(|has| *has);
         for row in &mut services {
             if servers.unreported.is_empty() && !has_envoy.get(&Some(row.service.clone())).unwrap_or(&by_default) {
@@ -66,7 +68,8 @@ impl LedgerView {
         let view = StateView::untracked(&state);
         let mut has_envoy = BTreeMap::new();
         for stream in &streams {
-            let service = view.own_service(&stream.node, &stream.id).and_then(|it| it.value.proxy_identity().cloned());
+            let service =
+                view.own_service(&stream.node, &stream.id).and_then(|proxy| proxy.value.proxy_identity().cloned());
             *has_envoy.entry(service).or_default() |= stream.agent.starts_with("envoy");
         }
         (servers, has_envoy)

@@ -64,7 +64,7 @@ pub use certificates::Certificates;
 use held_leaves::OwnLeaves;
 pub use ledger::LedgerView;
 use notices::LoggedNotices;
-use stream::{KeyHolder, ProxyStream};
+use stream::{KeyHolder, ProxyFeatures, ProxyStream};
 use tap::Tap;
 
 /// The value by which the built-in proxy asks for its form of listeners, in the xDS node metadata. Older servers know only
@@ -109,6 +109,7 @@ struct Shared {
 }
 
 impl Proxies {
+    /// Creates the source of resources for the server on `node`. Taps stay off until [`Self::with_taps`].
     pub fn new(
         store: Arc<Store>,
         node: &Node,
@@ -118,26 +119,20 @@ impl Proxies {
         acl: Arc<dyn AccessControl>,
         raft: &Arc<Raft>,
     ) -> Self {
-        let resources = SharedResources::new(mesh);
-        let logged_notices = LoggedNotices::default();
-        let node = node.name.clone();
-        let deregistered = Deregistered::default();
-        let raft = Arc::downgrade(raft);
-        let pool = pool::CompilePool::default();
-        let own_leaves = OwnLeaves::default();
         let shared = Shared {
             store,
             authority,
             probe_sidecars,
             acl,
-            resources,
-            pool,
-            logged_notices,
-            deregistered,
-            own_leaves,
-            node,
-            raft,
+            resources: SharedResources::new(mesh),
+            pool: pool::CompilePool::default(),
+            logged_notices: LoggedNotices::default(),
+            deregistered: Deregistered::default(),
+            own_leaves: OwnLeaves::default(),
+            node: node.name.clone(),
+            raft: Arc::downgrade(raft),
         };
+
         Self { shared: Arc::new(shared), taps: None }
     }
 
@@ -158,7 +153,7 @@ impl Proxies {
         let Shared { raft, store, deregistered, .. } = &*self.shared;
         let parts = (raft.clone(), Arc::clone(store), ledger.clone(), deregistered.clone());
         member.add(acknowledgements::PROXY_ACKS, &parts, async |(raft, store, ledger, deregistered), question| {
-            acknowledgements::answer(&raft, &store, (&ledger, &deregistered), question).await
+            acknowledgements::answer(&raft, &store, &ledger, &deregistered, question).await
         });
         member.add(acknowledgements::PROXIES_PENDING, &parts, async |(raft, _, ledger, _), question| {
             acknowledgements::answer_pending(&raft, &ledger, question).await
@@ -179,16 +174,23 @@ impl Proxies {
 impl ResourceSource for Proxies {
     type Subscription = ProxyStream;
 
+    /// Authorizes a new xDS stream, after waiting until this server's state is fit to serve it. A proxy that `resumes`
+    /// already has a configuration, which must not be replaced with an older one.
     async fn open(&self, opening: Opening) -> Result<ProxyStream, StreamRefused> {
         let shared = Arc::clone(&self.shared);
         let mut is_confirmed = shared.wait_current(&opening).await?;
-        let behalf = opening.extensions.get::<OnBehalf>();
-        let proxy = identify(&opening.node, behalf.map_or(&shared.node, |agent| &agent.node));
+
+        let forwarding_agent = opening.extensions.get::<OnBehalf>();
+        let default_node = forwarding_agent.map_or(&shared.node, |agent| &agent.node);
+        let proxy = identify(&opening.node, default_node);
         let token = opening.token.clone().unwrap_or_default();
-        if shared.wait_registered(&opening, &token, &proxy).await {
+        let has_waited = shared.wait_registered(&opening, &token, &proxy).await;
+        if has_waited {
+            // The earlier confirmation is out of date.
             is_confirmed = shared.wait_current(&opening).await?;
         }
         let service = shared.admit(&shared.store.current(), &token, &proxy)?;
+
         while opening.resumes && shared.lags_behind_proxies() {
             sleep(REBUILD_CHECK).await;
         }
@@ -196,18 +198,18 @@ impl ResourceSource for Proxies {
             // The proxy is about to open its listeners: probe it soon, so that its check turns passing.
             (shared.probe_sidecars)();
         }
-        let has_feature = |name: &str| opening.node.client_features.iter().any(|feature| feature == name);
-        let key_holder = if has_feature(OWN_KEY) { KeyHolder::Proxy } else { KeyHolder::Agent };
-        let listeners = listener_form(&opening.node);
-        let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()), listeners == ListenerForm::BuiltInProxy);
-        let mut stream = ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))?;
-        stream.confirm_at = (opening.resumes && !is_confirmed).then(|| tokio::time::Instant::now() + UNCONFIRMED_MAX);
-        stream.reports_plain_callers = if listeners == ListenerForm::BuiltInProxy {
-            has_feature(weft_names::PLAIN_CALLERS_FEATURE)
-        } else {
-            listeners.reports_plain_callers()
-        };
-        let is_running_envoy = opening.resumes && listeners != ListenerForm::BuiltInProxy;
+
+        let features = proxy_features(&opening.node);
+        let is_built_in_proxy = features.listeners == ListenerForm::BuiltInProxy;
+        let switches = if features.listeners.reports() { self.taps.clone() } else { None };
+        let tap = Tap::new(switches, is_built_in_proxy);
+        let mut stream = ProxyStream::new(shared, proxy, token, service, features, tap)?;
+
+        // Without a leader's confirmation, this server keeps a running proxy only for a limited time.
+        if opening.resumes && !is_confirmed {
+            stream.confirm_at = Some(tokio::time::Instant::now() + UNCONFIRMED_MAX);
+        }
+        let is_running_envoy = opening.resumes && !is_built_in_proxy;
         Ok(stream.with_asked(weft_xds::ads::first_asked(&opening.node, opening.protocol), is_running_envoy))
     }
 }
@@ -243,8 +245,11 @@ impl Shared {
     /// Waits until this server's state is current, for at most [`CATCH_UP_MAX`].
     async fn confirm(&self) -> Result<(), String> {
         let caught_up = async { self.raft.upgrade().ok_or(ReadError::ShuttingDown)?.read_index().await };
-        let result = timeout(CATCH_UP_MAX, caught_up).await;
-        result.map_err(|_| format!("no confirmation within {CATCH_UP_MAX:?}"))?.map(drop).map_err(|why| why.to_string())
+        match timeout(CATCH_UP_MAX, caught_up).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err(format!("no confirmation within {CATCH_UP_MAX:?}")),
+        }
     }
 
     /// Returns whether the state is confirmed. If not, a proxy with resources is refused, unless it tells that they come
@@ -254,6 +259,7 @@ impl Shared {
             return Ok(true);
         }
         let Err(why) = self.confirm().await else { return Ok(true) };
+
         let index = self.store.current().index();
         let is_behind = match metadata(&opening.node, weft_names::nonce::INDEX_METADATA) {
             Some(Value::StringValue(held)) => !held.parse().is_ok_and(|held: u64| held <= index),
@@ -263,6 +269,7 @@ impl Shared {
             let why = format!("this server may have an older configuration than the proxy, which keeps its own: {why}");
             return Err(StreamRefused::Unavailable(why));
         }
+
         tracing::debug!(proxy = opening.node.id, why, "the xDS stream begins with a state that may not be current");
         Ok(false)
     }
@@ -272,14 +279,16 @@ impl Shared {
         if !opening.resumes || identity(&self.store.current(), proxy).is_ok() {
             return false;
         }
+
         // A proxy that names no node may be registered with another server, which it tries after a refusal.
         let has_node = !node_name(&opening.node).is_empty() || opening.extensions.get::<OnBehalf>().is_some();
-        let stated = || has_node.then(|| opening.node.cluster.as_str().into());
-        let Some(service) = self.deregistered.service_of(proxy).or_else(stated) else { return false };
+        let claimed_service = || has_node.then(|| opening.node.cluster.as_str().into());
+        let Some(service) = self.deregistered.service_of(proxy).or_else(claimed_service) else { return false };
         let need = Permission::Named(NamedResource::Service, service.to_string(), AccessLevel::Write);
         if self.require(&self.store.current(), token, &need).is_err() {
             return false;
         }
+
         tracing::warn!(proxy = proxy.id.as_str(), "a proxy runs without a registration, and keeps its former rules");
         let stream = self.deregistered.waiting(proxy, service);
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Instance(proxy.node.clone(), proxy.id.clone())]));
@@ -317,12 +326,16 @@ impl Shared {
     }
 
     fn require(&self, state: &State, token: &Secret, need: &Permission) -> Result<(), StreamRefused> {
-        let bearer = self.acl.enabled().then(|| self.acl.bearer(token, state)).transpose();
-        let bearer = bearer.map_err(|UnknownToken| StreamRefused::Unauthenticated(with_remedy("ACL not found")))?;
-        match bearer.filter(|bearer| !bearer.authorizer.allows(need)) {
-            Some(bearer) => Err(StreamRefused::Denied(with_remedy(&bearer.lacks(need)))),
-            None => Ok(()),
+        if !self.acl.enabled() {
+            return Ok(());
         }
+
+        let bearer = self.acl.bearer(token, state);
+        let bearer = bearer.map_err(|UnknownToken| StreamRefused::Unauthenticated(with_remedy("ACL not found")))?;
+        if !bearer.authorizer.allows(need) {
+            return Err(StreamRefused::Denied(with_remedy(&bearer.lacks(need))));
+        }
+        Ok(())
     }
 }
 
@@ -332,8 +345,22 @@ fn with_remedy(why: &str) -> String {
     format!("{why}. Start the sidecar with a --token that has service:write for its service, or set acl.tokens.default")
 }
 
-fn identify(node: &envoy::core::Node, own: &NodeName) -> ProxyId {
-    proxy_id(&node.id, node_name(node), own)
+fn identify(node: &envoy::core::Node, default_node: &NodeName) -> ProxyId {
+    proxy_id(&node.id, node_name(node), default_node)
+}
+
+/// What a proxy says about itself in its xDS node.
+fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
+    let has_feature = |name: &str| node.client_features.iter().any(|feature| feature == name);
+
+    let key_holder = if has_feature(OWN_KEY) { KeyHolder::Proxy } else { KeyHolder::Agent };
+    let listeners = listener_form(node);
+    let reports_plain_callers = if listeners == ListenerForm::BuiltInProxy {
+        has_feature(weft_names::PLAIN_CALLERS_FEATURE)
+    } else {
+        listeners.reports_plain_callers()
+    };
+    ProxyFeatures { key_holder, listeners, reports_plain_callers }
 }
 
 /// The form of the listeners for which a proxy asks.
@@ -353,9 +380,9 @@ fn metadata<'a>(node: &'a envoy::core::Node, key: &str) -> Option<&'a Value> {
     node.metadata.as_ref()?.fields.get(key)?.kind.as_ref()
 }
 
-/// The proxy with this service ID, on the node `node_name` or, if that is empty, on `own`.
-fn proxy_id(id: &str, node_name: &str, own: &NodeName) -> ProxyId {
-    let node = if node_name.is_empty() { own.clone() } else { NodeName::from(node_name) };
+/// The proxy with this service ID, on the node `node_name` or, if that is empty, on `default_node`.
+fn proxy_id(id: &str, node_name: &str, default_node: &NodeName) -> ProxyId {
+    let node = if node_name.is_empty() { default_node.clone() } else { NodeName::from(node_name) };
     ProxyId { node, id: id.into() }
 }
 

@@ -50,15 +50,14 @@ impl LoggedNotices {
     pub(super) fn update(&self, proxy: &ProxyId, notices: Vec<Notice>, is_registered: impl Fn(&ProxyId) -> bool) {
         let mut table = self.0.lock();
         table.updates += 1;
-        let is_due = table.updates * CHECKS_PER_UPDATE >= table.by_proxy.len();
-        let gone: Vec<_> =
-            table.by_proxy.keys().take_while(|_| is_due).filter(|known| !is_registered(known)).cloned().collect();
-        if is_due {
+        if table.updates * CHECKS_PER_UPDATE >= table.by_proxy.len() {
             table.updates = 0;
+            let deregistered: Vec<_> = table.by_proxy.keys().filter(|known| !is_registered(known)).cloned().collect();
+            for proxy in deregistered {
+                table.update(&proxy, Vec::new());
+            }
         }
-        for proxy in gone {
-            table.update(&proxy, Vec::new());
-        }
+
         for notice in table.update(proxy, notices) {
             tracing::warn!(proxy = proxy.id.as_str(), "{notice}");
         }
@@ -69,6 +68,7 @@ impl Table {
     /// Replaces the notices about a proxy's ignored settings, and returns those that no proxy had before.
     fn update(&mut self, proxy: &ProxyId, notices: Vec<Notice>) -> Vec<Notice> {
         let former = self.by_proxy.remove(proxy).unwrap_or_default();
+
         let mut fresh = Vec::new();
         for notice in notices.iter().filter(|notice| !former.contains(notice)) {
             let holders = self.holders.entry(notice.clone()).or_default();
@@ -77,6 +77,7 @@ impl Table {
                 fresh.push(notice.clone());
             }
         }
+
         for notice in former.iter().filter(|notice| !notices.contains(notice)) {
             if let Some(holders) = self.holders.get_mut(notice) {
                 *holders -= 1;
@@ -85,6 +86,7 @@ impl Table {
                 }
             }
         }
+
         if !notices.is_empty() {
             self.by_proxy.insert(proxy.clone(), notices);
         }

@@ -33,7 +33,10 @@ impl CompilePool {
     /// The permits that a stream takes. Large proxies leave half of the threads to the others.
     pub(super) fn permits(&self, topics: &Topics) -> u32 {
         let is_large = topics.sets().any(|set| set.len() > SMALL_PROXY_TOPICS);
-        u32::try_from(TURNS_PER_CORE * self.cores.min(2)).ok().filter(|_| is_large).unwrap_or(1)
+        if !is_large {
+            return 1;
+        }
+        u32::try_from(TURNS_PER_CORE * self.cores.min(2)).unwrap_or(1)
     }
 
     /// The queue of a stream whose inputs have changed in these topics. A call that waits for its destination is as

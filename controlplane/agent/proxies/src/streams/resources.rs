@@ -39,8 +39,8 @@ fn row(holding: &Holding, bodies: bool) -> ResourceRow {
         references: references.map(|other| format!("{}/{}", other.of.kind().short, other.name)).collect(),
         endpoints: in_use.and_then(endpoints),
         certificates: in_use.and_then(certificates).unwrap_or_default(),
-        body: offered.as_deref().filter(|_| bodies).and_then(to_json),
-        held_body: in_use.filter(|_| bodies && *held != sent).and_then(to_json),
+        body: if bodies { offered.as_deref().and_then(to_json) } else { None },
+        held_body: if bodies && *held != sent { in_use.and_then(to_json) } else { None },
     }
 }
 
@@ -59,14 +59,17 @@ fn endpoints(resource: &Resource) -> Option<usize> {
 
 /// The certificates in an SDS secret, the leaf first.
 fn certificates(resource: &Resource) -> Option<Vec<CertificateRow>> {
-    let is_secret = resource.resource_type() == ResourceType::Secret;
-    let source = match is_secret.then(|| Secret::from_slice(resource.body()))?.ok()?.r#type? {
+    if resource.resource_type() != ResourceType::Secret {
+        return None;
+    }
+
+    let source = match Secret::from_slice(resource.body()).ok()?.r#type? {
         secret::Type::TlsCertificate(certificate) => certificate.certificate_chain?,
         secret::Type::ValidationContext(context) => context.trusted_ca?,
         secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_) => return None,
     };
     let Specifier::InlineString(pem) = source.specifier? else { return None };
-    let parsed = pem.split_inclusive(PEM_END).filter_map(|one| CertificateInfo::from_pem(one).ok());
+    let parsed = pem.split_inclusive(PEM_END).filter_map(|block| CertificateInfo::from_pem(block).ok());
     let row = |info: CertificateInfo| CertificateRow {
         uri: info.uris.into_iter().next(),
         serial_number: info.serial_number,

@@ -40,6 +40,13 @@ pub(super) enum KeyHolder {
     Proxy,
 }
 
+/// What a proxy says about itself when it opens its stream.
+pub(super) struct ProxyFeatures {
+    pub(super) key_holder: KeyHolder,
+    pub(super) listeners: ListenerForm,
+    pub(super) reports_plain_callers: bool,
+}
+
 /// The resources of one xDS stream: implements [`source::Subscription`].
 pub struct ProxyStream {
     shared: Arc<Shared>,
@@ -53,8 +60,10 @@ pub struct ProxyStream {
     changed_topics: BTreeSet<Topic>,
     /// `None`: the proxy has its own key, and gets its leaf from `certificates`.
     leaf: Option<LeafWatch>,
-    /// The service whose leaf is watched, and the index of the leaf that the compiler of xDS resources has.
-    current_leaf: (ServiceName, u64),
+    /// The service whose identity the proxy has.
+    service: ServiceName,
+    /// The index of the leaf that the compiler has. Leaves have indexes above 0.
+    leaf_index: u64,
     held_leaf: HeldLeaves,
     /// Whether leaves named their holder when the stream began.
     has_revocable_leaves: bool,
@@ -63,9 +72,9 @@ pub struct ProxyStream {
     /// Whether the session waits for the answer about the addresses that the proxy has asked for.
     is_asked: bool,
     /// When to compile the xDS resources next; `None`: no change is pending.
-    due: Option<Instant>,
+    compile_at: Option<Instant>,
     /// The earliest time at which the xDS resources may be compiled again.
-    rested: Instant,
+    earliest_compile: Instant,
     /// The stream's queue and its place there, which it keeps while the session handles a request.
     place: Option<(Arc<Semaphore>, Acquiring)>,
     freshness: Freshness,
@@ -73,44 +82,52 @@ pub struct ProxyStream {
     /// The Raft index of the xDS resource set that was last returned. `freshness` advances to it once the session asks
     /// for the next set.
     last_offered: Option<u64>,
-    pub(super) reports_plain_callers: bool,
+    reports_plain_callers: bool,
     /// When the stream ends unless a leader confirms this server's state.
     pub(super) confirm_at: Option<Instant>,
 }
 
 impl ProxyStream {
+    /// Creates the stream of an authorized proxy of `service`. Its first compilation is due immediately, and decides
+    /// which topics the stream watches.
     pub(super) fn new(
         shared: Arc<Shared>,
         proxy: ProxyId,
-        (token, service): (Secret, ServiceName),
-        key_holder: KeyHolder,
-        (listeners, tap): (ListenerForm, Tap),
+        token: Secret,
+        service: ServiceName,
+        features: ProxyFeatures,
+        tap: Tap,
     ) -> Result<Self, StreamRefused> {
+        let ProxyFeatures { key_holder, listeners, reports_plain_callers } = features;
         let has_revocable_leaves = shared.store.current().has_revocable_leaves();
+
+        // A proxy with its own key gets its certificate from the certificate service, and not over xDS.
         let compiler = ProxyCompiler::new(Arc::clone(&shared.resources), proxy.clone()).with_listeners(listeners);
         let (compiler, leaf, held_leaf) = match key_holder {
             KeyHolder::Agent => (compiler, Some(watch_leaf(&shared, &service, &token)?), HeldLeaves::default()),
             KeyHolder::Proxy => (compiler.without_leaf(), None, shared.own_leaves.of(&proxy)),
         };
+
         Ok(Self {
             compiler,
             changes: shared.store.subscribe(BTreeSet::new()),
             permissions: Arc::default(),
             changed_topics: BTreeSet::new(),
             leaf,
-            current_leaf: (service, 0),
+            service,
+            leaf_index: 0,
             held_leaf,
             has_revocable_leaves,
             gateway_leaves: GatewayLeaves::default(),
             tap,
             is_asked: false,
-            due: Some(Instant::now()),
-            rested: Instant::now(),
+            compile_at: Some(Instant::now()),
+            earliest_compile: Instant::now(),
             place: None,
             freshness: Freshness::default(),
             notices: Notices::default(),
             last_offered: None,
-            reports_plain_callers: false,
+            reports_plain_callers,
             confirm_at: None,
             shared,
             proxy,
@@ -130,48 +147,63 @@ impl ProxyStream {
     /// Compiles the current xDS resource set; `None` if it has not changed. An error ends the stream.
     fn compile(&mut self) -> Result<Option<Offer>, StreamRefused> {
         let started = Instant::now();
-        self.due = None;
+        self.compile_at = None;
+
         // The ACK of a resource set counts for all changes up to its Raft index, so the set must contain all of them.
         let (state, mut changed_topics) = self.shared.store.current_with_changes(&mut self.changes);
         changed_topics.extend(std::mem::take(&mut self.changed_topics));
-        let former_topics = self.compiler.topics().clone();
+        let previous_topics = self.compiler.topics().clone();
         let update = self.compiler.update(&state, &changed_topics);
+
         if self.compiler.readiness() == Readiness::Unregistered {
-            self.shared.deregistered.ended(&self.proxy, &self.current_leaf.0, former_topics);
+            self.shared.deregistered.ended(&self.proxy, &self.service, previous_topics);
             self.shared.log_notices(&state, &self.proxy, Vec::new());
             return Err(StreamRefused::UnknownProxy(self.proxy.id.as_str().to_owned()));
         }
-        // Authorize the xDS stream again: the token may be deleted or have fewer permissions, and the proxy may have
-        // another service.
-        self.shared.admit(&state, &self.token, &self.proxy)?;
+        self.reauthorize(&state)?;
+
+        // Certificates and taps are inputs that do not come from the state.
+        let has_new_leaf = self.update_leaf()?;
+        let gateway_update = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
+        let has_new_tap = self.tap.update(&self.service, self.compiler.compiled());
+        let is_new = update.resources || has_new_leaf || gateway_update.resources || has_new_tap;
+        self.earliest_compile = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
+
+        let has_other_permissions = self.update_permissions(&state);
+        if has_other_permissions || update.topics || gateway_update.topics {
+            self.watch_topics(&state);
+        }
+        self.update_notices(&state);
+
+        // A proxy that has asked for destinations gets an answer even if nothing has changed.
+        if let Some(set) = self.compiler.resources()
+            && (self.is_asked || is_new)
+        {
+            self.is_asked = false;
+            self.last_offered = Some(state.index());
+            return Ok(Some(Offer { index: state.index(), set: self.tap.applied_to(set) }));
+        }
+
+        // There is nothing to send, so the previous set is also current at this index.
+        self.freshness.record(self.compiler.topics(), state.index());
+        Ok(None)
+    }
+
+    /// Checks that the stream may continue: the token may have been deleted or lost permissions, the proxy may have
+    /// another service, and revocable certificates may have been switched on.
+    fn reauthorize(&mut self, state: &State) -> Result<(), StreamRefused> {
+        self.shared.admit(state, &self.token, &self.proxy)?;
+
         if state.has_revocable_leaves() && !self.has_revocable_leaves {
             return Err(StreamRefused::Unavailable("the proxy needs a certificate that names its holder".to_owned()));
         }
         // While the setting is off, the proxy may renew its certificate without a holder.
         self.has_revocable_leaves = state.has_revocable_leaves();
-        let has_new_leaf = self.update_leaf()?;
-        let of_gateway = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
-        let has_new_tap = self.tap.update(&self.current_leaf.0, self.compiler.compiled());
-        let is_new = update.resources || has_new_leaf || of_gateway.resources || has_new_tap;
-        self.rested = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
-        if self.update_permissions(&state) || update.topics || of_gateway.topics {
-            self.watch_topics(&state);
-        }
-        self.update_notices(&state);
-        match self.compiler.resources().filter(|_| std::mem::take(&mut self.is_asked) || is_new) {
-            Some(set) => {
-                self.last_offered = Some(state.index());
-                Ok(Some(Offer { index: state.index(), set: self.tap.applied_to(set) }))
-            }
-            None => {
-                self.freshness.record(self.compiler.topics(), state.index());
-                Ok(None)
-            }
-        }
+        Ok(())
     }
 
     /// Waits in the queue of the changes so far, and moves to another queue if a later change belongs there.
-    async fn turn(&mut self) -> Option<OwnedSemaphorePermit> {
+    async fn wait_for_turn(&mut self) -> Option<OwnedSemaphorePermit> {
         let permits = self.shared.pool.permits(self.compiler.topics());
         loop {
             let queue = self.shared.pool.queue(&self.changed_topics, self.is_asked);
@@ -190,8 +222,14 @@ impl ProxyStream {
 
     /// Finds the ACL objects that have authorized the stream in `state`. Returns whether they are others than before.
     fn update_permissions(&mut self, state: &State) -> bool {
-        let topics = self.shared.acl.enabled().then(|| state.grant_topics(&secret_hash(&self.token)));
-        let Some(topics) = topics.filter(|topics| *topics != *self.permissions) else { return false };
+        if !self.shared.acl.enabled() {
+            return false;
+        }
+
+        let topics = state.grant_topics(&secret_hash(&self.token));
+        if topics == *self.permissions {
+            return false;
+        }
         self.permissions = Arc::new(topics);
         true
     }
@@ -206,32 +244,35 @@ impl ProxyStream {
 
     /// Passes the current leaf of the proxy's service to the compiler. Returns whether the resources changed.
     fn update_leaf(&mut self) -> Result<bool, StreamRefused> {
+        let new_service = self.compiler.service().filter(|service| **service != self.service);
+
         let Some(leaf) = &mut self.leaf else {
-            // End the xDS stream, because the proxy now belongs to another service: it reconnects and requests a
-            // certificate for that service.
-            let has_other = self.compiler.service().is_some_and(|service| *service != self.current_leaf.0);
-            let other = || StreamRefused::Unavailable("the proxy is registered for another service now".to_owned());
-            return if has_other { Err(other()) } else { Ok(false) };
+            // This proxy has its own key. Ending its stream makes it request a certificate for the new service.
+            if new_service.is_some() {
+                return Err(StreamRefused::Unavailable("the proxy is registered for another service now".to_owned()));
+            }
+            return Ok(false);
         };
-        if let Some(service) = self.compiler.service()
-            && *service != self.current_leaf.0
-        {
+
+        if let Some(service) = new_service {
             *leaf = watch_leaf(&self.shared, service, &self.token)?;
-            self.current_leaf = (service.clone(), 0);
+            self.service = service.clone();
+            self.leaf_index = 0;
         }
-        match leaf.current().filter(|issued| issued.index != self.current_leaf.1) {
-            Some(issued) => {
-                self.current_leaf.1 = issued.index;
-                self.held_leaf.set([(issued.leaf.valid_after..issued.leaf.valid_before, issued.leaf.root_id.clone())]);
-                Ok(self.compiler.set_leaf(&issued.leaf).resources)
-            }
-            None => {
-                if leaf.has_failed() {
-                    self.held_leaf.note_failure();
-                }
-                Ok(false)
-            }
+
+        if let Some(issued) = leaf.current()
+            && issued.index != self.leaf_index
+        {
+            self.leaf_index = issued.index;
+            let validity = issued.leaf.valid_after..issued.leaf.valid_before;
+            self.held_leaf.set([(validity, issued.leaf.root_id.clone())]);
+            return Ok(self.compiler.set_leaf(&issued.leaf).resources);
         }
+
+        if leaf.has_failed() {
+            self.held_leaf.note_failure();
+        }
+        Ok(false)
     }
 
     /// Subscribes to the state topics on which the xDS resources depend. Changes between the compilation and the
@@ -247,41 +288,48 @@ impl ProxyStream {
             topics.iter().chain(&*self.permissions).filter(|topic| newest.touched_at(topic) > compiled.index());
         self.changed_topics.extend(missed.cloned());
         if !self.changed_topics.is_empty() {
-            self.due = Some(self.rested);
+            self.compile_at = Some(self.earliest_compile);
         }
     }
 }
 
 impl source::Subscription for ProxyStream {
+    /// Waits for the next resource set to send: compiles when a compilation is due, and otherwise waits until an input
+    /// changes. An error ends the stream.
     async fn changed(&mut self) -> Result<Offer, StreamRefused> {
         // The xDS session asks for the next resource set only after it has taken the last one.
         if let Some(index) = self.last_offered.take() {
             self.freshness.record(self.compiler.topics(), index);
         }
+
         loop {
-            if let Some(due) = self.due {
-                if due > Instant::now() {
-                    sleep_until(due).await;
+            if let Some(compile_at) = self.compile_at {
+                if compile_at > Instant::now() {
+                    sleep_until(compile_at).await;
                 }
-                let _turn = self.turn().await;
+                let _turn = self.wait_for_turn().await;
                 if let Some(offer) = self.compile()? {
                     return Ok(offer);
                 }
                 continue;
             }
+
             tokio::select! {
                 changed_topics = self.changes.changed() => self.changed_topics.extend(changed_topics),
-                // A leaf needs no new plan, and a new proxy gets nothing without it.
-                () = leaf_changed(&mut self.leaf) => self.rested = Instant::now(),
+
+                // Skip the pause: a leaf needs no new plan, and a new proxy gets nothing without it.
+                () = leaf_changed(&mut self.leaf) => self.earliest_compile = Instant::now(),
                 () = self.gateway_leaves.changed() => {}
-                () = self.tap.changed(&self.current_leaf.0, self.compiler.compiled()) => {}
+                () = self.tap.changed(&self.service, self.compiler.compiled()) => {}
+
+                // The stream began without a leader. It continues only if one confirms this server's state now.
                 () = reached(self.confirm_at) => {
-                    let again = |why| StreamRefused::Unavailable(format!("try the other servers again: {why}"));
-                    self.shared.confirm().await.map_err(again)?;
+                    let refusal = |why| StreamRefused::Unavailable(format!("try the other servers again: {why}"));
+                    self.shared.confirm().await.map_err(refusal)?;
                     self.confirm_at = None;
                 }
             }
-            self.due = Some(self.rested);
+            self.compile_at = Some(self.earliest_compile);
         }
     }
 
@@ -290,7 +338,8 @@ impl source::Subscription for ProxyStream {
             self.compiler.set_has_all_destinations(false);
         }
         self.compiler.ask(asked);
-        (self.is_asked, self.due) = (true, Some(self.rested));
+        self.is_asked = true;
+        self.compile_at = Some(self.earliest_compile);
     }
 
     fn node_name(&self) -> String {

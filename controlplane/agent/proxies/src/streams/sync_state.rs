@@ -37,17 +37,19 @@ pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
 pub(super) fn sync_state(record: &ProxyRecord) -> (SyncState, Option<u64>, Option<ProxyRefusal>) {
     let types = || record.types.values();
     let nacks = || types().filter_map(|of_type| Some((of_type, of_type.last_nack.as_ref()?)));
+
     // The proxy may have accepted other resources of the same type after its rejection.
-    let lasting = nacks().find(|(of_type, nack)| {
+    let standing_nack = nacks().find(|(of_type, nack)| {
         nack.nonce == of_type.sent_nonce || of_type.has_rejections || record.refusal() == Some(&nack.message)
     });
-    if let Some((_, nack)) = lasting {
+    if let Some((_, nack)) = standing_nack {
         let refusal = ProxyRefusal { resource: nack.names.join(", "), message: nack.message.clone() };
         return (SyncState::Refused, Some(nack.at_ms), Some(refusal));
     }
     if let Some(message) = record.refusal() {
         return (SyncState::Refused, None, Some(ProxyRefusal { resource: String::new(), message: message.to_owned() }));
     }
+
     let unanswered = types().filter(|of_type| of_type.sent_version != of_type.acked_version);
     match unanswered.map(|of_type| of_type.sent_at_ms).min() {
         None if !record.has_pending_changes() && record.certificate_fault.is_none() => {

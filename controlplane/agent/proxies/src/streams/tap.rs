@@ -16,20 +16,35 @@ pub(super) struct Tap {
     percents: Percents,
 }
 
-/// The percentage of its requests that the proxy sends: of all, and of the detected ones to some clusters.
+/// The percentages of its requests that the proxy reports.
 #[derive(Default, PartialEq)]
-struct Percents(u8, Vec<(Name, u8)>);
+struct Percents {
+    /// Of all requests, because the proxy's own service is tapped.
+    overall: u8,
+    /// Of the detected requests to the clusters of services that are tapped at their callers.
+    by_cluster: Vec<(Name, u8)>,
+}
 
 impl Percents {
     fn of(switches: &BTreeMap<ServiceName, TapSwitch>, service: &ServiceName, called: Option<&ResourceSet>) -> Self {
-        let called = called.filter(|_| switches.values().any(|switch| switch.is_at_callers));
-        let of_clusters = called.into_iter().flat_map(|set| set.iter(ResourceType::Cluster)).filter_map(|cluster| {
-            let ClusterName { labels, .. } = cluster.name().parse().ok()?;
+        let overall = switches.get(service).map_or(0, |switch| switch.percent);
+
+        let mut by_cluster = Vec::new();
+        if let Some(called) = called
+            && switches.values().any(|switch| switch.is_at_callers)
+        {
             let is_tapped = |name: &str| switches.contains_key(&ServiceName::from(name));
-            let switch = switches.get(&ServiceName::from(labels.resolve(is_tapped)))?;
-            switch.is_at_callers.then(|| (cluster.name().clone(), switch.percent))
-        });
-        Self(switches.get(service).map_or(0, |switch| switch.percent), of_clusters.collect())
+            for cluster in called.iter(ResourceType::Cluster) {
+                let Ok(ClusterName { labels, .. }) = cluster.name().parse() else { continue };
+                let destination = ServiceName::from(labels.resolve(is_tapped));
+                if let Some(switch) = switches.get(&destination)
+                    && switch.is_at_callers
+                {
+                    by_cluster.push((cluster.name().clone(), switch.percent));
+                }
+            }
+        }
+        Self { overall, by_cluster }
     }
 }
 
@@ -41,7 +56,11 @@ impl Tap {
     /// Takes over the switches of the proxy's service, and of those in its `compiled` resources. Returns whether they have changed.
     pub(super) fn update(&mut self, service: &ServiceName, compiled: &ResourceSet) -> bool {
         let called = self.is_built_in_proxy.then_some(compiled);
-        let wanted = self.switches.as_ref().map(|all| Percents::of(&all.borrow(), service, called)).unwrap_or_default();
+        let wanted = self
+            .switches
+            .as_ref()
+            .map(|switches| Percents::of(&switches.borrow(), service, called))
+            .unwrap_or_default();
         std::mem::replace(&mut self.percents, wanted) != self.percents
     }
 
@@ -49,7 +68,7 @@ impl Tap {
     pub(super) async fn changed(&mut self, service: &ServiceName, compiled: &ResourceSet) {
         let called = self.is_built_in_proxy.then_some(compiled);
         if let Some(switches) = &mut self.switches
-            && switches.wait_for(|all| Percents::of(all, service, called) != self.percents).await.is_ok()
+            && switches.wait_for(|switches| Percents::of(switches, service, called) != self.percents).await.is_ok()
         {
             return;
         }
@@ -60,7 +79,7 @@ impl Tap {
     pub(super) fn applied_to(&self, compiled: &ResourceSet) -> ResourceSet {
         let mut set = compiled.clone();
         if self.percents != Percents::default() {
-            set.insert(runtime::tapped(compiled, self.percents.0, &self.percents.1));
+            set.insert(runtime::tapped(compiled, self.percents.overall, &self.percents.by_cluster));
         }
         set
     }

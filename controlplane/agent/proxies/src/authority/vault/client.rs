@@ -93,6 +93,7 @@ impl Client<'_> {
         Err(RequestError { status, message: format!("Vault: {method} {url}: {why}") })
     }
 
+    /// Sends one request to Vault and reads the whole response, whatever its status. Empty headers are left out.
     async fn exchange(&self, method: &str, url: &str, body: &Value) -> Result<Answer, Failure> {
         let headers = [
             ("Accept", "*/*"),
@@ -106,9 +107,12 @@ impl Client<'_> {
         headers.retain(|_, values| *values != [""]);
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = http_client::request(method, &url.parse()?, &headers, body)?;
+
         let response = http_client::send(request, self.options()).await?;
         let status = response.status().as_u16();
-        let seconds = response.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
+        let retry_after_seconds =
+            response.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
+
         // A response that breaks off is an error: an empty one would mean that a mount has no CA.
         let bytes = Limited::new(response.into_body(), ANSWER_MAX_BYTES).collect().await.map_err(|error| {
             if error.is::<LengthLimitError>() {
@@ -118,7 +122,7 @@ impl Client<'_> {
             }
         })?;
         let text = String::from_utf8_lossy(&bytes.to_bytes()).into_owned();
-        Ok(Answer { status, retry_after: seconds.map(Duration::from_secs), text })
+        Ok(Answer { status, retry_after: retry_after_seconds.map(Duration::from_secs), text })
     }
 
     /// The files for TLS are read for each connection, so that they can be replaced at any time.
@@ -149,7 +153,7 @@ impl Client<'_> {
         let sent = fields.filter_map(|(_, value)| value.as_str()).chain([self.token.reveal()]);
         let text = sent.filter(|secret| !secret.is_empty()).fold(text, |text, secret| text.replace(secret, "<hidden>"));
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        line.chars().filter(|one| !one.is_control()).take(REASON_MAX_CHARS).collect()
+        line.chars().filter(|character| !character.is_control()).take(REASON_MAX_CHARS).collect()
     }
 }
 

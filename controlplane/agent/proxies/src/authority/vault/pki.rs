@@ -67,9 +67,10 @@ impl Mount<'_> {
         issuer.signed(key, answer["data"]["certificate"].as_str().unwrap_or_default(), now()).map_err(text)
     }
 
-    /// Returns the certificate of the mount's CA.
+    /// Returns the certificate of the mount's CA. Creates the mount and a root CA if they are missing.
     async fn find_or_create_ca(&self) -> Result<String, String> {
         let ttl = seconds(self.settings.root_cert_ttl.0);
+
         match self.client.get(&self.at("ca/pem")).await {
             Ok(certificate) if !certificate.is_empty() => return Ok(certificate),
             Ok(_) => {}
@@ -84,6 +85,8 @@ impl Mount<'_> {
             }
             Err(error) => return Err(error.into()),
         }
+
+        // The mount exists now, but has no CA.
         let root = json!({
             "common_name": format!("pri-{}.vault.ca.{}.consul", PlanInputs::new(now()).tag, self.trust_domain.short()),
             "uri_sans": SpiffeId::signing(self.trust_domain.clone()).to_string(),

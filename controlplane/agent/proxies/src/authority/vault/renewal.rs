@@ -38,16 +38,21 @@ impl LocalAuthority {
         tokio::join!(self.keep_renewed(Subject::Token, &raft), self.keep_renewed(Subject::Certificate, &raft));
     }
 
+    /// Renews the Vault token or the CA certificate whenever it is due, while Vault is the CA provider and this server
+    /// leads. Retries failures with a backoff. Runs forever.
     async fn keep_renewed(&self, subject: Subject, raft: &Raft) {
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         let mut warn_at = Instant::now();
         let mut clock = ClockJumps::subscribe();
+
         loop {
             let Some(ca) = current_ca(&self.store).ok().map(|ca| ca.value).filter(|ca| ca.config.is_vault()) else {
                 changes.changed().await;
                 continue;
             };
+
+            // A success gives the time until the next check. A follower only checks again soon whether it leads.
             let (task, outcome) = match subject {
                 _ if !raft.leads() => ("", Ok(PAUSE_MIN)),
                 Subject::Token => ("renew the token for Vault", self.renew_token(&ca).await),
@@ -64,12 +69,15 @@ impl LocalAuthority {
                         tracing::warn!(%error, "cannot {task}, retrying");
                         warn_at = Instant::now() + WARN_EVERY;
                     }
+
                     let is_valid =
                         ca.active_root().is_some_and(|root| (root.not_before..root.not_after).contains(&now()));
-                    let signs = vault::can_sign(&ca) && is_valid;
-                    backoff.pause().min(if subject == Subject::Token || !signs { URGENT_RETRY_MAX } else { PAUSE_MAX })
+                    let can_sign = vault::can_sign(&ca) && is_valid;
+                    let is_urgent = subject == Subject::Token || !can_sign;
+                    backoff.pause().min(if is_urgent { URGENT_RETRY_MAX } else { PAUSE_MAX })
                 }
             };
+
             tokio::select! {
             () = clock.sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX)) => {}
             _ = changes.changed() => {}
@@ -87,12 +95,15 @@ impl LocalAuthority {
 
     /// Returns the time until the next check.
     async fn renew_if_due(&self, ca: &CaState) -> Result<Duration, AuthorityError> {
-        match vault::due_at(ca).map_err(|error| refused(&error))?.filter(|_| !self.store.current().is_secondary()) {
-            Some(due_at) if due_at <= now() || intermediate::is_early(ca, now()) => {
-                self.renew_from_vault(ca).await.map(|()| PAUSE_MIN)
-            }
-            Some(due_at) => Ok(due_at.since(now())),
-            None => Ok(PAUSE_MAX),
+        let Some(due_at) = vault::due_at(ca).map_err(|error| refused(&error))? else { return Ok(PAUSE_MAX) };
+        if self.store.current().is_secondary() {
+            return Ok(PAUSE_MAX);
         }
+
+        if due_at <= now() || intermediate::is_early(ca, now()) {
+            self.renew_from_vault(ca).await?;
+            return Ok(PAUSE_MIN);
+        }
+        Ok(due_at.since(now()))
     }
 }

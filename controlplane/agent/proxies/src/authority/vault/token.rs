@@ -37,25 +37,29 @@ pub(super) async fn log_out(settings: &VaultSettings, token: &Secret) {
 /// will expire.
 pub(super) async fn renew(settings: &VaultSettings, token: &Secret) -> Result<Option<Duration>, String> {
     let client = client(settings, token);
-    let found: Value = serde_json::from_str(&client.get("auth/token/lookup-self").await?).unwrap_or_default();
-    let seconds_left = found["data"]["ttl"].as_u64().ok_or("Vault: auth/token/lookup-self returned no ttl")?;
-    if let Some(uses_left) = found["data"]["num_uses"].as_u64().filter(|uses| *uses > 0) {
+    let lookup: Value = serde_json::from_str(&client.get("auth/token/lookup-self").await?).unwrap_or_default();
+    let details = &lookup["data"];
+    let seconds_left = details["ttl"].as_u64().ok_or("Vault: auth/token/lookup-self returned no ttl")?;
+
+    if let Some(uses_left) = details["num_uses"].as_u64().filter(|uses| *uses > 0) {
         tracing::warn!(
             uses_left,
             "the token for Vault has a limited number of uses, and each request takes one: replace it"
         );
     }
-    if found["data"]["renewable"] != true {
+    if details["renewable"] != true {
         if seconds_left > 0 {
             tracing::warn!(seconds_left, "the token for Vault is not renewable: replace it before it expires");
         }
         return Ok(None);
     }
-    let renewed = client.post("auth/token/renew-self", &json!({ "increment": found["data"]["creation_ttl"] })).await?;
+
+    let renewed = client.post("auth/token/renew-self", &json!({ "increment": details["creation_ttl"] })).await?;
     let lease = renewed["auth"]["lease_duration"].as_u64().ok_or("Vault: auth/token/renew-self returned no lease")?;
-    if let Some(seconds_left) = time_to_maximum(&found["data"], lease) {
+
+    if let Some(seconds_left) = time_to_maximum(details, lease) {
         tracing::warn!(seconds_left, "the token for Vault is near its maximum TTL: replace it before it expires");
-    } else if found["data"]["period"].is_null() && found["data"]["role"].is_null() {
+    } else if details["period"].is_null() && details["role"].is_null() {
         // A lookup does not show the period of a token's role.
         tracing::warn!("the token for Vault is not periodic, so it will expire: replace it by a periodic one");
     }
