@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
         now: Timestamp,
     ) -> Self {
         let registered = view.own_service(&proxy.node, &proxy.id.as_str().into());
-        let linked = registered.filter(|found| found.value.kind == ServiceKind::TerminatingGateway).map(|_| {
+        let linked = registered.filter(|proxy| proxy.value.kind == ServiceKind::TerminatingGateway).map(|_| {
             let entry = view.config_entry(TerminatingGateway::KIND, service.as_str());
             let gateway = entry.as_ref().and_then(|entry| entry.value.document());
             gateway.map(|gateway| view.linked_services(gateway).into_keys().collect()).unwrap_or_default()
@@ -88,8 +88,8 @@ impl<'a> Reader<'a> {
             return self.refused_by_caller(common);
         }
         let to = self.called(common)?;
-        let Some(caller) = self.caller(common).filter(|_| is_verified(&common.downstream_transport_failure_reason))
-        else {
+        let caller = if is_verified(&common.downstream_transport_failure_reason) { self.caller(common) } else { None };
+        let Some(caller) = caller else {
             return Some(self.refusal(common, to, None, CERTIFICATE_RULE));
         };
         let authorization = self.mesh.authorization(self.view, &to, Protocol::Tcp);
@@ -102,10 +102,11 @@ impl<'a> Reader<'a> {
     fn refused_by_caller(&self, common: &AccessLogCommon) -> Option<Refusal> {
         let called = socket(common.downstream_local_address.as_ref())?;
         let of_upstream = || {
-            let proxies = self.view.mesh_registrations(self.service).filter_map(|(_, one)| one.proxy.as_deref());
+            let proxies =
+                self.view.mesh_registrations(self.service).filter_map(|(_, sidecar)| sidecar.proxy.as_deref());
             let mut upstreams = proxies.flat_map(|proxy| &proxy.upstreams);
-            let upstream =
-                upstreams.find(|one| one.local_bind_port == called.port() && one.destination_peer.is_empty())?;
+            let upstream = upstreams
+                .find(|upstream| upstream.local_bind_port == called.port() && upstream.destination_peer.is_empty())?;
             Some(upstream.destination_name.clone())
                 .filter(|to| denying_rule(self.mesh, self.view, self.service, to).is_some())
         };
@@ -227,8 +228,9 @@ fn rule(entry: &HttpAccessLogEntry) -> Option<&str> {
 /// The access log service has names only for the standard methods.
 fn request_line(entry: &HttpAccessLogEntry) -> Option<RequestLine> {
     let request = entry.request.as_ref()?;
-    let method =
-        RequestMethod::try_from(request.request_method).ok().filter(|it| *it != RequestMethod::MethodUnspecified);
+    let method = RequestMethod::try_from(request.request_method)
+        .ok()
+        .filter(|method| *method != RequestMethod::MethodUnspecified);
     let path = short(request.path.split(['?', '#']).next().unwrap_or_default());
     Some(RequestLine { method: method.map_or("OTHER", |method| method.as_str_name()).to_owned(), path })
 }

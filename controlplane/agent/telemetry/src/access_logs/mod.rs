@@ -10,6 +10,7 @@
 //! The data is in the memory of the server that has received it, and not in Raft.
 
 mod entry;
+mod expiring_table;
 mod outside;
 mod plain_callers;
 mod refusals;
@@ -122,8 +123,10 @@ impl LocalAccessLogs {
     fn trial_counts(&self, id: u64) -> TrialCounts {
         let trial = StateView::new(&self.store.current()).trials().find(|trial| trial.create_index == id).cloned();
         trial.map_or_else(TrialCounts::default, |trial| {
-            let reporting = self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|one| one.is_http));
-            let is_strict = |name: &ServiceName| trial.value.services.get(name).is_some_and(|one| one.becomes_strict);
+            let reporting =
+                self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|service| service.is_http));
+            let is_strict =
+                |name: &ServiceName| trial.value.services.get(name).is_some_and(|service| service.becomes_strict);
             let now = weft_host::now();
             let since = trial.value.since;
             let reporting_plain = self.reporting_plain(is_strict, since.max(now.minus(PLAIN_REPORT_DELAY)));

@@ -1,60 +1,54 @@
 //! The callers of the last hour that have reached a permissive service without TLS, by their address. Without IO.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::time::Duration;
 
 use weft_model::{ServiceName, Timestamp};
 use weft_policy::observed::{PlainCaller, RefusalQuery};
 
-const KEPT: Duration = Duration::from_secs(3600);
-const SWEEP_EVERY: Duration = Duration::from_secs(60);
-
-/// The number of addresses of one service, and of all. Further callers of a service share a row without an address.
-const OF_SERVICE_MAX: usize = 200;
-const ALL_MAX: usize = 20_000;
+use super::expiring_table::ExpiringTable;
 
 #[derive(Default)]
 pub(super) struct PlainCallerTable {
-    services: BTreeMap<ServiceName, BTreeMap<Option<IpAddr>, (u64, Timestamp)>>,
-    size: usize,
-    swept: Timestamp,
+    /// The number of connections from each address.
+    rows: ExpiringTable<IpAddr, u64>,
 }
 
 impl PlainCallerTable {
     /// Notes a connection that is open now, and counts it if it `is_new`.
     pub(super) fn add(&mut self, to: &ServiceName, address: IpAddr, is_new: bool, now: Timestamp) {
-        if now.since(self.swept).max(self.swept.since(now)) >= SWEEP_EVERY {
-            self.services.values_mut().for_each(|callers| callers.retain(|_, (_, last)| now.since(*last) < KEPT));
-            self.services.retain(|_, callers| !callers.is_empty());
-            (self.size, self.swept) = (self.services.values().map(BTreeMap::len).sum(), now);
+        let connections = &mut self.rows.touch(to, address.to_canonical(), now).value;
+        // A connection that was opened before the row existed counts once.
+        if is_new || *connections == 0 {
+            *connections += 1;
         }
-        let callers = self.services.entry(to.clone()).or_default();
-        let has_room = callers.len() < OF_SERVICE_MAX && self.size < ALL_MAX;
-        let key = Some(address.to_canonical()).filter(|address| has_room || callers.contains_key(&Some(*address)));
-        self.size += usize::from(!callers.contains_key(&key));
-        let (connections, last) = callers.entry(key).or_default();
-        (*connections, *last) = ((*connections + u64::from(is_new)).max(1), now);
     }
 
     pub(super) fn select(&self, query: &RefusalQuery, now: Timestamp) -> Vec<PlainCaller> {
-        let is_wanted =
-            |to: &ServiceName| query.from.is_none() && query.to.iter().chain(&query.service).all(|it| it == to);
-        let services = self.services.iter().filter(|(to, _)| is_wanted(to));
-        let all = services.flat_map(|(to, callers)| {
-            callers.iter().map(|(address, (connections, last))| PlainCaller {
-                to: to.clone(),
-                address: *address,
-                connections: *connections,
-                last: *last,
-            })
-        });
-        all.filter(|caller| now.since(caller.last) <= query.window).collect()
+        // A caller without TLS has no service name that could match.
+        if query.from.is_some() {
+            return Vec::new();
+        }
+
+        let mut callers = Vec::new();
+        for (to, rows) in self.rows.by_service() {
+            if query.to.iter().chain(&query.service).any(|wanted| wanted != to) {
+                continue;
+            }
+            for (&address, row) in rows {
+                if now.since(row.updated_at) <= query.window {
+                    callers.push(PlainCaller { to: to.clone(), address, connections: row.value, last: row.updated_at });
+                }
+            }
+        }
+        callers
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use super::super::expiring_table::OF_SERVICE_MAX;
     use super::*;
 
     #[test]

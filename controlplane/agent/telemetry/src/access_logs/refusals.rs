@@ -10,7 +10,7 @@ use weft_metrics::{Counter, Metrics};
 use weft_model::{ServiceName, Timestamp};
 use weft_policy::observed::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair};
 
-const KEPT: Duration = Duration::from_secs(3600);
+use super::expiring_table::KEPT;
 
 /// Refusals are counted in steps of this many seconds.
 const STEP: i64 = 10;
@@ -119,14 +119,19 @@ impl RefusalTable {
             self.pairs += 1;
             self.of_callers.insert(refusal.pair.from.clone(), of_caller + 1);
         }
+
         let pair = pairs.entry(refusal.pair.clone()).or_default();
         pair.counts.add(now);
         (pair.last, pair.revision) = (pair.last, pair.revision).max((refusal.time, refusal.revision));
         pair.unlogged += 1;
-        (now.since(pair.logged_at).max(pair.logged_at.since(now)) >= LOG_PAUSE).then(|| {
-            pair.logged_at = now;
-            std::mem::take(&mut pair.unlogged)
-        })
+
+        // The system clock may also have jumped back.
+        let since_logged = now.since(pair.logged_at).max(pair.logged_at.since(now));
+        if since_logged < LOG_PAUSE {
+            return None;
+        }
+        pair.logged_at = now;
+        Some(std::mem::take(&mut pair.unlogged))
     }
 
     /// Keeps a refusal among the recent ones. At the limit for all services, the service that has most loses one.
@@ -173,6 +178,7 @@ impl RefusalTable {
             service.recent.retain(|refusal| refusal.time >= start);
             !service.pairs.is_empty() || !service.recent.is_empty()
         });
+
         self.of_callers.clear();
         for pair in self.services.values().flat_map(|service| service.pairs.keys()) {
             *self.of_callers.entry(pair.from.clone()).or_default() += 1;
@@ -190,14 +196,20 @@ impl RefusalTable {
             last: *last,
             revision: *revision,
         });
+
         let recent = self.services.values().flat_map(|service| &service.recent);
         // The list is cut, so the refusals of other services would displace those that the token may read.
         let is_readable = |pair: &RefusedPair| {
-            query.readable.as_ref().is_none_or(|names| pair.from.iter().chain([&pair.to]).any(|it| names.contains(it)))
+            query
+                .readable
+                .as_ref()
+                .is_none_or(|names| pair.from.iter().chain([&pair.to]).any(|service| names.contains(service)))
         };
-        let recent = recent.filter(|one| is_readable(&one.pair));
-        let mut recent: Vec<_> = recent.filter(|one| one.time >= start && selects(query, &one.pair)).collect();
+        let recent = recent.filter(|refusal| is_readable(&refusal.pair));
+        let mut recent: Vec<_> =
+            recent.filter(|refusal| refusal.time >= start && selects(query, &refusal.pair)).collect();
         recent.sort_by_key(|refusal| Reverse(refusal.time));
+
         Refusals {
             pairs: pairs.filter(|pair| pair.count > 0).collect(),
             recent: recent.into_iter().take(RECENT_MAX).cloned().collect(),

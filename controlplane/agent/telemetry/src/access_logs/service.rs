@@ -115,6 +115,7 @@ impl Receiver {
         let proxy = ReportingProxy { node: proxy.node, id: proxy.id.to_string() };
         let view = StateView::new(&state);
         let reader = Reader::new(&self.mesh, &view, proxy, &service, weft_host::now());
+
         match (sender.log, entries) {
             (Log::Refusals, Some(LogEntries::HttpLogs(logs))) => {
                 self.record(logs.log_entry.iter().filter_map(|entry| reader.refused_request(entry)).collect());
@@ -134,7 +135,7 @@ impl Receiver {
                 self.logs.taps.offer(&service, &requests);
             }
             (Log::PlainCallers, Some(LogEntries::TcpLogs(logs))) => {
-                let is_tried = |trial: &Trial| trial.services.get(&service).is_some_and(|one| one.becomes_strict);
+                let is_tried = |trial: &Trial| trial.services.get(&service).is_some_and(|tried| tried.becomes_strict);
                 let trial = view.trial_of(&service).filter(|trial| is_tried(&trial.value));
                 for (address, is_new) in logs.log_entry.iter().filter_map(plain_caller) {
                     self.logs.plain_callers.lock().add(&service, address, is_new, weft_host::now());
@@ -145,7 +146,9 @@ impl Receiver {
             }
             (Log::Outside, Some(LogEntries::TcpLogs(logs))) => {
                 let mut table = self.logs.outside.lock();
-                logs.log_entry.iter().for_each(|entry| table.read(&service, entry, weft_host::now()));
+                for entry in &logs.log_entry {
+                    table.read(&service, entry, weft_host::now());
+                }
             }
             (Log::Tap, Some(LogEntries::TcpLogs(_)))
             | (Log::PlainCallers | Log::Outside, Some(LogEntries::HttpLogs(_)))
