@@ -45,7 +45,12 @@ pub fn start(host: &Host) -> Option<impl Future<Output = ()> + use<>> {
                 Ok(_) | Err(_) => {}
             }
             was_accepted = answer.is_ok();
-            batch.drain(..).filter(|_| !was_accepted).for_each(|_| dropped.increment());
+            if !was_accepted {
+                for _span in &batch {
+                    dropped.increment();
+                }
+            }
+            batch.clear();
             tokio::time::sleep(PAUSE).await;
         }
     })

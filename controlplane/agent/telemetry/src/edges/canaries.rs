@@ -64,7 +64,9 @@ impl Steps {
             // A caller that has fallen silent at the end of a step is still expected in the next one.
             let former = self.0.iter().filter(|((name, _), _)| *name == key.0 && question.follows_step);
             earlier.extend(
-                former.flat_map(|(_, step)| &step.reporters).map(|(proxy, (one, _))| (proxy.clone(), one.interval)),
+                former
+                    .flat_map(|(_, step)| &step.reporters)
+                    .map(|(proxy, (reporter, _))| (proxy.clone(), reporter.interval)),
             );
             self.0.retain(|(name, since), step| step.is_kept(now) && (*name != key.0 || *since > key.1));
             if self.0.len() >= 4 * RUNNING_MAX {
@@ -113,12 +115,18 @@ impl Steps {
         for step in self.0.values_mut() {
             let [old, new] = step.versions.each_ref().map(|version| {
                 let mut sum = Sample::default();
-                clusters.iter().filter(|(target, _)| version.includes(target)).for_each(|(_, one)| sum += &sample(one));
+                for (target, cluster) in clusters {
+                    if version.includes(target) {
+                        sum += &sample(cluster);
+                    }
+                }
                 sum
             });
             let samples = Samples { old, new };
-            let is_caller =
-                clusters.iter().any(|(target, _)| step.versions.iter().any(|it| it.service == target.service));
+
+            let is_caller = clusters
+                .iter()
+                .any(|(target, _)| step.versions.iter().any(|version| version.service == target.service));
             if is_caller && !is_allowed(&step.versions[0].service) {
                 step.reporters.remove(proxy);
             } else if is_caller || step.reporters.contains_key(proxy) {
@@ -142,7 +150,8 @@ impl Step {
     fn add(&mut self, (proxy, interval): (&ProxyId, Duration), samples: &Samples, now: Timestamp) {
         let start = now.minus(interval);
         if now.since(self.period_start) >= PERIOD {
-            (self.former_period, self.period_start) = (std::mem::take(&mut self.windows.recent), now);
+            self.former_period = std::mem::take(&mut self.windows.recent);
+            self.period_start = now;
         }
         // An Envoy may have sent the two reports before this one to other servers.
         let was_idle = !self.follows_step && self.last_call < Some(start.minus(interval * 5 / 2));
@@ -227,7 +236,8 @@ mod tests {
             let StepCounts { windows, reporters, .. } =
                 steps.answer(&question(false), BeforeStep::default, at(15)).unwrap();
             assert_eq!((windows.all.new.responses, windows.enforced.new.responses), wanted);
-            let times: Vec<_> = reporters.iter().map(|one| (one.covered.as_secs(), one.silence.as_secs())).collect();
+            let times: Vec<_> =
+                reporters.iter().map(|reporter| (reporter.covered.as_secs(), reporter.silence.as_secs())).collect();
             assert_eq!(times, [(0, 15), (5, 2)]);
         }
     }

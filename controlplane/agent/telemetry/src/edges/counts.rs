@@ -104,7 +104,8 @@ impl Counts {
             if count > 0.0 && count >= wanted {
                 return Some(((lower + (upper - lower) * wanted / count) * 100.0).round() / 100.0);
             }
-            (wanted, lower) = (wanted - count, upper);
+            wanted -= count;
+            lower = upper;
         }
         None
     }
@@ -125,12 +126,12 @@ impl Index<Count> for Counts {
 
 impl AddAssign<&Self> for Counts {
     fn add_assign(&mut self, other: &Self) {
-        self.0.iter_mut().zip(other.0).for_each(|(own, more)| *own = own.saturating_add(more));
+        self.0.iter_mut().zip(other.0).for_each(|(count, more)| *count = count.saturating_add(more));
     }
 }
 
 impl SubAssign<&Self> for Counts {
     fn sub_assign(&mut self, other: &Self) {
-        self.0.iter_mut().zip(other.0).for_each(|(own, less)| *own = own.saturating_sub(less));
+        self.0.iter_mut().zip(other.0).for_each(|(count, less)| *count = count.saturating_sub(less));
     }
 }

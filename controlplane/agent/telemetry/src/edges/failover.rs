@@ -24,17 +24,19 @@ pub(super) fn aggregates(
     proxy: &ProxyId,
     clusters: &BTreeSet<String>,
 ) -> Aggregates {
-    let own = view.own_service(&proxy.node, &proxy.id);
-    let of_transparent = own.filter(|own| is_transparent(view, &own.value)).map(|_| {
-        let called = clusters.iter().filter_map(|name| Some(Callee::in_state(name, mesh, view)?.service.to_string()));
-        let names = leading_to(called.collect(), &[view.state()]);
-        mesh.with_destinations(names.into_iter().map(Into::into).collect())
-    });
+    let registration = view.own_service(&proxy.node, &proxy.id);
+    let of_transparent =
+        registration.is_some_and(|registration| is_transparent(view, &registration.value)).then(|| {
+            let called =
+                clusters.iter().filter_map(|name| Some(Callee::in_state(name, mesh, view)?.service.to_string()));
+            let names = leading_to(called.collect(), &[view.state()]);
+            mesh.with_destinations(names.into_iter().map(Into::into).collect())
+        });
     let mesh = of_transparent.as_ref().unwrap_or(mesh);
     let trust = mesh.trust(view);
-    let (Some(trust), Some(plan)) = (&trust.value, plan(mesh, view, proxy, ListenerForm::numbered(1))) else {
-        return Vec::new();
-    };
+    let Some(plan) = plan(mesh, view, proxy, ListenerForm::numbered(1)) else { return Vec::new() };
+    let Some(trust) = &trust.value else { return Vec::new() };
+
     let named = |part: &Part| {
         let Part::Aggregate(cluster) = part else { return None };
         let members = cluster.members.iter().map(|member| member.name(&trust.domain));
@@ -52,6 +54,7 @@ pub(super) fn assign(
     let is_aggregate = |cluster: &ClusterReport| cluster.attempts == 0 && cluster.counts[Count::Requests] > 0;
     let aggregates_with_requests: BTreeSet<String> =
         clusters.iter().filter(|(_, cluster)| is_aggregate(cluster)).map(|(name, _)| name.clone()).collect();
+
     let mut has_failover = false;
     for (name, member) in clusters.iter_mut() {
         match name.strip_prefix(MEMBER).map(|target| aggregates_with_requests.contains(target)) {
@@ -63,12 +66,12 @@ pub(super) fn assign(
     if !has_failover || aggregates_with_requests.is_empty() {
         return;
     }
+
     for (name, members) in aggregates(&aggregates_with_requests) {
-        let Some((mut rest, mean_ms)) =
-            clusters.get(&name).filter(|one| is_aggregate(one)).map(|one| (one.counts, one.mean_ms))
-        else {
-            continue;
-        };
+        let Some(aggregate) = clusters.get(&name).filter(|cluster| is_aggregate(cluster)) else { continue };
+        let mut rest = aggregate.counts;
+        let mean_ms = aggregate.mean_ms;
+
         let attempts = members.iter().filter_map(|member| clusters.get(member)).map(|member| member.attempts);
         let mut left = attempts.fold(0, u64::saturating_add);
         for member in &members {

@@ -90,9 +90,11 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
     let called = by_callee(question, &edges, incoming().map(|(_, edge)| edge));
     let trends = answers.iter().map(|answer| &answer.trends).chain(others.values().flat_map(|other| &other.trends));
     let trends: Vec<_> = trends.collect();
+
     let mut total = Sum::default();
     called.values().for_each(|sum| total.add(sum));
     total.subsets.clear();
+
     let service = |(name, sum): (&ServiceName, Sum)| {
         let Heard { first, reporting, until, .. } = heard.get(name).copied().unwrap_or_default();
         ObservedService {
@@ -101,7 +103,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
             trend: trend(question, &trends, &sum, name),
             detected: sum.detected,
             reporting,
-            reporting_since: first.filter(|_| reporting > 0),
+            reporting_since: if reporting > 0 { first } else { None },
             reported_until: until,
         }
     };
@@ -121,7 +123,10 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         let Callee { service: name, datacenter, peer } = to.clone();
         RemoteService { name, datacenter, peer, stats: sum.figures(question, Some(sum.open)) }
     };
-    let from_other = |one: &OutgoingEdge| edge(&one.from, &Callee::local(&one.to), &one.sum, Some(&one.heard));
+    let from_other = |outgoing: &OutgoingEdge| {
+        edge(&outgoing.from, &Callee::local(&outgoing.to), &outgoing.sum, Some(&outgoing.heard))
+    };
+
     let oldest = question.now.minus(Duration::from_secs(COARSE.kept.unsigned_abs()));
     EdgeSummary {
         since: answers.iter().map(|answer| answer.started).fold(oldest, Timestamp::max),
@@ -129,7 +134,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         omitted: answers.iter().map(|answer| answer.omitted).max().unwrap_or(0),
         services: services(question, &answers, &called, heard).into_iter().map(service).collect(),
         edges: edges.iter().map(|((from, to), sum)| edge(from, to, sum, heard.get(from))).collect(),
-        incoming: incoming().map(|(name, one)| (name.clone(), from_other(one))).collect(),
+        incoming: incoming().map(|(name, outgoing)| (name.clone(), from_other(outgoing))).collect(),
         remote_services: called.iter().filter(|(to, _)| !to.is_local()).map(remote).collect(),
         not_known: gaps(&others),
         total: total.figures(question, Some(total.open)),
@@ -253,7 +258,7 @@ fn services<'a>(
 
 /// The requests per second to a service in each step.
 fn trend(question: &Question, trends: &[&Trends], sum: &Sum, service: &ServiceName) -> Vec<Option<f64>> {
-    let trends: Vec<_> = trends.iter().filter_map(|all| all.get(service)).collect();
+    let trends: Vec<_> = trends.iter().filter_map(|by_service| by_service.get(service)).collect();
     let rate = |step: Range<i64>| {
         let requests = trends.iter().flat_map(|trend| trend.range(step.clone())).map(|(_, requests)| *requests);
         let requests = requests.fold(0, u64::saturating_add);

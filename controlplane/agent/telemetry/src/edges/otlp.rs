@@ -70,7 +70,7 @@ fn metric(message: &[u8]) -> Option<(&str, Point<'_>)> {
     let mut point = None;
     for (tag, value) in fields(message) {
         let first = || field(value, 1).next();
-        let of_delta = || first().filter(|_| field(value, 2).next() == Some(DELTA));
+        let of_delta = || if field(value, 2).next() == Some(DELTA) { first() } else { None };
         match tag {
             1 => name = str::from_utf8(value).ok(),
             5 => point = Some(Point::Gauge(number(first()?)?)),

@@ -128,20 +128,31 @@ impl OutcomeTable {
         now: Timestamp,
     ) {
         self.sweep(now);
-        let Some(own) = view.own_service(&id.node, &id.id) else { return };
-        let Some(service) = own.value.proxy_identity() else { return };
+        let Some(registration) = view.own_service(&id.node, &id.id) else { return };
+        let Some(service) = registration.value.proxy_identity() else { return };
         let proxy = self.proxies.entry(id.clone()).or_default();
         let interval = told.unwrap_or_else(|| idle_interval(proxy.interval, now.since(proxy.heard)));
-        let mut since = proxy.index.max(own.create_index);
+        let mut since = proxy.index.max(registration.create_index);
         let until = view.state().index();
         if now.since(proxy.heard) > interval * 3 / 2 {
             // This server has not got the report before.
             let earlier = view.state().revisions().find(|revision| revision.at <= now.minus(interval));
             since = since.max(earlier.map_or(0, |revision| revision.index));
         }
-        (proxy.service, proxy.heard, proxy.interval, proxy.index) = (service.clone(), now, interval, until);
-        proxy.clusters.values_mut().for_each(|cluster| cluster.open = 0);
-        let port = own.value.proxy.as_ref().filter(|_| own.modify_index <= since).map(|it| it.local_service_port);
+
+        proxy.service = service.clone();
+        proxy.heard = now;
+        proxy.interval = interval;
+        proxy.index = until;
+        for cluster in proxy.clusters.values_mut() {
+            cluster.open = 0;
+        }
+
+        // If the registration has changed during the interval, the calls may have gone to another port.
+        let port = match &registration.value.proxy {
+            Some(config) if registration.modify_index <= since => Some(config.local_service_port),
+            Some(_) | None => None,
+        };
         let of_service = self.sizes.entry(service.clone()).or_default();
         for (name, (mut counts, open, sent, detected)) in reported.0 {
             // A call on an older connection that gets no answer leaves no other trace.
@@ -155,11 +166,13 @@ impl OutcomeTable {
             }
             let has_room = self.size < CLUSTERS_MAX && *of_service < OF_SERVICE_MAX;
             if has_room && (has_calls(&counts) || open > 0) && !proxy.clusters.contains_key(name) {
-                (self.size, *of_service) = (self.size + 1, *of_service + 1);
+                self.size += 1;
+                *of_service += 1;
                 proxy.clusters.insert(name.to_owned(), Box::default());
             }
             if let Some(cluster) = proxy.clusters.get_mut(name) {
-                (cluster.open, cluster.detected) = (open, detected);
+                cluster.open = open;
+                cluster.detected = detected;
                 cluster.add(Sample { age: Duration::ZERO, since, until, counts }, port, now);
             }
         }
@@ -219,13 +232,16 @@ impl Cluster {
             && sample.counts.bytes_received > 0
             && self.samples[0].is_none_or(|(_, last)| is_answered(last.counts))
         {
-            (sample.counts.connections, port) = (1, None);
+            sample.counts.connections = 1;
+            port = None;
         }
         let counts = sample.counts;
         if has_calls(&counts) {
             self.samples = [Some((now, sample)), self.samples[0]];
             let has_reached = counts.connect_failures == 0 && counts.server_errors == 0 && counts.bytes_received > 0;
-            self.reached = port.filter(|_| has_reached).map(|port| (sample.since, port)).or(self.reached);
+            if has_reached && let Some(port) = port {
+                self.reached = Some((sample.since, port));
+            }
         } else if let Some((_, last)) = &mut self.samples[0] {
             // The answer on a connection can come in a later report.
             last.counts.bytes_received = last.counts.bytes_received.saturating_add(counts.bytes_received);

@@ -160,12 +160,12 @@ impl ClusterReport {
     }
 
     fn time(&mut self, times: Histogram<'_>) {
-        let mut all = 0.0;
+        let mut total_requests = 0.0;
         for (bound, requests) in times.buckets().filter(|bucket| bucket.1 > 0) {
             self.counts.time(bound, requests);
-            all += requests as f64;
+            total_requests += requests as f64;
         }
-        self.mean_ms = times.sum().filter(|_| all > 0.0).map(|sum| sum / all);
+        self.mean_ms = if total_requests > 0.0 { times.sum().map(|sum| sum / total_requests) } else { None };
     }
 
     /// Counts each failed call once. A proxy answers a reset, a timeout or a failed connection with a status of 5xx,
@@ -225,8 +225,10 @@ impl Callee {
         Self::of(cluster, &mesh.scope().datacenter, |name| {
             let may_be_prefixed = name.local().split_once('.').is_some_and(|(label, rest)| {
                 let parent = ServiceName::new(name.namespace(), rest);
-                let is_address =
-                    || view.document::<ServiceDefaults>(parent.as_str()).is_some_and(|it| it.destination.is_some());
+                let is_address = || {
+                    view.document::<ServiceDefaults>(parent.as_str())
+                        .is_some_and(|defaults| defaults.destination.is_some())
+                };
                 label.starts_with('_')
                     || (is_of_destination(label) && is_address())
                     || view.config_entry(Kind::ServiceResolver, parent.as_str()).is_some()

@@ -74,7 +74,10 @@ impl Series {
     fn packed(&self) -> impl Iterator<Item = (usize, i64, &[u8])> {
         let mut rest = self.0.as_slice();
         std::iter::from_fn(move || {
-            let offset = Some(self.0.len() - rest.len()).filter(|_| !rest.is_empty())?;
+            if rest.is_empty() {
+                return None;
+            }
+            let offset = self.0.len() - rest.len();
             let start = decode_varint(&mut rest).ok()?.cast_signed();
             let length = usize::from(*rest.split_off_first()?);
             Some((offset, start, rest.split_off(..length)?))
@@ -83,7 +86,7 @@ impl Series {
 
     /// The offset of the first step that begins at `start` or later.
     fn offset(&self, start: i64) -> usize {
-        self.packed().find(|(_, own, _)| *own >= start).map_or(self.0.len(), |(offset, ..)| offset)
+        self.packed().find(|(_, stored, _)| *stored >= start).map_or(self.0.len(), |(offset, ..)| offset)
     }
 
     /// The allocated memory.
@@ -126,7 +129,7 @@ impl Coverage {
 
     /// How many of these seconds are in the set.
     pub(super) fn within(&self, seconds: Range<i64>) -> u64 {
-        let covered = |(minute, bits): (i64, u64)| self.0.get(&minute).map_or(0, |own| (own & bits).count_ones());
+        let covered = |(minute, bits): (i64, u64)| self.0.get(&minute).map_or(0, |stored| (stored & bits).count_ones());
         minutes(seconds).map(covered).map(u64::from).sum()
     }
 }

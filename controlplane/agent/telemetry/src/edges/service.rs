@@ -109,27 +109,38 @@ impl Receiver {
                     "resource_metrics[{position}]: is no valid protobuf message"
                 )));
             }
+
             // A proxy sends one resource.
-            let (0, Some(id), Some(node)) = (position, resource.attribute(PROXY_ID), resource.attribute(NODE)) else {
+            let sender = if position == 0 { resource.attribute(PROXY_ID).zip(resource.attribute(NODE)) } else { None };
+            let Some((id, node)) = sender else {
                 rejected += i64::try_from(resource.metrics().count()).unwrap_or_default();
                 continue;
             };
             let (proxy, caller) = self.proxies.authenticate(request, id, node)?;
+
             let mut outcomes = outcomes::Reported::default();
-            let metrics =
-                resource.metrics().filter(|it| it.as_ref().is_none_or(|(name, point)| !outcomes.takes(name, point)));
+            let metrics = resource
+                .metrics()
+                .filter(|metric| metric.as_ref().is_none_or(|(name, point)| !outcomes.takes(name, point)));
             let mut report = Report::read(metrics);
-            let own = view.own_service(&proxy.node, &proxy.id);
+            let registration = view.own_service(&proxy.node, &proxy.id);
             report.set_stated_interval(resource.attribute(REPORT_INTERVAL_ATTRIBUTE));
             self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval), weft_host::now());
             rejected += report.rejected;
-            let (calls, is_in_canary) =
-                self.calls(&view, (&proxy, own.as_ref().map(|own| own.value.kind)), caller, report);
+
+            let (calls, is_in_canary) = self.calls(
+                &view,
+                (&proxy, registration.as_ref().map(|registration| registration.value.kind)),
+                caller,
+                report,
+            );
             let is_judged = || is_in_canary || calls.callees.keys().any(|to| view.trial_of(&to.service).is_some());
-            interval_ms = own.and_then(|own| report_interval::of_proxy(&view, &own.value, is_judged));
+            interval_ms =
+                registration.and_then(|registration| report_interval::of_proxy(&view, &registration.value, is_judged));
             let calls = Calls { next: interval_ms.map(Duration::from_millis), ..calls };
             self.edges.table.lock().record(calls, weft_host::now());
         }
+
         let partial_success = (rejected > 0).then(|| ExportMetricsPartialSuccess {
             rejected_data_points: rejected,
             error_message: "weft keeps only the statistics that proxies report about their upstreams".to_owned(),
@@ -155,6 +166,7 @@ impl Receiver {
             report.clusters.clear();
         }
         failover::assign(&mut report.clusters, |used| failover::aggregates(&self.mesh, view, proxy, used));
+
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
         let mut subsets = BTreeMap::<_, Counts>::new();
         let mut targets = Vec::new();
@@ -162,18 +174,21 @@ impl Receiver {
         let callee_of = if kind == Some(ServiceKind::MeshGateway) { Callee::of_mesh_gateway } else { Callee::in_state };
         for (name, cluster) in &report.clusters {
             let Some(callee) = callee_of(name, &self.mesh, view) else { continue };
-            detected
-                .extend(report::detected(cluster.detected).map(|one| (callee.clone(), (report::port_in(name), one))));
+            for protocol in report::detected(cluster.detected) {
+                detected.push((callee.clone(), (report::port_in(name), protocol)));
+            }
             let subset = callee.subset_in(name);
             if let Some(subset) = &subset {
                 *subsets.entry((callee.clone(), subset.clone())).or_default() += &cluster.counts;
             }
-            targets
-                .extend(callee.peer.is_empty().then(|| (Version { service: callee.service.clone(), subset }, cluster)));
+            if callee.peer.is_empty() {
+                targets.push((Version { service: callee.service.clone(), subset }, cluster));
+            }
             let (counts, open) = callees.entry(callee).or_default();
             *counts += &cluster.counts;
             *open = open.saturating_add(cluster.open);
         }
+
         // The refusals of a denied caller say nothing about a version, and its reports must not decide about one.
         let is_allowed = |to: &ServiceName| {
             kind != Some(ServiceKind::MeshGateway)
@@ -182,6 +197,7 @@ impl Receiver {
         };
         let is_in_canary =
             self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_host::now());
+
         let id = proxy.clone();
         let digest = Sha256::digest(proxy.to_string());
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));

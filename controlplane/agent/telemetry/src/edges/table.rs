@@ -347,10 +347,13 @@ impl Table {
             let edges = caller.edges.iter().filter(|(to, _)| to.service == new.service && to.peer.is_empty());
             let last_calls = edges.filter_map(|(_, edge)| edge.part(new.subset.as_deref())?.last_call);
             known.last_call = known.last_call.max(last_calls.max());
-            let is_version =
-                |(to, _): &(Callee, u64)| to.peer.is_empty() && [old, new].iter().any(|it| it.service == to.service);
-            let connected =
-                caller.proxies.iter().filter(|(_, it)| it.valid_until >= now && it.open.iter().any(is_version));
+            let is_version = |(to, _): &(Callee, u64)| {
+                to.peer.is_empty() && [old, new].iter().any(|version| version.service == to.service)
+            };
+            let connected = caller
+                .proxies
+                .iter()
+                .filter(|(_, report)| report.valid_until >= now && report.open.iter().any(is_version));
             known.connected.extend(connected.filter_map(|(proxy, _)| caller.ids.get(proxy).cloned()));
         }
         known
