@@ -132,7 +132,8 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
         let report = weft_tasks::spawn_blocking(look).await.unwrap_or_default();
         let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect();
         words.difference(&logged).for_each(|words| tracing::warn!("{words}"));
-        (logged, short_lived) = (words, ShortLived::Late);
+        logged = words;
+        short_lived = ShortLived::Late;
         clock.sleep(CHECK_INTERVAL).await;
     }
 }

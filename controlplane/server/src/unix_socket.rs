@@ -59,7 +59,7 @@ fn is_existing_socket(path: &Path) -> anyhow::Result<bool> {
 }
 
 fn identity(path: &Path) -> Option<(u64, u64)> {
-    fs::symlink_metadata(path).ok().map(|found| (found.dev(), found.ino()))
+    fs::symlink_metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 fn set_owner(path: &Path, owner: &Owner) -> anyhow::Result<()> {

@@ -69,7 +69,7 @@ impl AgentHandler {
         let state = self.store.current();
         let view = StateView::new(&state);
         let node = &caller.node;
-        let machine = view.machines().get(node).filter(|_| caller.is_current(&state));
+        let machine = if caller.is_current(&state) { view.machines().get(node) } else { None };
         let machine = machine.ok_or_else(|| forbidden(format!("the machine {node} was removed")))?;
         let is_valid = |name: &str| held.get(name).and_then(|secret| view.service_token(node, name, secret)).is_some();
         Ok(machine.services.keys().map(|name| (name.clone(), is_valid(name))).collect())

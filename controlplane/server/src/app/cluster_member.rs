@@ -46,6 +46,8 @@ pub(super) struct ClusterMember {
 }
 
 impl ClusterMember {
+    /// Starts Raft, the listener for other agents and the formation of the cluster, and registers the calls that this
+    /// server answers while it leads. Does not wait until a cluster exists.
     pub(super) async fn start(
         config: &Config,
         addresses: &Addresses,
@@ -53,6 +55,7 @@ impl ClusterMember {
         stop_peers: &CancellationToken,
         tasks: &mut Tasks,
     ) -> anyhow::Result<Self> {
+        // Read this server's identity from the data directory, or create one.
         let is_alone = is_alone(config);
         let dir = config.data_dir.clone();
         let datacenter = config.node.datacenter.clone();
@@ -61,26 +64,34 @@ impl ClusterMember {
         let raft_id = opened.identity.raft_id;
         let data_dir = config.data_dir.as_deref();
         let node = Arc::new(node::describe(config, node::id(&config.node, data_dir)?, crate::full_version()));
+
+        // Prepare mutual TLS for the connections to and from other agents.
         let peer_identity = Arc::new(PeerIdentity::new(raft_id, config.node.datacenter.as_str()));
         peer_identity.set_cluster(opened.identity.cluster.as_deref().unwrap_or_default());
-        let for_tls = config.clone();
-        let link = spawn_blocking(move || agent_tls::server_tls(&for_tls, raft_id, is_alone)).await??;
-        let transport: Arc<dyn Transport> = Arc::new(GrpcTransport::new(link.tls(), Arc::clone(&peer_identity)));
+        let tls_config = config.clone();
+        let credentials = spawn_blocking(move || agent_tls::server_tls(&tls_config, raft_id, is_alone)).await??;
+        let transport: Arc<dyn Transport> = Arc::new(GrpcTransport::new(credentials.tls(), Arc::clone(&peer_identity)));
+
+        // The port opens before Raft starts. Requests pass through `bootstrap`, which gets Raft later.
         let bootstrap = Bootstrap::new(&opened.identity);
         let agents = Arc::new(AgentListener::default());
         let peers = server_listener.map(|listener| {
             let inbound = Arc::clone(&bootstrap.inbound);
             let identity = Arc::clone(&peer_identity);
             let clients: Arc<dyn peer::OtherAgents> = agents.clone();
-            let serving = peer::serve(listener, link.tls(), inbound, Some(clients), identity, stop_peers.clone());
+            let serving =
+                peer::serve(listener, credentials.tls(), inbound, Some(clients), identity, stop_peers.clone());
             AbortOnDropHandle::new(weft_tasks::spawn(serving))
         });
+
         let (store, proposals) = Store::new(State::default());
-        let tls = link.to_datacenters(&store);
-        tasks.spawn("agent certificate", link.keep_fresh());
+        let tls = credentials.to_datacenters(&store);
+        tasks.spawn("agent certificate", credentials.keep_fresh());
         let outbound = bootstrap.outbound(Arc::clone(&transport));
         let raft_config = raft_config(config, raft_id, addresses, is_alone);
         let raft = Arc::new(Raft::start(raft_config, Arc::clone(&store), proposals, outbound).await?);
+
+        // Found or join a cluster in the background.
         let server = Server {
             name: node.name.as_str().to_owned(),
             server_id: node.id.clone(),
@@ -88,19 +99,20 @@ impl ClusterMember {
             read_replica: config.cluster.read_replica,
         };
         let to_peers = (transport, peer_identity);
-        let own = (server, VERSION.to_owned());
-        let (formation, driver) = bootstrap.start(Arc::clone(&raft), to_peers, opened, own, &config.cluster);
+        let own_identity = (server, VERSION.to_owned());
+        let (formation, driver) = bootstrap.start(Arc::clone(&raft), to_peers, opened, own_identity, &config.cluster);
         tasks.adopt(driver);
 
         let health = Health::default();
         let timers = Timers::new(Arc::clone(&store), leads(&raft));
         let last_seen = LastSeen::default();
-        let mut leader = Handlers::default();
-        formation.serve(&mut leader, &raft);
-        cluster::serve(&mut leader, &raft, &health, Arc::clone(&timers));
-        last_seen.serve(&mut leader);
-        rate_limits::grant_tokens(&mut leader, Arc::clone(&store));
-        raft.serve_as_leader(leader);
+        let mut leader_handlers = Handlers::default();
+        formation.serve(&mut leader_handlers, &raft);
+        cluster::serve(&mut leader_handlers, &raft, &health, Arc::clone(&timers));
+        last_seen.serve(&mut leader_handlers);
+        rate_limits::grant_tokens(&mut leader_handlers, Arc::clone(&store));
+        raft.serve_as_leader(leader_handlers);
+
         let expect = config.cluster.expect;
         let departure = Departure::default();
         // The keys that encrypt snapshots are derived from the join secrets, so a join secret also decrypts a snapshot.
@@ -143,6 +155,7 @@ fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: b
     let default = weft_raft::Config::default();
     // Development builds, which alone unwind, accept a shorter log, so that tests reach its purges.
     let kept_min = if cfg!(panic = "unwind") && config.cluster.log_kept > 0 { 0 } else { default.log_kept };
+
     let config = weft_raft::Config {
         data_dir: config.data_dir.clone(),
         node_id: raft_id,
@@ -155,6 +168,7 @@ fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: b
     if !is_alone {
         return config;
     }
+
     // A single server has no peers to wait for, so short election timeouts are safe.
     weft_raft::Config {
         heartbeat: Duration::from_millis(50).min(config.heartbeat),

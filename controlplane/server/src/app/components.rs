@@ -49,6 +49,8 @@ pub(super) struct Components {
 }
 
 impl Components {
+    /// Creates all components on top of a started Raft, in the order of their dependencies, and registers the calls
+    /// that this server answers for other servers.
     pub(super) fn new(
         config: &Config,
         member: &ClusterMember,
@@ -60,23 +62,22 @@ impl Components {
         let LocalCluster { raft, store, node, .. } = cluster.clone();
         let ledger = Ledger::default();
         let runtime = ProxyRuntime::start()?;
-        let datacenter = node.datacenter.clone();
-        let data_dir = config.data_dir.clone();
-        let seal_keys = config.ca_seal_keys.clone();
         let acl = Acl::new(config)?;
         let mesh = common::mesh(config, &node);
         let all = AllServers::new(&raft);
         let rollouts = Rollouts::new(all.clone(), Arc::clone(&store), &mesh, runtime.handle.clone());
+
+        // Other clusters, DNS, and the parts that client agents have too.
         let datacenters = datacenters(config, cluster, &acl, &mesh, rollouts.clone());
         let peerings = Peerings::new(config, &datacenters, Arc::clone(&mesh));
-        let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
+        let dns_handler = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
             .with_datacenters(Arc::new(datacenters.clone()));
-        let (common, runner) = Common::new(config, &node, &store, &acl, names, listeners, log);
+        let (common, runner) = Common::new(config, &node, &store, &acl, dns_handler, listeners, log);
+
+        // Telemetry, certificates and xDS resources for proxies.
         let edges = LocalEdges::default();
         let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&common.metrics));
-        let authority = LocalAuthority::new(Arc::clone(&store), rollouts.clone(), datacenter, data_dir, seal_keys)
-            .with_local_config(config.ca.clone())
-            .with_rotation(Arc::new(SecondariesThere(datacenters.downgrade())), config.ca_rotation_wait_max);
+        let authority = authority(config, cluster, rollouts.clone(), &datacenters);
         let sidecar_checks = common.checks.clone();
         let proxies = Proxies::new(
             Arc::clone(&store),
@@ -88,13 +89,17 @@ impl Components {
             &raft,
         )
         .with_taps(access_logs.switches());
-        let mut member = Handlers::default();
-        proxies.serve(&mut member, &ledger);
-        edges.serve(&mut member);
-        access_logs.serve(&mut member);
-        let mut member = runtime.answering(member);
-        peerings.serve(&mut member);
-        raft.serve_as_member(member);
+
+        // Calls from other servers. Those about proxies are answered on the proxies' runtime.
+        let mut proxy_handlers = Handlers::default();
+        proxies.serve(&mut proxy_handlers, &ledger);
+        edges.serve(&mut proxy_handlers);
+        access_logs.serve(&mut proxy_handlers);
+        let mut handlers = runtime.answering(proxy_handlers);
+        peerings.serve(&mut handlers);
+        raft.serve_as_member(handlers);
+
+        // The gRPC services that proxies call.
         let planner = proxies.planner();
         let reports = edges::service(edges.clone(), proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
         let logs =
@@ -107,6 +112,8 @@ impl Components {
             .add_service(certificates)
             .add_service(rate_limits::service(Arc::clone(&store), Arc::clone(&raft)))
             .prepare();
+
+        // The REST API, which reaches all other components through `host`.
         let (reloads, reloader) = Reloader::new(common.clone());
         let parts = ServerParts {
             all: all.clone(),
@@ -121,6 +128,7 @@ impl Components {
         let host = common.host(addresses, mesh, Arc::new(cluster.clone()), reloads);
         let host = Host { server: Some(Arc::new(parts)), ..host };
         let rest = weft_api::router(host.clone());
+
         Ok(Self {
             common,
             host,
@@ -160,6 +168,16 @@ impl Components {
     }
 }
 
+/// The certificate authority. Its root rotations wait for the proxies here and in secondary datacenters.
+fn authority(config: &Config, cluster: &LocalCluster, rollouts: Rollouts, datacenters: &Datacenters) -> LocalAuthority {
+    let store = Arc::clone(&cluster.store);
+    let datacenter = cluster.node.datacenter.clone();
+    let secondaries = Arc::new(SecondaryDatacenters(datacenters.downgrade()));
+    LocalAuthority::new(store, rollouts, datacenter, config.data_dir.clone(), config.ca_seal_keys.clone())
+        .with_local_config(config.ca.clone())
+        .with_rotation(secondaries, config.ca_rotation_wait_max)
+}
+
 fn datacenters(
     config: &Config,
     cluster: &LocalCluster,
@@ -173,16 +191,16 @@ fn datacenters(
         registry: Registry { store, raft, formation, node, tls, config: federation, has_acls: config.acl.enabled },
         acl: acl.clone(),
         mesh: Arc::clone(mesh),
-        rollouts: Arc::new(RolloutsHere(rollouts)),
+        rollouts: Arc::new(DatacenterRollouts(rollouts)),
         ca: config.ca.clone(),
         ca_seal_keys: config.ca_seal_keys.clone(),
     })
 }
 
 /// Lets the federation wait for the proxies of this datacenter.
-struct RolloutsHere(Rollouts);
+struct DatacenterRollouts(Rollouts);
 
-impl LocalRollouts for RolloutsHere {
+impl LocalRollouts for DatacenterRollouts {
     fn of_change(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
         self.0.of_change(change, max_wait).boxed()
     }
@@ -197,9 +215,9 @@ impl LocalRollouts for RolloutsHere {
 }
 
 /// Lets the authority wait for the proxies of secondary datacenters.
-struct SecondariesThere(WeakDatacenters);
+struct SecondaryDatacenters(WeakDatacenters);
 
-impl Secondaries for SecondariesThere {
+impl Secondaries for SecondaryDatacenters {
     fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<OpenCluster>> {
         Box::pin(async move {
             match self.0.upgrade() {

@@ -146,9 +146,11 @@ impl Agent {
 }
 
 impl Server {
+    /// Starts Raft, the components and the background tasks, and serves the listeners last.
     async fn start(config: &Config, listeners: Listeners, log: Logging) -> anyhow::Result<(Serving, Self)> {
         let (server_listener, server_port) = servers_port(config)?;
         let addresses = listeners.addresses(SocketAddr::new(config.node.address, server_port).to_string())?;
+
         let stop_peers = CancellationToken::new();
         let mut tasks = Tasks::default();
         let member = ClusterMember::start(config, &addresses, server_listener, &stop_peers, &mut tasks).await?;
@@ -158,17 +160,9 @@ impl Server {
 
         let Components { common, host, rest, ads, grpc: routes, runner, reloader, runtime, .. } = components;
         let registration = SelfRegistration { common: common.clone(), cluster: member.cluster.clone(), server_port };
-        let raft = &member.cluster.raft;
-        // On a full disk the background tasks make these writes later.
-        let is_registered = is_alone(config)
-            && tokio::select! {
-                biased;
-                () = raft.wait_for_disk(|disk| disk == DiskState::Full) => false,
-                written = first_writes(config, &registration) => match written {
-                    Err(_) if raft.status().disk == DiskState::Full => false,
-                    written => written.map(|()| true)?,
-                },
-            };
+        // A single server registers itself before it serves requests. In a cluster, a background task does that once
+        // there is a leader.
+        let is_registered = is_alone(config) && try_first_writes(config, &registration).await?;
         let registration = if is_registered { registration.keep().boxed() } else { registration.run().boxed() };
         tasks.start(tasks::after_registration(config, &member, &host, registration, runner, reloader));
 
@@ -194,6 +188,20 @@ impl Server {
         self.cluster.raft.shutdown().await;
         self.stop_peers.cancel();
         tracing::debug!("Raft has stopped");
+    }
+}
+
+/// Makes the [`first_writes`]. Returns false if the disk is full: the background tasks then make them later.
+async fn try_first_writes(config: &Config, registration: &SelfRegistration) -> anyhow::Result<bool> {
+    let raft = &registration.cluster.raft;
+    tokio::select! {
+        biased;
+        () = raft.wait_for_disk(|disk| disk == DiskState::Full) => Ok(false),
+        written = first_writes(config, registration) => match written {
+            Ok(()) => Ok(true),
+            Err(_) if raft.status().disk == DiskState::Full => Ok(false),
+            Err(error) => Err(error),
+        },
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) fn before_registration(components: &Components, member: &ClusterMembe
     ]
 }
 
-/// All other tasks.
+/// Lists the background tasks that start once a single server has registered itself. Some depend on the configuration.
 pub(super) fn after_registration(
     config: &Config,
     member: &ClusterMember,
@@ -45,6 +45,7 @@ pub(super) fn after_registration(
     let raft = || Arc::clone(&member.cluster.raft);
     let keys = || config.ca_seal_keys.clone();
     let policy = config.default_policy;
+
     let autopilot = Autopilot {
         store: store(),
         raft: raft(),
@@ -54,7 +55,9 @@ pub(super) fn after_registration(
     };
     let entries = config.entries.clone();
     let management = config.acl.initial_management.clone();
-    let sealed_dir = config.data_dir.clone().filter(|_| !config.ca_seal_keys.is_empty());
+    // With a sealing key, secrets that were stored in clear text earlier are erased from the data directory.
+    let sealed_dir = if config.ca_seal_keys.is_empty() { None } else { config.data_dir.clone() };
+
     vec![
         always("self registration", registration),
         always("grants", duties::grants::run(store(), raft())),

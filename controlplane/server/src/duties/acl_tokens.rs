@@ -48,31 +48,40 @@ pub(crate) async fn create_initial_tokens(
     Ok(())
 }
 
+/// The next operation on tokens, if any: creates the initial tokens of a cluster that lacks them, and otherwise deletes
+/// the expired ones.
 fn plan(state: &State, initial: Option<&Secret>, awaits_restore: bool) -> Option<AclOp> {
     let view = StateView::new(state);
     // A new cluster without a CA may still become a secondary. One that awaits a restore needs a token for it.
     let has_own_tokens = !state.is_secondary() && (view.ca().is_some() || awaits_restore);
     if has_own_tokens && view.token(Token::ANONYMOUS).is_none() {
-        let created = now();
-        let anonymous = Token {
-            accessor: Token::ANONYMOUS,
-            secret: secret_hash(&Token::ANONYMOUS_SECRET.into()),
-            description: "Anonymous Token".to_owned(),
+        return Some(establish(initial));
+    }
+
+    let has_expired_tokens = state.first_expiry().is_some_and(|first| first <= now());
+    has_expired_tokens.then_some(AclOp::TokenReap)
+}
+
+/// Creates the anonymous token, and the initial management token if its secret is configured.
+fn establish(initial: Option<&Secret>) -> AclOp {
+    let created = now();
+    let anonymous = Token {
+        accessor: Token::ANONYMOUS,
+        secret: secret_hash(&Token::ANONYMOUS_SECRET.into()),
+        description: "Anonymous Token".to_owned(),
+        created,
+        ..Token::default()
+    };
+    let initial = initial.map(|secret| {
+        Box::new(Token {
+            accessor: Uuid::new_v4(),
+            secret: secret_hash(secret),
+            description: "Initial Management Token".to_owned(),
             created,
             ..Token::default()
-        };
-        let initial = initial.map(|secret| {
-            Box::new(Token {
-                accessor: Uuid::new_v4(),
-                secret: secret_hash(secret),
-                description: "Initial Management Token".to_owned(),
-                created,
-                ..Token::default()
-            })
-        });
-        return Some(AclOp::Establish { anonymous: Box::new(anonymous), initial });
-    }
-    state.first_expiry().is_some_and(|first| first <= now()).then_some(AclOp::TokenReap)
+        })
+    });
+    AclOp::Establish { anonymous: Box::new(anonymous), initial }
 }
 
 #[cfg(test)]

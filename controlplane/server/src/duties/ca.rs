@@ -34,7 +34,10 @@ pub(super) fn prune(state: &State, context: PlanContext<'_>) -> anyhow::Result<O
 
 /// The CA, unless its roots are those of a primary datacenter.
 fn own_roots(state: &State) -> Option<Indexed<CaState>> {
-    StateView::new(state).ca().filter(|_| !state.is_secondary())
+    if state.is_secondary() {
+        return None;
+    }
+    StateView::new(state).ca()
 }
 
 fn update(planned_on: &Indexed<CaState>, next: CaState) -> Command {

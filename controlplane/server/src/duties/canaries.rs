@@ -33,12 +33,15 @@ async fn rounds(host: &Host, phase: Phase) {
             changes.changed().await;
             continue;
         }
+
         if server.cluster.raft_stats().is_leader && !host.store.current().is_secondary() {
             // Canaries start one after the other, so that each counts those that run already.
-            for names in names.chunks(if phase == Phase::Pending { 1 } else { names.len() }) {
-                join_all(names.iter().map(|name| advance(host, server, name))).await;
+            let batch_size = if phase == Phase::Pending { 1 } else { names.len() };
+            for batch in names.chunks(batch_size) {
+                join_all(batch.iter().map(|name| advance(host, server, name))).await;
             }
         }
+
         if phase == Phase::Running {
             drop(timeout(ROUND, changes.changed()).await);
         } else {
@@ -48,37 +51,45 @@ async fn rounds(host: &Host, phase: Phase) {
 }
 
 fn names_in(state: &State, phase: Phase) -> Vec<String> {
-    let all = StateView::untracked(state).documents::<Canary>();
-    all.filter(|canary| canary.phase() == phase).map(|canary| canary.name.clone()).collect()
+    let canaries = StateView::untracked(state).documents::<Canary>();
+    canaries.filter(|canary| canary.phase() == phase).map(|canary| canary.name.clone()).collect()
 }
 
-async fn advance(host: &Host, server: &ServerParts, name: &str) -> Option<()> {
+/// Decides about the next step of one canary, and writes it.
+async fn advance(host: &Host, server: &ServerParts, name: &str) {
     let state = &*host.store.current();
-    let canary = StateView::untracked(state).document::<Canary>(name)?;
+    let Some(canary) = StateView::untracked(state).document::<Canary>(name) else { return };
     let mut observed = observe(host, server, state, canary).await;
-    let mut change = decide(host, state, canary, &observed).await?;
+    let Some(mut change) = decide(host, state, canary, &observed).await else { return };
+
+    // Before a running canary gets more traffic, the decision is repeated with a confirmed observation.
     if canary.phase() == Phase::Running && matches!(change.phase, Phase::Running | Phase::Promoted) {
         observed = confirm(host, server, state, canary).await;
-        change = decide(host, state, canary, &observed).await?;
+        let Some(confirmed) = decide(host, state, canary, &observed).await else { return };
+        change = confirmed;
     }
+
     // A refused step leads to a rollback, and a refused rollback to a pause.
     for _ in 0..3 {
-        let why = commit(host, state, canary, &observed, &change).await.err()?;
-        change = situation(host, &StateView::untracked(state), canary, &observed).after_refusal(&change, &why)?;
+        let Err(why) = commit(host, state, canary, &observed, &change).await else { return };
+        let view = StateView::untracked(state);
+        let Some(fallback) = situation(host, &view, canary, &observed).after_refusal(&change, &why) else { return };
+        change = fallback;
     }
-    None
 }
 
 async fn decide(host: &Host, state: &State, canary: &Canary, observed: &Observation) -> Option<Transition> {
     let decide = || situation(host, &StateView::untracked(state), canary, observed).decide();
     // Only the checks before the first step can take long.
-    match if canary.phase().is_active() { decide() } else { Queue::Duties.run(decide).await } {
+    let decision = if canary.phase().is_active() { decide() } else { Queue::Duties.run(decide).await };
+    match decision {
         Decision::Change(change) => Some(change),
         Decision::Wait(_) => None,
     }
 }
 
-/// The error is the reason why the cluster refuses the change. After other failures, the next round decides again.
+/// Writes a canary's transition as one transaction. Fails only if the cluster refuses the change, with the reason.
+/// Other failures return `Ok`, because the next round decides again.
 async fn commit(
     host: &Host,
     state: &State,
@@ -89,16 +100,23 @@ async fn commit(
     let ops = situation(host, &StateView::untracked(state), canary, observed)
         .operations(change)
         .map_err(|error| error.to_string())?;
-    if let Some(error) = state.with(&ops, weft_host::now()).err().and_then(|errors| errors.into_iter().next()) {
+
+    // Try the operations on the state from which they were planned. A failure there is a refusal, not a race.
+    if let Err(errors) = state.with(&ops, weft_host::now())
+        && let Some(error) = errors.into_iter().next()
+    {
         return Err(error.what);
     }
+
     let name = &canary.name;
     let note = change.note(canary);
     let author = Some(Author { accessor: String::new(), name: cut(&format!("canary {name}")) });
     // Each reader of the service sees the reason, so it must not have the details of an invariant.
     let write =
         ProvenWrite { command: Command::Txn(ops), author, note: cut(&note), overrides: Vec::new(), allows: &|_| false };
+
     match host.provers.propose(&host.store, host.mesh.scope().default_policy, write).await {
+        // The state has changed since the transition was planned.
         Ok((_, Reply::Txn(Err(_)))) => {}
         Ok((index, _)) if matches!(change.phase, Phase::Running | Phase::Promoted) => {
             tracing::info!(canary = name, index, "{note}")

@@ -22,21 +22,24 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>) {
             drop(changes.changed().await);
             continue;
         };
-        let left = end.since(now());
-        if left.is_zero() && raft.status().role == Role::Leader {
+
+        let time_left = end.since(now());
+        if time_left.is_zero() && raft.status().role == Role::Leader {
             let author = Author { accessor: String::new(), name: "duty: end a grant".to_owned() };
             if let Err(error) = store.propose_as(author, note, command).await {
                 tracing::warn!(%error, "cannot delete an ended grant, retrying");
             }
         }
-        drop(timeout(if left.is_zero() { PAUSE_MAX } else { left.min(PAUSE_MAX) }, changes.changed()).await);
+
+        let pause = if time_left.is_zero() { PAUSE_MAX } else { time_left.min(PAUSE_MAX) };
+        drop(timeout(pause, changes.changed()).await);
     }
 }
 
 /// The earliest end of a grant, with the note and the command of its deletion. That fails if the grant is extended first.
 fn first_to_end(state: &State) -> Option<(Timestamp, String, Command)> {
     let stored = StateView::untracked(state).config_entries(Kind::Grant);
-    let grants = stored.iter().filter_map(|one| Some((one.value.document::<Grant>()?, one.modify_index)));
+    let grants = stored.iter().filter_map(|entry| Some((entry.value.document::<Grant>()?, entry.modify_index)));
     let (grant, index) = grants.min_by_key(|(grant, _)| grant.end())?;
     let note = format!("ended at {}{}{}", grant.until, if grant.reason.is_empty() { "" } else { ": " }, grant.reason);
     Some((grant.end(), note, Command::ConfigDelete { kind: Kind::Grant, name: grant.name.clone(), cas: Some(index) }))

@@ -16,7 +16,7 @@ use weft_model::feature::ENTRY_ADDITIONS;
 use weft_model::{Author, Command, Topic};
 use weft_net::fetch;
 use weft_raft::{Raft, Role};
-use weft_state::{StateView, Store};
+use weft_state::{State, StateView, Store};
 
 /// How long keys are used before they are fetched again, unless the entry sets `CacheDuration`.
 const CACHE_DURATION: Duration = Duration::from_secs(300);
@@ -37,53 +37,67 @@ struct Schedule {
     next: Instant,
 }
 
+impl Schedule {
+    /// Whether the keys must be fetched now: the provider's settings have changed, or the time has come.
+    fn is_due(&self, remote: &RemoteKeySet, has_stored_keys: bool) -> bool {
+        // A restored snapshot may lack the keys.
+        let next = if has_stored_keys { self.next } else { self.next.min(self.last + TRY_AGAIN) };
+        self.remote != *remote || next <= Instant::now()
+    }
+}
+
 /// Fetches keys for as long as the agent runs, but only while this server is the leader.
 pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>) {
     let mut subscription = store.subscribe(BTreeSet::from([Topic::ConfigKind(Kind::JwtProvider)]));
     let mut schedules: BTreeMap<String, Schedule> = BTreeMap::new();
     let mut clock = ClockJumps::subscribe();
+
     loop {
         tokio::select! {
             _ = timeout(LOOK_AGAIN, subscription.changed()) => {}
             // An issuer may have replaced its keys while the machine was suspended.
             _ = clock.next() => schedules.clear(),
         }
+
         let state = store.current();
         if raft.status().role != Role::Leader || state.level() < ENTRY_ADDITIONS {
             schedules.clear();
             continue;
         }
-        let remotes = remotes(&StateView::new(&state));
-        schedules.retain(|name, _| remotes.contains_key(name));
-        let is_due = |(name, remote): &(String, RemoteKeySet)| {
-            // A restored snapshot may lack the keys.
-            let is_stored = StateView::new(&state).jwt_keys(name).is_some();
-            schedules.get(name).is_none_or(|known| {
-                let next = if is_stored { known.next } else { known.next.min(known.last + TRY_AGAIN) };
-                known.remote != *remote || next <= Instant::now()
-            })
-        };
-        let mut fetches = JoinSet::new();
-        for (name, remote) in remotes.into_iter().filter(is_due) {
+        fetch_due(&store, &state, &mut schedules).await;
+    }
+}
+
+/// Fetches the keys of all providers that are due, concurrently, stores them, and schedules the next fetches.
+async fn fetch_due(store: &Store, state: &State, schedules: &mut BTreeMap<String, Schedule>) {
+    let remotes = remotes(&StateView::new(state));
+    schedules.retain(|name, _| remotes.contains_key(name));
+
+    let mut fetches = JoinSet::new();
+    for (name, remote) in remotes {
+        let has_stored_keys = StateView::new(state).jwt_keys(&name).is_some();
+        if schedules.get(&name).is_none_or(|schedule| schedule.is_due(&remote, has_stored_keys)) {
             fetches.spawn(async move {
-                let found = fetch(&remote).await;
-                (name, remote, found)
+                let result = fetch(&remote).await;
+                (name, remote, result)
             });
         }
-        while let Some(Ok((name, remote, found))) = fetches.join_next().await {
-            let pause = match (&found, remote.cache_duration.0) {
-                (Err(_), _) => TRY_AGAIN,
-                (Ok(fetched), Duration::ZERO) if fetched.keys.is_empty() => TRY_AGAIN,
-                (Ok(fetched), duration) if fetched.keys.is_empty() => duration.min(TRY_AGAIN),
-                (Ok(_), Duration::ZERO) => CACHE_DURATION,
-                (Ok(_), duration) => duration,
-            };
-            let is_saved = save(&store, &name, found).await;
-            let last = Instant::now();
-            let pause = if is_saved { pause } else { TRY_AGAIN };
-            schedules.insert(name, Schedule { remote, last, next: last + pause });
-        }
     }
+
+    while let Some(Ok((name, remote, result))) = fetches.join_next().await {
+        let lifetime = result.as_ref().map_or(TRY_AGAIN, |fetched| cache_duration(&remote, fetched));
+        let is_saved = save(store, &name, result).await;
+        let pause = if is_saved { lifetime } else { TRY_AGAIN };
+        let now = Instant::now();
+        schedules.insert(name, Schedule { remote, last: now, next: now + pause });
+    }
+}
+
+/// How long fetched keys are used. An empty key set is fetched again soon.
+fn cache_duration(remote: &RemoteKeySet, fetched: &FetchedKeys) -> Duration {
+    let configured = remote.cache_duration.0;
+    let duration = if configured.is_zero() { CACHE_DURATION } else { configured };
+    if fetched.keys.is_empty() { duration.min(TRY_AGAIN) } else { duration }
 }
 
 fn remotes(view: &StateView<'_>) -> BTreeMap<String, RemoteKeySet> {
@@ -102,9 +116,11 @@ async fn save(store: &Store, provider: &str, found: Result<FetchedKeys, String>)
     if fetched == former {
         return true;
     }
+
     if !fetched.error.is_empty() {
         tracing::warn!(provider, "cannot fetch the keys of a jwt-provider: {}", fetched.error);
     }
+
     let author = Author { accessor: String::new(), name: "duty: fetch the keys of JWT providers".to_owned() };
     let command = Command::JwtKeysSet { provider: provider.to_owned(), fetched: Box::new(fetched) };
     let saved = store.propose_as(author, String::new(), command).await;

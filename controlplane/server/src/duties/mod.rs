@@ -84,12 +84,15 @@ pub(crate) async fn run(
     let topics = [Topic::Ca, Topic::Acl(AclTable::Methods), Topic::ConfigKind(Kind::InlineCertificate), Topic::Queries];
     let mut subscription = store.subscribe(BTreeSet::from_iter(topics));
     let mut clock = ClockJumps::subscribe();
+
     loop {
         // A new round of duties starts after a change of data with secrets as well as after the timeout.
         tokio::select! {
         () = clock.sleep(ROUND_INTERVAL) => {}
         _ = subscription.changed() => {}
         }
+
+        // All duties of a round plan from the same state. A command that has become stale is planned again next time.
         let state = store.current();
         if raft.status().role == Role::Leader {
             let level = formation.common_level(&raft);

@@ -183,7 +183,11 @@ impl<'a> MakeWriter<'a> for FormatMonitors {
     fn make_writer_for(&'a self, meta: &Metadata<'_>) -> FollowerWriter {
         let followers = self.0.followers.lock();
         FollowerWriter(
-            followers.iter().filter(|one| one.filter.would_enable(meta.target(), meta.level())).cloned().collect(),
+            followers
+                .iter()
+                .filter(|follower| follower.filter.would_enable(meta.target(), meta.level()))
+                .cloned()
+                .collect(),
         )
     }
 }

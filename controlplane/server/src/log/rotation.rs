@@ -97,7 +97,10 @@ impl Write for &Files {
             match self.prune().and_then(|()| create(&self.directory, &self.name)) {
                 Ok(next) => *open = next,
                 // Wait for the next rotation, instead of trying to create a file with every line.
-                Err(_) => (open.written, open.since) = (0, Instant::now()),
+                Err(_) => {
+                    open.written = 0;
+                    open.since = Instant::now();
+                }
             }
         }
         open.file.write_all(line)?;

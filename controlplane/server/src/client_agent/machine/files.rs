@@ -29,7 +29,8 @@ fn write_tokens(dir: &Path, tokens: &BTreeMap<String, Secret>) -> std::io::Resul
     let wanted: BTreeMap<_, _> = tokens.iter().map(|(service, token)| (file(service), token.reveal())).collect();
     for entry in fs::read_dir(dir)? {
         let file = entry?.path();
-        if file.extension().is_some_and(|found| found == SERVICE_TOKEN_EXTENSION) && !wanted.contains_key(&file) {
+        if file.extension().is_some_and(|extension| extension == SERVICE_TOKEN_EXTENSION) && !wanted.contains_key(&file)
+        {
             weft_base::secret_file::remove(&file)?;
         }
     }

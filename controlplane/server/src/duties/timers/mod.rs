@@ -81,10 +81,8 @@ impl Timers {
             if let Some(renewed) = self.try_renew(id) {
                 return Ok(renewed);
             }
-            timeout_at(give_up, retry_renewals.changed())
-                .await
-                .map_err(|_| NotTimekeeper)?
-                .map_err(|_| NotTimekeeper)?;
+
+            let Ok(Ok(())) = timeout_at(give_up, retry_renewals.changed()).await else { return Err(NotTimekeeper) };
         }
     }
 
@@ -122,6 +120,7 @@ impl Timers {
     async fn lead(&self, term: u64) {
         let topics = BTreeSet::from([Topic::Sessions, Topic::LockDelays, Topic::Timekeeper]);
         let mut changes = self.store.subscribe(topics);
+
         let keeper = Uuid::new_v4();
         if let Err(error) = self.store.propose(Command::Timekeeper(keeper)).await {
             tracing::debug!(%error, "cannot start the session timers yet");
@@ -129,6 +128,7 @@ impl Timers {
         }
         let start = SessionTimers::start(keeper, &self.store.current(), Instant::now());
         self.inner.lock().session_timers = Some(start);
+
         let mut proposals = JoinSet::new();
         while (self.leader_term)() == Some(term) && self.is_timekeeper(keeper) {
             self.retry_renewals.send_modify(|turns| *turns += 1);
@@ -151,11 +151,9 @@ impl Timers {
     fn propose_due(&self, proposals: &mut JoinSet<ProposalResult>) {
         let room = PROPOSALS_MAX.saturating_sub(proposals.len());
         let mut inner = self.inner.lock();
-        let due = inner
-            .session_timers
-            .as_mut()
-            .map(|session_timers| session_timers.due(Instant::now(), room))
-            .unwrap_or_default();
+        let Some(session_timers) = &mut inner.session_timers else { return };
+        let due = session_timers.due(Instant::now(), room);
+
         for (expired, command) in due {
             if let Expired::Session(id) = &expired {
                 inner.expiring.insert(*id);
@@ -171,8 +169,12 @@ impl Timers {
 
     /// Waits until a session timer is due, the state has changed or a proposal has completed.
     async fn wait(&self, next: Option<Instant>, changes: &mut Subscription, proposals: &mut JoinSet<ProposalResult>) {
-        let look = Instant::now() + CHECK_INTERVAL;
-        let until = if proposals.len() < PROPOSALS_MAX { next.map_or(look, |next| next.min(look)) } else { look };
+        let next_check = Instant::now() + CHECK_INTERVAL;
+        // While no further proposal can start, a timer that is due must not end the wait.
+        let until = match next {
+            Some(next) if proposals.len() < PROPOSALS_MAX => next.min(next_check),
+            Some(_) | None => next_check,
+        };
         tokio::select! {
             () = sleep_until(until) => {}
             _ = changes.changed() => {}

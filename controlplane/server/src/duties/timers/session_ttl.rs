@@ -135,16 +135,16 @@ impl SessionTimers {
         }
     }
 
+    /// Restarts the timer of a session, or removes it if the session is gone or has no TTL.
     fn session(&mut self, id: SessionId, session: Option<&Indexed<Session>>, now: Instant) {
-        match session.and_then(|session| Some((session.modify_index, session.value.ttl?.0))) {
-            Some(timed) => {
-                self.sessions.insert(id, timed);
-                self.deadlines.set(Expired::Session(id), now + session_lifetime(timed.1));
-            }
-            None => {
-                self.sessions.remove(&id);
-                self.deadlines.remove(&Expired::Session(id));
-            }
+        if let Some(session) = session
+            && let Some(ttl) = session.value.ttl
+        {
+            self.sessions.insert(id, (session.modify_index, ttl.0));
+            self.deadlines.set(Expired::Session(id), now + session_lifetime(ttl.0));
+        } else {
+            self.sessions.remove(&id);
+            self.deadlines.remove(&Expired::Session(id));
         }
     }
 
