@@ -179,7 +179,9 @@ impl Servers {
     /// As [`Servers::connection`], but waits only briefly, and not at all after a failure: another task must keep
     /// connecting.
     pub async fn connection_if_reachable(&self) -> Result<Arc<Connection>, RequestError> {
-        if let Some(failure) = self.failure().filter(|_| !self.is_connected()) {
+        if let Some(failure) = self.failure()
+            && !self.is_connected()
+        {
             return Err(failure);
         }
         timeout(REACH_MAX, self.connection()).await.unwrap_or_else(|_| {
@@ -308,13 +310,16 @@ impl Servers {
                 ConnectionState::Looking
             }
         };
-        let said = self.0.state.send_replace(state.clone());
+        let previous_state = self.0.state.send_replace(state.clone());
+
         let mut last_logged = self.0.last_logged.lock();
         let is_due = last_logged.as_ref().is_none_or(|(at, last)| {
             let pause = if last == error { REMINDER } else { NEWS };
             at.elapsed() >= pause
         });
-        if let Some(sought) = self.0.sought.as_ref().filter(|_| said != state || is_due) {
+        if let Some(sought) = &self.0.sought
+            && (previous_state != state || is_due)
+        {
             *last_logged = Some((Instant::now(), error.clone()));
             tracing::warn!("not connected to {sought}: {error}");
         }

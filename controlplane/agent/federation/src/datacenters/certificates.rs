@@ -76,35 +76,40 @@ impl Datacenters {
         let ca = StateView::new(state).ca();
         let feed = Feed::Primary(primary.clone());
         let index = ca.as_ref().map_or(0, |ca| ca.modify_index);
-        let is_awaited = state.awaited().any(|one| *one == feed);
+        let is_awaited = state.awaited().any(|awaited| *awaited == feed);
         let first = || CaState { config: self.0.parts.ca.clone(), ..CaState::default() };
-        let own = ca.as_ref().map_or_else(|| Arc::new(first()), |ca| Arc::clone(&ca.value));
-        let mut next = intermediate::follow(&own, roots)?;
+        let current = ca.as_ref().map_or_else(|| Arc::new(first()), |ca| Arc::clone(&ca.value));
+
+        let mut next = intermediate::follow(&current, roots)?;
         // Apply keeps these anyway.
-        let lasting = own.revoked.iter().filter(|(_, one)| one.until > weft_host::now());
-        next.revoked.extend(lasting.map(|(key, one)| (key.clone(), one.clone())));
+        let lasting = current.revoked.iter().filter(|(_, revocation)| revocation.until > weft_host::now());
+        next.revoked.extend(lasting.map(|(key, revocation)| (key.clone(), revocation.clone())));
         if state.level() < weft_model::feature::REVOCABLE_LEAVES {
             next.revoked.clear();
         }
-        let is_late = roots.active_root().is_some_and(|active| own.roots.iter().all(|root| root.id != active.id));
-        if is_late && own.trust_domain == roots.trust_domain && !is_awaited {
+
+        let is_late = roots.active_root().is_some_and(|active| current.roots.iter().all(|root| root.id != active.id));
+        if is_late && current.trust_domain == roots.trust_domain && !is_awaited {
             // The proxies here must trust the root before they meet its leaves. The write begins the next round.
             self.write_ca(index, next).await?;
             let written = Change::at(self.registry().store.current().touched_at(&Topic::Ca));
             self.0.parts.rollouts.of_change(written, LATE_ROOT_MAX).await;
             return Ok(());
         }
+
         let mut renewed = Ok(());
         if intermediate::is_wanted(&next, roots, now()) {
             renewed = self.with_intermediate(primary, &next, roots).await.map(|signing| next = signing);
         }
+
         // A CA that signs is not replaced by one that cannot.
-        if next != *own && next.active_root().is_some() {
+        if next != *current && next.active_root().is_some() {
             self.write_ca(index, next).await?;
         }
         if is_awaited && state.cursor(&feed).source_index > 0 {
             self.registry().store.propose(FederationOp::CaughtUp(feed).into()).await?;
         }
+
         renewed.map_err(|error| error.context(format!("cannot get an intermediate certificate from {primary}")))
     }
 

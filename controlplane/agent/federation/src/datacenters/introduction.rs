@@ -236,7 +236,8 @@ mod tests {
     fn met(own: &Introduction, other: &Introduction) -> Result<Option<(String, u64)>, String> {
         let OtherDatacenter { name, primary, .. } = own.datacenter.clone();
         let place = Federation { own: name, primary, epoch: own.epoch, successor: None };
-        let former = Some(&other.datacenter).filter(|_| other.at == own.at && own.trust_domain == other.trust_domain);
+        let is_known = other.at == own.at && own.trust_domain == other.trust_domain;
+        let former = is_known.then_some(&other.datacenter);
         let next = judge(own, Some(&place).filter(|place| !place.primary.is_empty()), former, other, true)?;
         Ok(next.map(|next| (next.primary.to_string(), next.epoch)))
     }

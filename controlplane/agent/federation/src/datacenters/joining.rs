@@ -48,10 +48,12 @@ impl Datacenters {
             let is_pair = config.retry_join_wan.contains(&format!("{host}:8302"));
             by_host.entry(if is_pair { host } else { address }).or_default().insert(address.clone());
         }
-        let servers = by_host.into_iter().map(|(host, all)| (format!("retry_join_wan {host}"), all, None));
+        let servers = by_host.into_iter().map(|(host, addresses)| (format!("retry_join_wan {host}"), addresses, None));
         let gateways = Some(config.primary_gateways.iter().cloned().collect::<BTreeSet<_>>());
-        let gateways = gateways.filter(|all| !all.is_empty() && config.token.is_none() && config.primary.is_some());
-        let gateways = gateways.map(|all| ("primary_gateways".to_owned(), all, registry.configured_primary()));
+        let gateways =
+            gateways.filter(|addresses| !addresses.is_empty() && config.token.is_none() && config.primary.is_some());
+        let gateways =
+            gateways.map(|addresses| ("primary_gateways".to_owned(), addresses, registry.configured_primary()));
         let meeting =
             servers.chain(gateways).map(|(subject, addresses, name)| self.keep_meeting(subject, addresses, name));
         tokio::join!(join_all(meeting), self.keep_primary());
@@ -113,7 +115,7 @@ impl Datacenters {
             }
             // A datacenter without a CA gets its place together with its first root.
             let is_due = registry.raft.leads() && StateView::new(&state).ca().is_some();
-            if let Some(op) = follow_configuration(&state, registry.name(), None).filter(|_| is_due) {
+            if is_due && let Some(op) = follow_configuration(&state, registry.name(), None) {
                 self.report("primary_datacenter", registry.propose(op).await);
             }
             sleep(LEADER_CHECK).await;

@@ -1,6 +1,7 @@
 //! This server's connection to one other datacenter. A task keeps it open, so that requests for a datacenter that does
 //! not answer fail at once.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,15 +63,19 @@ impl Link {
     pub(super) fn new(registry: &Registry, acl: &Acl, other: &OtherDatacenter) -> anyhow::Result<Self> {
         let name = other.name.clone();
         let greeting = Arc::new(IntroductionGreeting { registry: registry.clone(), expected: Some(name.clone()) });
+
         // Configured gateways are tried after the learned addresses, also if all of those are gone.
         let of_state = || registry.store.current().place().map(|place| place.primary.clone());
         let primary = registry.config.primary.clone().or_else(of_state);
         let is_primary = primary.as_ref() == Some(&name);
-        let seeds = registry.config.primary_gateways.iter().filter(|_| is_primary).cloned().collect();
+        let seeds =
+            if is_primary { registry.config.primary_gateways.iter().cloned().collect() } else { BTreeSet::new() };
+
         let tls = registry.tls.of_datacenter(Some(&name))?;
         let sought = Some(format!("any server of datacenter {name}"));
         let servers = Servers::new(tls, greeting.clone(), Arc::clone(&registry.node), seeds, sought);
         servers.update_known(&other.addresses());
+
         Ok(Self {
             name,
             cluster: other.cluster.clone(),

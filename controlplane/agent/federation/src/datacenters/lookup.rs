@@ -132,6 +132,7 @@ impl Datacenters {
             if self.link(&name).is_none() {
                 continue;
             }
+
             result.attempts += 1;
             let found = self
                 .look_up(&name, &token, (QUERY, MACHINE_QUERY), &ServiceQuery { peer: String::new(), ..query.clone() })
@@ -140,10 +141,12 @@ impl Datacenters {
                     tracing::debug!(datacenter = %name, why, "cannot run a prepared query");
                     Vec::new()
                 });
+
             if !found.is_empty() {
                 let instances = found.iter().map(|instance| Instance::of_imported(instance, 0, 0));
                 let translates = self.registry().config.translates_addresses;
-                result.instances = instances.map(|one| if translates { one.at_wan_address() } else { one }).collect();
+                result.instances =
+                    instances.map(|instance| if translates { instance.at_wan_address() } else { instance }).collect();
                 result.datacenter = Some(name);
                 break;
             }

@@ -136,10 +136,12 @@ impl Datacenters {
                  forget {secondary}`"
             ));
         }
-        match registry.configured_primary().filter(|_| state.place().is_none()) {
-            Some(primary) => Err(format!("the configuration names {primary} as the primary: create the token there")),
-            None => Ok(()),
+        if state.place().is_none()
+            && let Some(primary) = registry.configured_primary()
+        {
+            return Err(format!("the configuration names {primary} as the primary: create the token there"));
         }
+        Ok(())
     }
 
     async fn create_token(&self, secondary: Datacenter, ttl: Duration) -> Result<String, String> {
@@ -174,17 +176,21 @@ impl Datacenters {
         if state.place().is_some_and(|place| place.primary == *primary) {
             return Ok(None);
         }
-        if let Some(place) = state.place().filter(|_| !is_independent(state)) {
+        if let Some(place) = state.place()
+            && !is_independent(state)
+        {
             return Err(ClusterError::Refused(format!(
                 "this datacenter already belongs to a federation with the primary {}: `weft datacenter promote` changes the \
                  primary",
                 place.primary
             )));
         }
-        let link = self.link(primary).filter(|link| link.servers.is_connected());
-        link.ok_or_else(|| {
-            ClusterError::Unavailable(format!("no server of {primary} can be reached: see `weft datacenter list`"))
-        })?;
+
+        if !self.link(primary).is_some_and(|link| link.servers.is_connected()) {
+            let why = format!("no server of {primary} can be reached: see `weft datacenter list`");
+            return Err(ClusterError::Unavailable(why));
+        }
+
         let theirs = registry.others().get(primary).map(|other| other.primary.clone()).unwrap_or_default();
         if !theirs.is_empty() && theirs != *primary {
             let why = format!("datacenter {primary} is a secondary itself: set primary_datacenter = \"{theirs}\"");

@@ -57,7 +57,11 @@ impl Registry {
     /// This server does not belong to a cluster of the feature level that can store other datacenters.
     pub(super) fn own(&self) -> Result<Introduction, String> {
         let state = self.store.current();
-        let cluster = self.formation.status().cluster.filter(|_| state.level() >= DATACENTERS).ok_or(NOT_READY)?;
+        let cluster = self.formation.status().cluster.ok_or(NOT_READY)?;
+        if state.level() < DATACENTERS {
+            return Err(NOT_READY.to_owned());
+        }
+
         let view = StateView::new(&state);
         let place = state.place();
         if self.config.awaits_restore && place.is_none() && view.ca().is_none() {
@@ -70,6 +74,7 @@ impl Registry {
             (None, Some(_)) => Datacenter::default(),
             (None, None) => self.config.primary.clone().unwrap_or_default(),
         };
+
         let members = self.raft.cluster_state().members;
         let gateways = if self.config.uses_gateways {
             view.instances_of(ServiceKind::MeshGateway).iter().filter_map(gateway_address).collect()
@@ -86,6 +91,7 @@ impl Registry {
             index: state.index(),
             rebuilt: state.rebuilt_at(),
         };
+
         let trust_domain = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
         Ok(Introduction {
             datacenter,

@@ -159,6 +159,7 @@ impl Datacenters {
         if question.cut.is_some_and(|id| !state.has_applied(id)) {
             return Err("it has not confirmed the cut".to_owned());
         }
+
         let indexes = || question.topics.iter().map(|topic| state.touched_at(topic)).filter(|index| *index > 0);
         let change = indexes().max().zip(indexes().min()).map(|(index, since)| Change { index, since });
         let enforcement = match change {
@@ -167,11 +168,15 @@ impl Datacenters {
             }
             None => Enforcement::default(),
         };
-        if let Some(service) = question.callers_of.as_ref().filter(|_| *caller == question.primary) {
+
+        if let Some(service) = &question.callers_of
+            && *caller == question.primary
+        {
             let view = StateView::untracked(&state);
             let mesh = &self.0.parts.mesh;
             return Ok(weft_host::canary::of_callers(enforcement, &view, mesh, service).visible(|_| true));
         }
+
         let acl = &self.0.parts.acl;
         let bearer = acl.enabled().then(|| acl.bearer(token, &self.registry().store.current()));
         Ok(enforcement.visible(|need| match &bearer {
@@ -239,7 +244,8 @@ impl Datacenters {
     }
 
     async fn send_cut(&self, name: &Datacenter, request: &CutRequest) -> bool {
-        let (Some(link), no_token) = (self.link(name), Secret::default()) else { return false };
+        let Some(link) = self.link(name) else { return false };
+        let no_token = Secret::default();
         link.ask(CUT, request, &no_token, COPY_MIN + TRANSIT).await.is_ok()
     }
 

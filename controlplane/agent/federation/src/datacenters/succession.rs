@@ -44,7 +44,12 @@ impl Knowledge {
     /// `None` if this secondary has a copy from the present cluster of its primary, or has no CA.
     pub(super) fn of(state: &State, primary: &Datacenter) -> Option<Self> {
         let view = StateView::new(state);
-        let ca = view.ca().filter(|_| state.cursor(&Feed::Primary(primary.clone())).source_index == 0)?.value;
+        let ca = view.ca()?.value;
+        let has_copy = state.cursor(&Feed::Primary(primary.clone())).source_index != 0;
+        if has_copy {
+            return None;
+        }
+
         let members = view.datacenters().values().filter(|other| other.is_member()).cloned().collect();
         Some(Self { trust_domain: ca.trust_domain.clone(), roots: succession::public_roots(&ca), members })
     }

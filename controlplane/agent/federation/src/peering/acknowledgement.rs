@@ -41,19 +41,23 @@ async fn run(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String, 
         let revoked = row.value.peer().and_then(|cluster| weft_state::holders::revocations_id(&cluster.revoked));
         let mut stored: BTreeSet<_> = roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect();
         let change = Change::at(row.modify_index);
+
         let known = ids.borrow().clone();
         if stored.iter().chain(&revoked).cloned().collect::<BTreeSet<_>>() == known {
             backoff.reset();
             changes.changed().await;
             continue;
         }
+
         if rollouts.of_change(change, ATTEMPT).await.open.is_empty() {
-            let is_refused = revoked.is_none()
+            let enforces_revocations = revoked.is_none()
                 || (!rollouts.ignores_revocations(&peer).await
                     && rollouts.of_policy(change, ATTEMPT).await.open.is_empty());
-            stored.extend(revoked.filter(|_| is_refused));
+            if enforces_revocations {
+                stored.extend(revoked);
+            }
             ids.send_if_modified(|ids| std::mem::replace(ids, stored) != *ids);
-            if is_refused {
+            if enforces_revocations {
                 continue;
             }
         }

@@ -60,7 +60,10 @@ impl Peerings {
         }
         let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
         let addresses = gateways.iter().map(|gateway| gateway.service.value.wan_address(&gateway.node.value));
-        addresses.map(|(host, port)| host_and_port(host, port)).filter(|all| check_address(all).is_ok()).collect()
+        addresses
+            .map(|(host, port)| host_and_port(host, port))
+            .filter(|address| check_address(address).is_ok())
+            .collect()
     }
 }
 

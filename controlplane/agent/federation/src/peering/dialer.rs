@@ -129,10 +129,15 @@ impl Peerings {
             let state = store.current();
             let leads = raft.leads();
             self.streams.prune(&state);
+
             let mut dialed = StateView::new(&state).peerings();
             dialed.retain(|row| self.is_enabled && row.value.dialer().is_some() && row.value.cluster.is_some());
-            let wanted: Vec<_> =
-                dialed.iter().filter(|_| leads).map(|row| (Session::of(&row.value), row.value.phase)).collect();
+            let wanted: Vec<_> = if leads {
+                dialed.iter().map(|row| (Session::of(&row.value), row.value.phase)).collect()
+            } else {
+                Vec::new()
+            };
+
             tasks.retain(|(key, _)| wanted.contains(key));
             for key in wanted {
                 if tasks.iter().all(|(known, _)| *known != key) {
@@ -140,6 +145,7 @@ impl Peerings {
                     tasks.push((key, AbortOnDropHandle::new(task)));
                 }
             }
+
             if dialed.is_empty() {
                 changes.changed().await;
                 continue;

@@ -116,7 +116,7 @@ impl Selection for Exported {
                 let instances = view.instances(name);
                 instances
                     .iter()
-                    .filter(|found| found.service.value.kind == ServiceKind::Typical)
+                    .filter(|instance| instance.service.value.kind == ServiceKind::Typical)
                     .map(instance)
                     .collect()
             }
@@ -129,13 +129,15 @@ impl Exported {
     fn mesh_endpoints(&self, view: &StateView<'_>, name: &ServiceName, gateways: &[Instance]) -> Vec<ImportedInstance> {
         let local = &self.mesh.scope().datacenter;
         let peering = view.peering(&self.peer);
-        let routed = peering.iter().filter_map(|peering| peering.value.routes.get(name)).flat_map(|it| &it.targets);
+        let routed =
+            peering.iter().filter_map(|peering| peering.value.routes.get(name)).flat_map(|routes| &routes.targets);
         let mut targets: BTreeSet<_> = routed.map(|to| local_target(view, local, to, "")).collect();
         targets.insert(exported_target(view, local, name, ""));
         let sidecars: Vec<_> = targets.iter().flat_map(|target| view.connect_instances(&target.service)).collect();
         if sidecars.is_empty() {
             return Vec::new();
         }
+
         // A healthy mirror must not keep the importer from failing over. A name with only a router has no default target.
         let published = peering.iter().filter_map(|peering| peering.value.routes.get(name));
         let main = published.flat_map(weft_mesh::peers::default_targets).map(|to| local_target(view, local, &to, ""));
@@ -143,10 +145,11 @@ impl Exported {
         let is_served = if main.is_empty() { &targets } else { &main }
             .iter()
             .any(|target| !self.mesh.endpoints(view, target).value.is_empty());
-        let ports = sidecars.iter().flat_map(|found| &found.service.value.ports);
+
+        let ports = sidecars.iter().flat_map(|instance| &instance.service.value.ports);
         let ports: BTreeMap<_, _> = ports.map(|port| (port.name.to_ascii_lowercase(), port)).collect();
-        let endpoint = |found: &Instance| {
-            let ImportedInstance { node, service: of_gateway, .. } = gateway(found);
+        let endpoint = |instance: &Instance| {
+            let ImportedInstance { node, service: of_gateway, .. } = gateway(instance);
             let service = Service {
                 kind: ServiceKind::ConnectProxy,
                 id: format!("{name}-sidecar-proxy-{}", of_gateway.id).into(),
@@ -155,7 +158,7 @@ impl Exported {
                 proxy: Some(Box::new(Proxy { destination_service_name: name.clone(), ..Proxy::default() })),
                 ..Service::clone(&of_gateway)
             };
-            with_check(node, service, if is_served { status(found) } else { CheckStatus::Critical })
+            with_check(node, service, if is_served { status(instance) } else { CheckStatus::Critical })
         };
         gateways.iter().map(endpoint).collect()
     }

@@ -46,21 +46,28 @@ impl Publisher {
         let mut writes = Table::new();
         let mut waits = false;
         let closing = std::mem::take(&mut self.closing);
+
         for key in stored.keys().chain(wanted.keys()).collect::<BTreeSet<_>>() {
             let [old, mut new, prepared] =
-                [stored, wanted, &self.prepared].map(|it| it.get(key).cloned().unwrap_or_default());
+                [stored, wanted, &self.prepared].map(|table| table.get(key).cloned().unwrap_or_default());
             if !(&new.targets - &old.targets).is_subset(&prepared.targets) {
                 waits = true;
                 continue;
             }
+
             for target in &old.targets - &new.targets {
                 let former = (key.clone(), target.clone());
                 let end = closing.get(&former).copied().unwrap_or(now + LINGER);
-                new.targets.extend((now < end).then_some(target));
+                if now < end {
+                    new.targets.insert(target);
+                }
                 self.closing.insert(former, end);
             }
-            writes.extend((new != old).then(|| (key.clone(), new)));
+            if new != old {
+                writes.insert(key.clone(), new);
+            }
         }
+
         self.prepared.clear();
         (writes, waits)
     }

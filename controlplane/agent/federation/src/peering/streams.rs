@@ -122,7 +122,8 @@ impl Working<'_> {
         }
         self.streams.update(self.session.id, |status| {
             status.working += u32::from(is_first);
-            (status.last_heartbeat, status.error) = (Some(now()), None);
+            status.last_heartbeat = Some(now());
+            status.error = None;
         });
     }
 }

@@ -94,7 +94,8 @@ async fn next_update(frames: &mut FrameReader, merges: bool) -> Result<Option<(V
     let mut complete = None;
     loop {
         let (frame, length) = match complete {
-            Some(index) => match merges.then(|| frames.next().now_or_never()).flatten() {
+            Some(index) if !merges => return Ok(Some((all, index))),
+            Some(index) => match frames.next().now_or_never() {
                 Some(next) => next?,
                 None => return Ok(Some((all, index))),
             },
