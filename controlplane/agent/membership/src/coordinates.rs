@@ -102,7 +102,7 @@ pub async fn run(catalog: impl CoordinateCatalog, node: NodeName) {
     loop {
         let mut is_allowed = true;
         if let Some(coordinates) = catalog.coordinates(&node).await {
-            if let Some(stored) = coordinates.own.as_ref().filter(|_| !known) {
+            if !known && let Some(stored) = &coordinates.own {
                 vivaldi = Vivaldi::at(stored.clone());
             }
             known |= coordinates.own.is_some();
@@ -125,7 +125,8 @@ async fn measure(vivaldi: &mut Vivaldi, others: &[ServerCoordinate]) {
         return;
     }
     let other = &others[rand::random_range(0..others.len())];
-    let (Some(place), Some(rtt)) = (&other.place, round_trip(other).await) else { return };
+    let Some(rtt) = round_trip(other).await else { return };
+    let Some(place) = &other.place else { return };
     let direction: [f64; DIMENSIONS] = std::array::from_fn(|_| rand::random_range(-0.5..0.5));
     vivaldi.measured(&other.node, place, rtt, &direction);
 }

@@ -194,7 +194,7 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
         None if given.is_client() => bail!(NoCredentials::Client),
         None => bail!(NoCredentials::Server),
     };
-    let servers_of = config.security.auto_encrypt.servers_of.clone().filter(|_| given.is_client());
+    let servers_of = if given.is_client() { config.security.auto_encrypt.servers_of.clone() } else { None };
     Ok(Source::Issued(Arc::new(Issuer::new(&secrets, issued.clone())?.with_server_cas(servers_of))))
 }
 
@@ -206,7 +206,10 @@ fn is_random(config: &Config, alone: bool) -> bool {
 
 /// The file for a random join secret. Consul accepts peers without any secret, and they verify the server after a restart.
 fn kept_secret_file(config: &Config) -> Option<PathBuf> {
-    config.data_dir.as_ref().filter(|_| config.is_consul).map(|dir| dir.join("join-secret"))
+    if !config.is_consul {
+        return None;
+    }
+    config.data_dir.as_ref().map(|dir| dir.join("join-secret"))
 }
 
 fn kept_secret(file: &Path) -> anyhow::Result<JoinSecret> {

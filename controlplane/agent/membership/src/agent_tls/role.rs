@@ -170,7 +170,7 @@ impl Role {
     /// Whether the DNS names of a certificate contain `name`, in the default domain or in the agent's.
     fn is_named(&self, dns: &[String], name: &str) -> bool {
         let in_domain = self.domain.apply_to(name);
-        dns.iter().any(|found| found.eq_ignore_ascii_case(name) || found.eq_ignore_ascii_case(&in_domain))
+        dns.iter().any(|dns_name| dns_name.eq_ignore_ascii_case(name) || dns_name.eq_ignore_ascii_case(&in_domain))
     }
 
     /// The command that creates a certificate with this role.

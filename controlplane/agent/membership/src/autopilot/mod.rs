@@ -122,7 +122,7 @@ impl Autopilot {
                 let state = self.store.current();
                 let is_shared = snapshot.members.iter().any(|other| other.id != id && other.server.name == server.name);
                 let node = StateView::new(&state).nodes().into_iter().find(|node| node.value.id == server.server_id);
-                if let Some(node) = node.filter(|_| !is_shared) {
+                if !is_shared && let Some(node) = node {
                     self.propose(Command::Deregister { node: node.value.name.clone(), target: Target::Node }).await;
                 }
             }

@@ -95,7 +95,9 @@ impl HealthHistory {
                 failed: None,
             });
             if state.healthy != healthy {
-                (state.healthy, state.stable, state.stable_wall) = (healthy, snapshot.now, snapshot.wall);
+                state.healthy = healthy;
+                state.stable = snapshot.now;
+                state.stable_wall = snapshot.wall;
             }
             state.failed = match state.failed {
                 _ if alive => None,

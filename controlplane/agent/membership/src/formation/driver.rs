@@ -15,7 +15,7 @@ use weft_raft::{Method, PeerAddress, Raft, Server, Transport, TransportError};
 use super::JOIN;
 use super::feature_level::{self, Builds};
 use super::fence::Participation;
-use super::hello::{Answer, Asked, Hello, Outcome, Question, Verdict};
+use super::hello::{Answer, Asked, Hello, JoinProgress, Question, Verdict};
 use super::identity::{Identity, IdentityFile, lacks_space};
 use super::machine::{Action, Machine, Now, RaftMember, RaftView};
 use super::retry_join::Schedule;
@@ -320,8 +320,11 @@ async fn ask(transport: &dyn Transport, address: &str, asked: &Asked) -> Result<
 /// Asks the leader to add a server.
 async fn join_through_leader(raft: &Raft, hello: &Hello, mut answer: Answer) -> Answer {
     match raft.call_leader(JOIN, hello).await {
-        Ok((verdict, outcome)) => (answer.verdict, answer.outcome) = (verdict, outcome),
-        Err(error) => answer.outcome = Outcome::NotNow(error.to_string()),
+        Ok((verdict, outcome)) => {
+            answer.verdict = verdict;
+            answer.outcome = outcome;
+        }
+        Err(error) => answer.outcome = JoinProgress::NotNow(error.to_string()),
     }
     answer
 }

@@ -81,7 +81,7 @@ pub(super) struct Answer {
     /// The servers that were recently in contact with the answering one.
     pub(super) known: BTreeMap<u64, Server>,
     /// The result of the answered request.
-    pub(super) outcome: Outcome,
+    pub(super) outcome: JoinProgress,
 }
 
 /// Whether the answering server accepts the sender.
@@ -118,7 +118,7 @@ pub(super) enum Kind {
 
 /// The result of a request to another server while a cluster forms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Outcome {
+pub(super) enum JoinProgress {
     /// There is no result besides the hello and whether the sender is accepted.
     #[default]
     Nothing,

@@ -23,7 +23,7 @@ use weft_model::Timestamp;
 use weft_raft::{Server, TransportError};
 
 use super::admission;
-use super::hello::{Answer, Asked, Hello, Outcome, PROTOCOL, Question, Verdict};
+use super::hello::{Answer, Asked, Hello, JoinProgress, PROTOCOL, Question, Verdict};
 use super::identity::{Count, Identity};
 
 /// A server that was in contact within this time counts as present when a cluster forms.
@@ -221,8 +221,8 @@ impl Machine {
         };
         let outcome = match (&asked.question, &verdict) {
             (Question::Pledge(pledge), Verdict::Fine) => self.give_pledge(pledge, now.monotonic),
-            (Question::Pledge(_), Verdict::Pending | Verdict::Refused(_)) => Outcome::NotPledged,
-            (Question::Greet | Question::Invite | Question::Join, _) => Outcome::Nothing,
+            (Question::Pledge(_), Verdict::Pending | Verdict::Refused(_)) => JoinProgress::NotPledged,
+            (Question::Greet | Question::Invite | Question::Join, _) => JoinProgress::Nothing,
         };
         let known = self.present(now.monotonic).map(Hello::raft_entry).collect();
         // The hello is created last, so that it includes a new pledge.
@@ -257,12 +257,12 @@ impl Machine {
         let addresses = answer.known.iter().filter(|(id, _)| **id != self.identity.raft_id);
         self.known_addresses.extend(addresses.map(|(_, server)| server.address.clone()));
         match &answer.outcome {
-            Outcome::NotPledged => self.abandon_attempt(now),
-            Outcome::Joined(cluster) if self.identity.cluster.is_none() && self.identity.pledge.is_none() => {
+            JoinProgress::NotPledged => self.abandon_attempt(now),
+            JoinProgress::Joined(cluster) if self.identity.cluster.is_none() && self.identity.pledge.is_none() => {
                 self.identity.cluster = Some(cluster.clone());
             }
-            Outcome::NotNow(why) => actions.push(Action::Warn(format!("cannot join the cluster yet: {why}"))),
-            Outcome::Joined(_) | Outcome::Nothing => {}
+            JoinProgress::NotNow(why) => actions.push(Action::Warn(format!("cannot join the cluster yet: {why}"))),
+            JoinProgress::Joined(_) | JoinProgress::Nothing => {}
         }
         actions
     }

@@ -42,13 +42,13 @@ pub use driver::FormationStatus;
 use driver::{Driver, Input};
 pub use fence::InboundFence;
 use fence::{OutboundFence, Participation};
-use hello::{Asked, Hello, Outcome, Question, Verdict};
+use hello::{Asked, Hello, JoinProgress, Question, Verdict};
 use identity::Identity;
 use machine::{LocalServer, Machine, Now};
 use retry_join::Schedule;
 
 /// Asks the leader to add a server to the cluster.
-const JOIN: Call<Hello, (Verdict, Outcome)> = Call::new("formation/join");
+const JOIN: Call<Hello, (Verdict, JoinProgress)> = Call::new("formation/join");
 
 /// A server that was in contact within this time is not replaced by another one with its name or address.
 const GONE_AFTER: Duration = Duration::from_secs(5);
@@ -190,7 +190,7 @@ impl Formation {
     }
 
     /// Handles a request to join, on the leader: checks the server and adds it to the Raft configuration.
-    async fn add_server(&self, raft: &Raft, hello: Hello) -> Result<(Verdict, Outcome), String> {
+    async fn add_server(&self, raft: &Raft, hello: Hello) -> Result<(Verdict, JoinProgress), String> {
         let id = hello.raft_id;
         let server = hello.server.clone();
         let (reply, answer) = oneshot::channel();
@@ -200,10 +200,10 @@ impl Formation {
         let answer = answer.await.map_err(|_| gone())?;
         let outcome = match (&answer.verdict, answer.hello.cluster) {
             (Verdict::Fine, Some(cluster)) => match add(raft, id, server).await {
-                Ok(()) => Outcome::Joined(cluster),
-                Err(why) => Outcome::NotNow(why),
+                Ok(()) => JoinProgress::Joined(cluster),
+                Err(why) => JoinProgress::NotNow(why),
             },
-            (Verdict::Fine, None) | (Verdict::Pending | Verdict::Refused(_), _) => Outcome::Nothing,
+            (Verdict::Fine, None) | (Verdict::Pending | Verdict::Refused(_), _) => JoinProgress::Nothing,
         };
         Ok((answer.verdict, outcome))
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use weft_raft::Server;
 
-use super::super::hello::{Hello, Outcome, Question};
+use super::super::hello::{Hello, JoinProgress, Question};
 use super::super::identity::Pledge;
 use super::{Action, Machine, Now, PRESENT};
 
@@ -19,17 +19,17 @@ const LOOK_AROUND: Duration = Duration::from_millis(1500);
 impl Machine {
     /// Pledges to join the new cluster of a server that has asked for it, if this server belongs to no cluster and has
     /// no other pledge.
-    pub(super) fn give_pledge(&mut self, pledge: &Pledge, now: Duration) -> Outcome {
+    pub(super) fn give_pledge(&mut self, pledge: &Pledge, now: Duration) -> JoinProgress {
         if let Some(mine) = &self.identity.pledge {
-            return if mine == pledge { Outcome::Nothing } else { Outcome::NotPledged };
+            return if mine == pledge { JoinProgress::Nothing } else { JoinProgress::NotPledged };
         }
         let meets_cluster = self.present(now).any(|hello| hello.cluster.is_some());
         let free = !self.view.initialized && self.identity.cluster.is_none() && !meets_cluster;
         if !free || !pledge.members.contains_key(&self.identity.raft_id) {
-            return Outcome::NotPledged;
+            return JoinProgress::NotPledged;
         }
         self.identity.pledge = Some(pledge.clone());
-        Outcome::Nothing
+        JoinProgress::Nothing
     }
 
     /// Begins an attempt to bootstrap a cluster if enough servers are present and this one has the lowest Raft ID.

@@ -212,7 +212,7 @@ impl Net {
                     let (mut answer, actions) = self.servers[to].machine.receive(&asked, now);
                     if asked.question == Question::Join && answer.verdict == Verdict::Fine {
                         let cluster = answer.hello.cluster.clone().unwrap();
-                        answer.outcome = super::super::hello::Outcome::Joined(cluster);
+                        answer.outcome = super::super::hello::JoinProgress::Joined(cluster);
                     }
                     self.act(to, actions);
                     if !self.cut.contains(&(to, from)) {
