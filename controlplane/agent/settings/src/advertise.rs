@@ -52,7 +52,11 @@ impl AdvertiseAddresses {
         }
         let given = [("lan_ipv4", self.lan_ipv4), ("lan_ipv6", self.lan_ipv6)];
         let given = given.into_iter().chain([("wan_ipv4", self.wan_ipv4), ("wan_ipv6", self.wan_ipv6)]);
-        given.for_each(|(name, address)| address.into_iter().for_each(|address| tag(name, address)));
+        for (name, address) in given {
+            if let Some(address) = address {
+                tag(name, address);
+            }
+        }
         tags
     }
 }

@@ -86,7 +86,7 @@ pub(super) fn ttl(value: &Value) -> Result<u32, String> {
 pub(super) fn ttls(value: &Value) -> Result<BTreeMap<String, u32>, String> {
     let fault = |name: &str, fault: String| format!("{name}: {fault}");
     let rows = read::map(value)?.into_iter();
-    rows.map(|(name, value)| Ok((name.to_ascii_lowercase(), ttl(&value).map_err(|found| fault(&name, found))?)))
+    rows.map(|(name, value)| Ok((name.to_ascii_lowercase(), ttl(&value).map_err(|reason| fault(&name, reason))?)))
         .collect()
 }
 

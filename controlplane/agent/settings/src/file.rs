@@ -72,7 +72,7 @@ fn expand(path: &Path, format: Option<FileFormat>) -> std::io::Result<Vec<PathBu
 /// Whether `file` is a directory, pipe or device; reading a pipe without a writer would block. Errors are left to the
 /// later read, which reports them.
 fn is_not_regular(file: &Path) -> bool {
-    fs::metadata(file).is_ok_and(|found| !found.is_file())
+    fs::metadata(file).is_ok_and(|metadata| !metadata.is_file())
 }
 
 fn read(file: &Path, format: Option<FileFormat>) -> Result<ConfigSource, String> {

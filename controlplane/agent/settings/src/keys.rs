@@ -76,7 +76,8 @@ const KEYS: &[(&str, Read)] = &[
     ("addresses.http", |draft, value| {
         let found = unix_sockets::http_addresses(value)?;
         draft.http_is_socket = found.addresses.is_empty();
-        (draft.http_address, draft.http.socket) = (Some(found.addresses), found.socket);
+        draft.http_address = Some(found.addresses);
+        draft.http.socket = found.socket;
         Ok(())
     }),
     ("addresses.https", |draft, value| set(&mut draft.https_address, read::addresses(value))),

@@ -91,7 +91,8 @@ pub(super) fn collector(value: &Value) -> Result<String, String> {
 /// Reads a percentage, which may also be a string.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // from 0 to a million
 pub(super) fn percent_as_millionths(value: &Value) -> Result<u32, String> {
-    let percent = value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|it| (0.0..=100.0).contains(it));
+    let percent =
+        value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|percent| (0.0..=100.0).contains(percent));
     Ok((percent.ok_or_else(|| expected("a percentage from 0 to 100", value))? * 10_000.0).round() as u32)
 }
 
@@ -148,8 +149,10 @@ pub(super) fn ip(written: &str) -> Result<IpAddr, String> {
 /// Removes duplicate IP addresses, and addresses that an unspecified address covers: `0.0.0.0` covers IPv4, `::` covers
 /// both families.
 pub(super) fn distinct(addresses: Vec<IpAddr>) -> Vec<IpAddr> {
-    let is_covered = |one: &IpAddr| {
-        let covers = |all: &IpAddr| all.is_unspecified() && all != one && (all.is_ipv6() || one.is_ipv4());
+    let is_covered = |address: &IpAddr| {
+        let covers = |wildcard: &IpAddr| {
+            wildcard.is_unspecified() && wildcard != address && (wildcard.is_ipv6() || address.is_ipv4())
+        };
         addresses.iter().any(covers)
     };
     let mut left = Vec::new();

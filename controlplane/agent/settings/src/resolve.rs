@@ -48,12 +48,14 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     draft.retry_join.retain(|address| !address.trim().is_empty());
     let machine = super::machine::settings(&mut draft, source, faults);
     validate_role(&mut draft, dev, faults);
+
     let (bind, address) = own_addresses(&mut draft, dev);
     draft.advertise.validate(faults);
     // An earlier error may be the reason why the address is missing.
     if address.is_none() && faults.0.is_empty() {
         faults.say("no address to advertise was found: set advertise_addr or bind_addr");
     }
+
     tls::close_ports_without_certificate(&mut draft);
     let mut listen = listen(&draft, faults);
     if let Some(listen) = &mut listen {
@@ -61,6 +63,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         draft.notes.extend(notes);
     }
     let client_tls = listen.as_ref().map(|listen| client_tls(&draft, listen, faults)).unwrap_or_default();
+
     let cluster_id = cluster_id(&mut draft, faults);
     let ca = ca_config(&draft, faults);
     let ca_seal_keys = ca_seal::keys(draft.ca_seal_key_file.as_deref(), draft.data_dir.as_deref(), faults);
@@ -68,11 +71,13 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     if server && draft.acl.reveals_secrets && draft.ca_seal_key_file.is_none() {
         faults.say("acl.reveal_secrets: the secrets are stored encrypted: set connect.ca_seal_key_file");
     }
+
     let certificates = tls::agents(&mut draft, faults);
     let auto_encrypt = auto_encrypt(&mut draft, certificates.is_some(), faults);
     node::validate_meta(&draft.node_meta, faults);
     let log = log::settings(&mut draft);
     let checks = checks(&draft);
+
     draft.retry_join = join::servers(join::LAN, std::mem::take(&mut draft.retry_join), &mut draft.notes, faults);
     let cluster = cluster(&draft, dev, faults);
     let name = node_name(&draft, faults);
@@ -80,12 +85,13 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let federation = super::federation::settings(&mut draft, &datacenter, faults);
     let http = http::settings(std::mem::take(&mut draft.http), dev, faults);
     let dns = dns::settings(std::mem::take(&mut draft.dns), &datacenter, &name, faults);
+
     Some(Config {
         dev,
         server,
         is_consul: draft.is_consul,
         is_enterprise: draft.is_enterprise,
-        data_dir: draft.data_dir.clone().filter(|_| !dev),
+        data_dir: if dev { None } else { draft.data_dir.clone() },
         node: NodeConfig {
             name,
             id: node::id(draft.node_id.as_deref(), faults),
@@ -239,7 +245,7 @@ fn auto_encrypt(draft: &mut Draft, has_certificates: bool, faults: &mut Faults) 
                          the servers, or set ca_file, cert_file and key_file",
         );
     }
-    let servers_of = tls::servers_of(draft).filter(|_| draft.auto_encrypt && !has_certificates);
+    let servers_of = if draft.auto_encrypt && !has_certificates { tls::servers_of(draft) } else { None };
     AutoEncrypt { allows: draft.auto_encrypt_allowed, servers_of }
 }
 
@@ -337,8 +343,10 @@ pub(super) fn default_advertise_addr(bind: IpAddr) -> Option<IpAddr> {
 
 fn listen(draft: &Draft, faults: &mut Faults) -> Option<Listen> {
     let client = draft.client.clone().unwrap_or_else(|| vec![LOOPBACK]);
-    let at =
-        |own: &Option<Vec<IpAddr>>, port| Endpoint { addresses: own.clone().unwrap_or_else(|| client.clone()), port };
+    let at = |configured: &Option<Vec<IpAddr>>, port| Endpoint {
+        addresses: configured.clone().unwrap_or_else(|| client.clone()),
+        port,
+    };
     let Ports { http, https, grpc, grpc_tls, dns, server, sidecar_min, sidecar_max } = &draft.ports;
     let (first, last) = match (sidecar_min.unwrap_or(21000), sidecar_max.unwrap_or(21255)) {
         // If an end of the port range for sidecars is 0, they get no ports automatically.

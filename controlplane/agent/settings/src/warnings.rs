@@ -140,8 +140,10 @@ fn missing_acl_settings(config: &Config) -> Vec<&'static str> {
         return Vec::new();
     }
     // Tokens set over the API count as well: they are saved in the data directory.
-    let kept = config.data_dir.as_deref().filter(|_| acl.token_persistence);
-    let kept = kept.map(saved_tokens::kinds).unwrap_or_default();
+    let kept = match &config.data_dir {
+        Some(dir) if acl.token_persistence => saved_tokens::kinds(dir),
+        Some(_) | None => Default::default(),
+    };
     let has =
         |kind| [kind, AgentToken::Default].iter().any(|kind| acl.tokens.contains_key(kind) || kept.contains(kind));
     let is_bare = |service: &weft_model::registration::ServiceDefinition| service.token.is_empty();

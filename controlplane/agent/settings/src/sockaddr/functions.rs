@@ -103,7 +103,7 @@ pub(super) fn run(commands: &[Command], all: &[Interface]) -> Result<String, Str
     for command in commands {
         value = Some(match value {
             None => source(command, all)?,
-            Some(Value::Addresses(found)) => stage(command, found)?,
+            Some(Value::Addresses(interfaces)) => stage(command, interfaces)?,
             Some(Value::Text(_)) => return Err(format!("{} cannot follow a function that returns text", command.name)),
         });
     }
@@ -117,49 +117,50 @@ pub(super) fn run(commands: &[Command], all: &[Interface]) -> Result<String, Str
 
 fn source(command: &Command, all: &[Interface]) -> Result<Value, String> {
     let arguments: Vec<&str> = command.arguments.iter().map(String::as_str).collect();
-    let addresses = |found: Vec<Interface>| Ok(Value::Addresses(found));
-    let first = |found: Vec<Interface>| Ok(Value::Text(join(&found[..found.len().min(1)], "address", " ")?));
-    let each = |found: Vec<Interface>| Ok(Value::Text(join(&found, "address", " ")?));
+    let addresses = |interfaces: Vec<Interface>| Ok(Value::Addresses(interfaces));
+    let first =
+        |interfaces: Vec<Interface>| Ok(Value::Text(join(&interfaces[..interfaces.len().min(1)], "address", " ")?));
+    let each = |interfaces: Vec<Interface>| Ok(Value::Text(join(&interfaces, "address", " ")?));
     let by_size = || sorted(all.to_vec(), "type,size");
-    let is_private = |one: &Interface| is_in(one, rfc("6890").unwrap_or_default());
+    let is_private = |interface: &Interface| is_in(interface, rfc("6890").unwrap_or_default());
     match (command.name.as_str(), &arguments[..]) {
         ("GetAllInterfaces", []) => addresses(all.to_vec()),
-        ("GetDefaultInterfaces", []) => addresses(kept(all, |one| one.is_default)),
+        ("GetDefaultInterfaces", []) => addresses(kept(all, |interface| interface.is_default)),
         ("GetPrivateInterfaces", []) => addresses(usable(all, true)?),
         ("GetPublicInterfaces", []) => addresses(usable(all, false)?),
         ("GetPrivateIP", []) => first(usable(all, true)?),
         ("GetPublicIP", []) => first(usable(all, false)?),
-        ("GetPrivateIPs", []) => each(kept(&by_size()?, |one| is_private(one) && is_forwarded(one))),
-        ("GetPublicIPs", []) => each(kept(&by_size()?, |one| !is_private(one))),
+        ("GetPrivateIPs", []) => each(kept(&by_size()?, |interface| is_private(interface) && is_forwarded(interface))),
+        ("GetPublicIPs", []) => each(kept(&by_size()?, |interface| !is_private(interface))),
         ("GetInterfaceIP", [name]) => first(kept(&named(&by_size()?, name)?, is_forwarded)),
         ("GetInterfaceIPs", [name]) => each(named(&by_size()?, name)?),
         _ => Err(misused(&command.name)),
     }
 }
 
-fn stage(command: &Command, found: Vec<Interface>) -> Result<Value, String> {
+fn stage(command: &Command, interfaces: Vec<Interface>) -> Result<Value, String> {
     let arguments: Vec<&str> = command.arguments.iter().map(String::as_str).collect();
     let count = |text: &str| text.parse::<i64>().map_err(|_| format!("{text:?} is not a whole number"));
     Ok(match (command.name.as_str(), &arguments[..]) {
-        ("include", [by, what]) => Value::Addresses(select(&found, by, what, true)?),
-        ("exclude", [by, what]) => Value::Addresses(select(&found, by, what, false)?),
-        ("sort", [by]) => Value::Addresses(sorted(found, by)?),
-        ("unique", [by]) => Value::Addresses(unique(found, by)?),
+        ("include", [by, what]) => Value::Addresses(select(&interfaces, by, what, true)?),
+        ("exclude", [by, what]) => Value::Addresses(select(&interfaces, by, what, false)?),
+        ("sort", [by]) => Value::Addresses(sorted(interfaces, by)?),
+        ("unique", [by]) => Value::Addresses(unique(interfaces, by)?),
         ("limit", [most]) => {
             let most = usize::try_from(count(most)?).map_err(|_| format!("limit {most} is negative"))?;
-            Value::Addresses(found.into_iter().take(most).collect())
+            Value::Addresses(interfaces.into_iter().take(most).collect())
         }
         ("offset", [from]) => {
             let from = count(from)?;
             let skipped = usize::try_from(from.unsigned_abs()).unwrap_or(usize::MAX);
-            let skipped = if from < 0 { found.len().saturating_sub(skipped) } else { skipped };
-            Value::Addresses(found.into_iter().skip(skipped).collect())
+            let skipped = if from < 0 { interfaces.len().saturating_sub(skipped) } else { skipped };
+            Value::Addresses(interfaces.into_iter().skip(skipped).collect())
         }
-        ("math", [what, by]) => {
-            Value::Addresses(found.into_iter().map(|one| moved(one, what, by)).collect::<Result<_, _>>()?)
-        }
-        ("attr", [what]) => Value::Text(join(&found[..found.len().min(1)], what, "")?),
-        ("join", [what, between]) => Value::Text(join(&found, what, between)?),
+        ("math", [what, by]) => Value::Addresses(
+            interfaces.into_iter().map(|interface| moved(interface, what, by)).collect::<Result<_, _>>()?,
+        ),
+        ("attr", [what]) => Value::Text(join(&interfaces[..interfaces.len().min(1)], what, "")?),
+        ("join", [what, between]) => Value::Text(join(&interfaces, what, between)?),
         _ => return Err(misused(&command.name)),
     })
 }
@@ -174,78 +175,80 @@ fn misused(name: &str) -> String {
     }
 }
 
-fn kept(found: &[Interface], wanted: impl Fn(&Interface) -> bool) -> Vec<Interface> {
-    found.iter().filter(|one| wanted(one)).cloned().collect()
+fn kept(interfaces: &[Interface], wanted: impl Fn(&Interface) -> bool) -> Vec<Interface> {
+    interfaces.iter().filter(|interface| wanted(interface)).cloned().collect()
 }
 
 /// The forwardable addresses of interfaces that are up, those of the default route first.
 fn usable(all: &[Interface], private: bool) -> Result<Vec<Interface>, String> {
     let of_6890 = rfc("6890")?;
-    let wanted = |one: &Interface| is_forwarded(one) && one.flags.has(Flags::UP) && is_in(one, of_6890) == private;
+    let wanted = |interface: &Interface| {
+        is_forwarded(interface) && interface.flags.has(Flags::UP) && is_in(interface, of_6890) == private
+    };
     sorted(kept(all, wanted), "default,type,size")
 }
 
 fn rfc(number: &str) -> Result<&'static [&'static str], String> {
     let known = || RFCS.iter().map(|(number, _)| *number).collect::<Vec<_>>().join(", ");
-    let found = RFCS.iter().find(|(known, _)| *known == number).map(|(_, networks)| *networks);
-    found.ok_or_else(|| format!("RFC {number:?} is not supported: choose from {}", known()))
+    let interfaces = RFCS.iter().find(|(known, _)| *known == number).map(|(_, networks)| *networks);
+    interfaces.ok_or_else(|| format!("RFC {number:?} is not supported: choose from {}", known()))
 }
 
-fn is_in(one: &Interface, networks: &[&str]) -> bool {
-    networks.iter().filter_map(|network| Network::parse(network)).any(|network| network.contains(one.address))
+fn is_in(interface: &Interface, networks: &[&str]) -> bool {
+    networks.iter().filter_map(|network| Network::parse(network)).any(|network| network.contains(interface.address))
 }
 
-fn is_forwarded(one: &Interface) -> bool {
-    !is_in(one, NOT_FORWARDED)
+fn is_forwarded(interface: &Interface) -> bool {
+    !is_in(interface, NOT_FORWARDED)
 }
 
 /// The interface with that exact name; otherwise the interfaces whose names match it as a regular expression.
-fn named(found: &[Interface], name: &str) -> Result<Vec<Interface>, String> {
-    let exact = kept(found, |one| one.name == name);
-    if exact.is_empty() { select(found, "name", name, true) } else { Ok(exact) }
+fn named(interfaces: &[Interface], name: &str) -> Result<Vec<Interface>, String> {
+    let exact = kept(interfaces, |interface| interface.name == name);
+    if exact.is_empty() { select(interfaces, "name", name, true) } else { Ok(exact) }
 }
 
 /// The addresses that match a selector of a go-sockaddr template, or with `wanted` false those that do not.
-fn select(found: &[Interface], by: &str, what: &str, wanted: bool) -> Result<Vec<Interface>, String> {
+fn select(interfaces: &[Interface], by: &str, what: &str, wanted: bool) -> Result<Vec<Interface>, String> {
     let pattern = || Regex::new(what).map_err(|_| format!("{what:?} is not a regular expression"));
     let words = || what.split('|').map(str::trim);
     let matches: Selector = match by.to_ascii_lowercase().as_str() {
         "address" => {
             let pattern = pattern()?;
-            Box::new(move |one| pattern.is_match(&one.address.to_string()))
+            Box::new(move |interface| pattern.is_match(&interface.address.to_string()))
         }
         "name" => {
             let pattern = pattern()?;
-            Box::new(move |one| pattern.is_match(&one.name))
+            Box::new(move |interface| pattern.is_match(&interface.name))
         }
         "flag" | "flags" => flags(what)?,
         "network" => {
             let network = |text: &str| Network::parse(text).ok_or_else(|| format!("{text:?} is not a network"));
             let networks = words().map(network).collect::<Result<Vec<_>, _>>()?;
-            Box::new(move |one| networks.iter().any(|network| network.contains(one.address)))
+            Box::new(move |interface| networks.iter().any(|network| network.contains(interface.address)))
         }
         "rfc" | "rfcs" => {
             let networks: Vec<&str> = words().map(rfc).collect::<Result<Vec<_>, _>>()?.concat();
-            Box::new(move |one| is_in(one, &networks))
+            Box::new(move |interface| is_in(interface, &networks))
         }
         "size" => {
             let bits: u8 = what.parse().map_err(|_| format!("{what:?} is not a prefix length"))?;
-            Box::new(move |one| one.bits == bits)
+            Box::new(move |interface| interface.bits == bits)
         }
         "type" => {
             let kinds: Vec<String> = words().map(str::to_ascii_lowercase).collect();
             if let Some(other) = kinds.iter().find(|kind| !["ip", "ipv4", "ipv6", "unix"].contains(&kind.as_str())) {
                 return Err(format!("{other:?} is none of ip, ipv4, ipv6"));
             }
-            Box::new(move |one| kinds.iter().any(|kind| kind == "ip" || *kind == kind_of(one)))
+            Box::new(move |interface| kinds.iter().any(|kind| kind == "ip" || *kind == kind_of(interface)))
         }
         _ => return Err(format!("{by:?} is none of address, flags, name, network, rfc, size, type")),
     };
-    Ok(kept(found, |one| matches(one) == wanted))
+    Ok(kept(interfaces, |interface| matches(interface) == wanted))
 }
 
-fn kind_of(one: &Interface) -> &'static str {
-    if one.address.is_ipv4() { "ipv4" } else { "ipv6" }
+fn kind_of(interface: &Interface) -> &'static str {
+    if interface.address.is_ipv4() { "ipv4" } else { "ipv6" }
 }
 
 /// As in go-sockaddr, several flags match if the interface has all named interface flags, or the address has any of the
@@ -258,30 +261,30 @@ fn flags(what: &str) -> Result<Selector, String> {
         match name.as_str() {
             "down" => wants_down = true,
             "forwardable" => of_address.push(is_forwarded),
-            "global unicast" => of_address.push(|one| {
-                let ip = one.address;
+            "global unicast" => of_address.push(|interface| {
+                let ip = interface.address;
                 !(ip.is_loopback()
                     || ip.is_multicast()
                     || ip.is_unspecified()
-                    || is_in(one, &["169.254.0.0/16", "fe80::/10"]))
+                    || is_in(interface, &["169.254.0.0/16", "fe80::/10"]))
             }),
-            "link-local unicast" => of_address.push(|one| is_in(one, &["169.254.0.0/16", "fe80::/10"])),
-            "unspecified" => of_address.push(|one| one.address.is_unspecified()),
+            "link-local unicast" => of_address.push(|interface| is_in(interface, &["169.254.0.0/16", "fe80::/10"])),
+            "unspecified" => of_address.push(|interface| interface.address.is_unspecified()),
             name => match Flags::named(name) {
                 Some(flag) => of_interface = of_interface.with(flag),
                 None => return Err(format!("{name:?} is not an interface or address flag")),
             },
         }
     }
-    Ok(Box::new(move |one| {
-        (of_interface != Flags::default() && one.flags.has(of_interface))
-            || (wants_down && !one.flags.has(Flags::UP))
-            || of_address.iter().any(|holds| holds(one))
+    Ok(Box::new(move |interface| {
+        (of_interface != Flags::default() && interface.flags.has(of_interface))
+            || (wants_down && !interface.flags.has(Flags::UP))
+            || of_address.iter().any(|holds| holds(interface))
     }))
 }
 
 /// Sorts addresses by comma-separated attributes; a minus reverses the order of one.
-fn sorted(mut found: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String> {
+fn sorted(mut interfaces: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String> {
     type Compare = fn(&Interface, &Interface) -> Ordering;
     let order = |clause: &str| {
         let clause = clause.trim().to_ascii_lowercase();
@@ -305,31 +308,31 @@ fn sorted(mut found: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String>
         Ok((compare, is_reversed))
     };
     let orders = by.split(',').map(order).collect::<Result<Vec<_>, _>>()?;
-    found.sort_by(|a, b| {
+    interfaces.sort_by(|a, b| {
         let compared = orders.iter().map(|(compare, is_reversed)| {
             let order = compare(a, b);
             if *is_reversed { order.reverse() } else { order }
         });
         compared.fold(Ordering::Equal, Ordering::then)
     });
-    Ok(found)
+    Ok(interfaces)
 }
 
-fn unique(mut found: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String> {
+fn unique(mut interfaces: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String> {
     match by.to_ascii_lowercase().as_str() {
-        "address" => found.dedup_by(|a, b| a.address == b.address),
-        "name" => found.dedup_by(|a, b| a.name == b.name),
+        "address" => interfaces.dedup_by(|a, b| a.address == b.address),
+        "name" => interfaces.dedup_by(|a, b| a.name == b.name),
         _ => return Err(format!("{by:?} is neither address nor name")),
     }
-    Ok(found)
+    Ok(interfaces)
 }
 
 /// The `math` function: adds an offset to the address, or to the start (negative: the end) of its network.
-fn moved(one: Interface, what: &str, by: &str) -> Result<Interface, String> {
+fn moved(interface: Interface, what: &str, by: &str) -> Result<Interface, String> {
     let by: i128 = by.parse().map_err(|_| format!("{by:?} is not a whole number with a sign"))?;
-    let width = if one.address.is_ipv4() { 32 } else { 128 };
-    let of_host = u128::MAX.checked_shr(128 - width + u32::from(one.bits)).unwrap_or(0);
-    let bits = match one.address {
+    let width = if interface.address.is_ipv4() { 32 } else { 128 };
+    let of_host = u128::MAX.checked_shr(128 - width + u32::from(interface.bits)).unwrap_or(0);
+    let bits = match interface.address {
         IpAddr::V4(address) => u128::from(address.to_bits()),
         IpAddr::V6(address) => address.to_bits(),
     };
@@ -341,14 +344,14 @@ fn moved(one: Interface, what: &str, by: &str) -> Result<Interface, String> {
     };
     #[allow(clippy::cast_possible_truncation)] // it wraps, as in go-sockaddr
     let address = if width == 32 { IpAddr::V4((moved as u32).into()) } else { IpAddr::V6(moved.into()) };
-    Ok(Interface { address, ..one })
+    Ok(Interface { address, ..interface })
 }
 
-fn join(found: &[Interface], what: &str, between: &str) -> Result<String, String> {
-    let of = |one: &Interface| match what.to_ascii_lowercase().as_str() {
-        "address" => Ok(one.address.to_string()),
-        "name" => Ok(one.name.clone()),
+fn join(interfaces: &[Interface], what: &str, between: &str) -> Result<String, String> {
+    let of = |interface: &Interface| match what.to_ascii_lowercase().as_str() {
+        "address" => Ok(interface.address.to_string()),
+        "name" => Ok(interface.name.clone()),
         _ => Err(format!("{what:?} is neither address nor name")),
     };
-    Ok(found.iter().map(of).collect::<Result<Vec<_>, _>>()?.join(between))
+    Ok(interfaces.iter().map(of).collect::<Result<Vec<_>, _>>()?.join(between))
 }

@@ -56,24 +56,27 @@ impl Flags {
 pub(super) fn all() -> Result<Vec<Interface>, String> {
     let known = get_if_addrs().map_err(|error| format!("cannot list the network interfaces: {error}"))?;
     let default = default_interface(&fs::read_to_string("/proc/net/route").unwrap_or_default());
-    let flags: BTreeMap<String, Flags> = known.iter().map(|one| (one.name.clone(), Flags::of(&one.name))).collect();
-    let mut found: Vec<(Option<u32>, Interface)> = known
+    let flags: BTreeMap<String, Flags> =
+        known.iter().map(|entry| (entry.name.clone(), Flags::of(&entry.name))).collect();
+
+    let mut indexed: Vec<(Option<u32>, Interface)> = known
         .into_iter()
-        .map(|one| {
-            let bits = match &one.addr {
+        .map(|entry| {
+            let bits = match &entry.addr {
                 IfAddr::V4(address) => address.prefixlen,
                 IfAddr::V6(address) => address.prefixlen,
             };
-            let is_default = default.as_ref() == Some(&one.name);
-            let flags = flags.get(&one.name).copied();
-            let address = one.addr.ip();
+            let is_default = default.as_ref() == Some(&entry.name);
+            let flags = flags.get(&entry.name).copied();
+            let address = entry.addr.ip();
             let flags = flags.unwrap_or_default();
-            (one.index, Interface { name: one.name, address, bits, flags, is_default })
+            (entry.index, Interface { name: entry.name, address, bits, flags, is_default })
         })
         .collect();
+
     // Order the addresses by interface: the system lists them by address family.
-    found.sort_by_key(|(index, _)| *index);
-    Ok(found.into_iter().map(|(_, interface)| interface).collect())
+    indexed.sort_by_key(|(index, _)| *index);
+    Ok(indexed.into_iter().map(|(_, interface)| interface).collect())
 }
 
 /// The interface of the first default route in `/proc/net/route`.

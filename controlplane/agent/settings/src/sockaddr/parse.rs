@@ -48,13 +48,17 @@ fn pipeline(text: &str) -> Result<(Vec<Command>, &str), String> {
             }
             '"' | '`' | '\'' => {
                 let (word, after) = quoted(&rest[1..], first)?;
-                commands.last_mut().into_iter().for_each(|words| words.push(word.clone()));
+                if let Some(words) = commands.last_mut() {
+                    words.push(word.clone());
+                }
                 after
             }
             _ => {
                 let ends = |(at, c): &(usize, char)| c.is_whitespace() || *c == '|' || rest[*at..].starts_with("}}");
                 let (word, after) = rest.split_at(rest.char_indices().find(ends).map_or(rest.len(), |(at, _)| at));
-                commands.last_mut().into_iter().for_each(|words| words.push(word.to_owned()));
+                if let Some(words) = commands.last_mut() {
+                    words.push(word.to_owned());
+                }
                 after
             }
         }
