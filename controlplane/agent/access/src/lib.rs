@@ -79,7 +79,8 @@ impl Acl {
             DefaultPolicy::Deny => Fallback::Deny,
         };
         let data_dir = config.data_dir.clone();
-        let saved_in = data_dir.as_ref().filter(|_| token_persistence && enabled);
+        let saved_in = if token_persistence && enabled { data_dir.as_ref() } else { None };
+
         Ok(Self {
             shared: Arc::new(Shared {
                 enabled,

@@ -59,7 +59,8 @@ impl StreamStatus {
     /// Adds what another server knows.
     pub fn merge(&mut self, other: Self) {
         if other.last_receive > self.last_receive {
-            (self.trusted_roots, self.rebuilt) = (other.trusted_roots, other.rebuilt);
+            self.trusted_roots = other.trusted_roots;
+            self.rebuilt = other.rebuilt;
         }
         self.working += other.working;
         self.last_heartbeat = self.last_heartbeat.max(other.last_heartbeat);

@@ -17,16 +17,18 @@ impl TransparentSidecars {
 
     /// Gives the sidecars of a registration at this agent the defaults of the setting, or takes them back.
     pub fn apply(&self, view: &StateView<'_>, registration: &mut Registration) {
-        let sidecars = registration.services.iter_mut().map(|one| &mut one.service).filter(|one| one.proxy.is_some());
+        let sidecars =
+            registration.services.iter_mut().map(|entry| &mut entry.service).filter(|service| service.proxy.is_some());
         if !self.0.load(Ordering::Relaxed) {
             return sidecars.for_each(transparent::remove_defaults);
         }
         let has_ipv6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
         for sidecar in sidecars {
-            let own = Vec::from_iter(sidecar.port_numbers().chain(listeners::possible_ports(sidecar)));
+            let own_ports = Vec::from_iter(sidecar.port_numbers().chain(listeners::possible_ports(sidecar)));
             let node = &registration.node.name;
             let id = sidecar.id.clone();
-            let is_used = |port| own.contains(&port) || view.users_of_port(node, port).any(|other| other.id != id);
+            let is_used =
+                |port| own_ports.contains(&port) || view.users_of_port(node, port).any(|other| other.id != id);
             transparent::add_defaults(sidecar, has_ipv6, &is_used);
         }
     }

@@ -153,7 +153,8 @@ fn check_claims(settings: &JwtConfig, signers: &Signers, token: &Token<'_>, now:
     let end =
         expires.or_else(|| issued.max(not_before).map(|latest| latest.saturating_add(settings.expiration_leeway)));
     not_before = start.or_else(|| expires.map(|expires| expires.saturating_sub(settings.not_before_leeway)));
-    (issued, expires) = (issued.or(not_before), end);
+    issued = issued.or(not_before);
+    expires = end;
     let skew = settings.clock_skew;
     if expires.is_some_and(|expires| now - skew > expires) {
         return Err("error validating claims: token is expired (exp)".to_owned());

@@ -74,7 +74,8 @@ pub async fn observe(host: &Host, server: &ServerParts, state: &State, canary: &
     let question = question(state, canary);
     let observed = ask_all(server, state, local, &question).await;
     if !canary.phase().is_active() {
-        let running = StateView::untracked(state).documents::<Canary>().filter(|one| one.phase().is_active()).count();
+        let running =
+            StateView::untracked(state).documents::<Canary>().filter(|other| other.phase().is_active()).count();
         let full = (running >= RUNNING_MAX).then(|| format!("{RUNNING_MAX} canaries are running, which is the limit"));
         return Observation { gap: full.or(observed.gap), ..observed };
     }
@@ -125,13 +126,21 @@ pub async fn check_return(
     let [was, is] = [before, after].map(|state| state.splits_in_effect(name));
     let versions =
         |splitter: &ServiceSplitter| Vec::from_iter(splitter.splits.iter().map(|split| Version::of(name, split)));
-    let Some(losing) = versions(&was).into_iter().find(|one| one.weight(&was) > one.weight(&is)) else { return Ok(()) };
-    for gaining in versions(&is).into_iter().filter(|one| one.weight(&is) > one.weight(&was)) {
+    let Some(losing) = versions(&was).into_iter().find(|version| version.weight(&was) > version.weight(&is)) else {
+        return Ok(());
+    };
+
+    for gaining in versions(&is).into_iter().filter(|version| version.weight(&is) > version.weight(&was)) {
         // The subsets are those of the state before, which is the one that other datacenters have.
         let resolver = before.written_routes(name).resolver;
-        if gaining.subset.as_ref().is_some_and(|subset| resolver.is_none_or(|it| !it.subsets.contains_key(subset))) {
+        if gaining
+            .subset
+            .as_ref()
+            .is_some_and(|subset| resolver.is_none_or(|resolver| !resolver.subsets.contains_key(subset)))
+        {
             continue;
         }
+
         let versions = [gaining.clone(), losing.clone()];
         let question =
             StepQuestion { versions, ..question(before, &Canary { name: name.to_owned(), ..Canary::default() }) };
@@ -148,8 +157,8 @@ async fn ask_all(server: &ServerParts, state: &State, local: &Datacenter, questi
         match answer {
             Ok(more) => observed += more,
             Err(why) => {
-                (observed.gap, observed.is_gap_foreign) =
-                    (Some(format!("the reports of {name} are missing: {why}")), false)
+                observed.gap = Some(format!("the reports of {name} are missing: {why}"));
+                observed.is_gap_foreign = false;
             }
         }
     }
@@ -164,10 +173,15 @@ pub async fn observe_here(all: &AllServers, state: &State, local: &Datacenter, q
     } else {
         Vec::new()
     };
+
     let view = StateView::untracked(state);
     let healthy = question.versions.clone().map(|version| healthy_instances(&view, local, version));
     let service = |Reporter { node, id, .. }: &Reporter| {
-        view.own_service(node, id).filter(|_| !is_stopped(&view, node, id))?.value.proxy_identity().cloned()
+        let proxy = view.own_service(node, id)?;
+        if is_stopped(&view, node, id) {
+            return None;
+        }
+        proxy.value.proxy_identity().cloned()
     };
     Observation { healthy: [(local.clone(), healthy)].into(), ..merge(&answers, question, service) }
 }
@@ -180,17 +194,22 @@ fn is_stopped(view: &StateView<'_>, node: &NodeName, id: &ServiceId) -> bool {
 }
 
 /// Leaves out the proxies that cannot call a service: those that are stopped, deregistered, or denied by its intentions.
-pub fn of_callers(mut all: Enforcement, view: &StateView<'_>, mesh: &Mesh, service: &ServiceName) -> Enforcement {
+pub fn of_callers(
+    mut enforcement: Enforcement,
+    view: &StateView<'_>,
+    mesh: &Mesh,
+    service: &ServiceName,
+) -> Enforcement {
     let calls = CallView::of(mesh, view, Some(crate::now()));
     let receivers = view.state().splits_in_effect(service.as_str()).splits;
     let receivers = Vec::from_iter(receivers.iter().map(|split| Version::of(service.as_str(), split).service));
-    all.open.retain(|UnconfirmedProxy { node, proxy, service: caller, standing, .. }| {
-        let is_sidecar = view.own_service(node, proxy).is_some_and(|it| !it.value.kind.is_gateway());
+    enforcement.open.retain(|UnconfirmedProxy { node, proxy, service: caller, standing, .. }| {
+        let is_sidecar = view.own_service(node, proxy).is_some_and(|registered| !registered.value.kind.is_gateway());
         let is_denied = is_sidecar && receivers.iter().all(|to| calls.ruling(caller, to).action == Some(Action::Deny));
         let is_down = *standing == UnconfirmedReason::Away && is_stopped(view, node, proxy);
         *standing != UnconfirmedReason::Deregistered && !is_denied && !is_down
     });
-    all
+    enforcement
 }
 
 /// `service` is that of a proxy that is still registered. Readers of a service may know its callers, but not their instances.
@@ -204,21 +223,23 @@ fn merge(
     answers.iter().for_each(|answer| windows += &answer.windows);
     for more in answers.iter().flat_map(|answer| &answer.reporters) {
         let add = |known: &mut Reporter| {
-            (known.covered, known.silence) = (known.covered + more.covered, known.silence.min(more.silence))
+            known.covered += more.covered;
+            known.silence = known.silence.min(more.silence);
         };
         reporters.entry((&more.node, &more.id)).and_modify(add).or_insert_with(|| more.clone());
     }
+
     // An Envoy sends each report to another server, and a server notices only the proxies that have called a version.
     let turns = u32::try_from(answers.len()).unwrap_or_default() + 1;
     let covered = reporters.values().map(|reporter| reporter.covered).max().unwrap_or_default();
-    let gap = |one: &Reporter| {
+    let gap = |reporter: &Reporter| {
         // A proxy that has been there from the beginning of the step has to report all of it.
-        let is_short = one.covered.mul_f64(1.01) < question.interval.min(covered);
+        let is_short = reporter.covered.mul_f64(1.01) < question.interval.min(covered);
         let owes = is_short
             && covered.mul_f64(1.01) >= question.interval
-            && one.covered + one.silence + one.interval * 2 >= covered;
-        let caller = service(one)?;
-        let text = match (one.silence > one.interval * turns, one.covered.is_zero() || owes) {
+            && reporter.covered + reporter.silence + reporter.interval * 2 >= covered;
+        let caller = service(reporter)?;
+        let text = match (reporter.silence > reporter.interval * turns, reporter.covered.is_zero() || owes) {
             (true, _) => format!("the reports of a proxy of {caller} are missing"),
             (false, true) => format!("a proxy of {caller} has not reported on the step yet"),
             (false, false) => return None,
@@ -251,20 +272,25 @@ async fn unconfirmed_by(host: &Host, state: &State, service: &str) -> Option<(bo
     let elsewhere = server.datacenters.enforcement(change, RolloutReader::CanaryOf(name.clone()), ANSWER_MAX);
     let (here, elsewhere) = tokio::join!(server.proxies.enforcement(change, ANSWER_MAX), elsewhere);
     let here = of_callers(here, &StateView::untracked(state), &host.mesh, &name);
+
     let is_foreign = |proxy: &UnconfirmedProxy| proxy.service.namespace() != name.namespace();
     let of_datacenter = |(datacenter, answer): (Datacenter, Result<VisibleEnforcement, String>)| match answer {
-        Ok(all) => {
+        Ok(enforcement) => {
             // An earlier version names no proxy, or also the deregistered ones.
-            let gone = all.open.iter().filter(|proxy| proxy.standing == UnconfirmedReason::Deregistered).count();
-            let is_foreign = all.enforced + all.open.iter().filter(|proxy| is_foreign(proxy)).count() == all.concerned;
-            (all.enforced + gone < all.concerned).then(|| (is_foreign, format!("all proxies in {datacenter}")))
+            let gone =
+                enforcement.open.iter().filter(|proxy| proxy.standing == UnconfirmedReason::Deregistered).count();
+            let is_foreign = enforcement.enforced + enforcement.open.iter().filter(|proxy| is_foreign(proxy)).count()
+                == enforcement.concerned;
+            (enforcement.enforced + gone < enforcement.concerned)
+                .then(|| (is_foreign, format!("all proxies in {datacenter}")))
         }
         Err(why) => Some((false, format!("{datacenter}: {why}"))),
     };
+
     let of_proxies =
-        here.open.iter().map(|one| (is_foreign(one), format!("a proxy of {}: see `weft proxies`", one.service)));
+        here.open.iter().map(|proxy| (is_foreign(proxy), format!("a proxy of {}: see `weft proxies`", proxy.service)));
     let (is_foreign, who) =
-        of_proxies.chain(elsewhere.into_iter().filter_map(of_datacenter)).min_by_key(|(it, _)| *it)?;
+        of_proxies.chain(elsewhere.into_iter().filter_map(of_datacenter)).min_by_key(|(is_foreign, _)| *is_foreign)?;
     Some((is_foreign, format!("the weights of revision {} are not enforced by {who}", change.index)))
 }
 

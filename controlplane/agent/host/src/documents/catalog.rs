@@ -138,7 +138,9 @@ impl RegisterRequest {
             if check.namespace.is_empty() { HealthCheck { namespace: own.clone(), ..check } } else { check }
         });
         let mut meta = self.node_meta;
-        self.locality.into_iter().for_each(|locality| locality.write(&mut meta));
+        if let Some(locality) = self.locality {
+            locality.write(&mut meta);
+        }
         Ok(Registration {
             checks: checks.map(|check| check.into_check(&name)).collect::<Result<_, _>>()?,
             node: Node {
@@ -206,7 +208,9 @@ impl ServiceBody {
         self.validate()?;
         let weights = self.weights().unwrap_or_default();
         let mut meta = self.meta;
-        self.locality.into_iter().for_each(|locality| locality.write(&mut meta));
+        if let Some(locality) = self.locality {
+            locality.write(&mut meta);
+        }
         let mut service = Service {
             namespace: String::new(),
             kind: self.kind,
@@ -226,7 +230,9 @@ impl ServiceBody {
             sidecar_of: None,
         };
         // `validate` has reported the faults of these steps.
-        service.proxy.iter_mut().for_each(|proxy| proxy.move_to(&self.namespace, &mut Faults::default()));
+        if let Some(proxy) = &mut service.proxy {
+            proxy.move_to(&self.namespace, &mut Faults::default());
+        }
         service.move_to(&self.namespace, &mut Faults::default());
         restrictions::check_proxy(&service).map_err(|faults| Invalid::field(faults.to_string()))?;
         Ok(ServiceRegistration { service, ..ServiceRegistration::default() })

@@ -123,7 +123,8 @@ pub fn open(mut input: impl Read, mut out: impl Write, keys: &[SealKey], bound: 
         if last {
             return out.flush().map_err(Damage::Spool);
         }
-        (frame, this) = (frame + 1, next);
+        frame += 1;
+        this = next;
     }
 }
 

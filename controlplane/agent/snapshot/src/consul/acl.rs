@@ -46,7 +46,7 @@ impl Links {
         links: impl IntoIterator<Item = &'a LinkBody>,
     ) -> Result<(), String> {
         let is_builtin = |id: &str| parse_uuid(id).is_ok_and(|id| Policy::builtin_by_id(id).is_some());
-        let is_outside = |id: &str| is_builtin(id) || self.by_id.get(id).is_some_and(|it| it.namespace != own);
+        let is_outside = |id: &str| is_builtin(id) || self.by_id.get(id).is_some_and(|linked| linked.namespace != own);
         match links.into_iter().find(|link| own != DEFAULT && is_outside(&link.id)) {
             Some(link) => Err(format!("links to {}, which is outside its namespace", link.id)),
             None => Ok(()),
@@ -80,7 +80,8 @@ impl Import<'_> {
         let mut is_reduced = false;
         if own != DEFAULT || Rules::parse(&policy.rules).is_err() {
             let converted = EnterpriseRules::parse(&policy.rules, own).map_err(|why| format!("Rules: {why}"))?;
-            (policy.rules, is_reduced) = (converted.rules.to_string(), converted.is_reduced);
+            policy.rules = converted.rules.to_string();
+            is_reduced = converted.is_reduced;
         }
         self.add_policy(Policy { name: acl_name(own, &policy.name), ..policy })?;
         self.note_renamed(POLICY, record);
@@ -128,7 +129,7 @@ impl Import<'_> {
 
     /// The links to policies or roles, without those to deleted ones, which Consul stores and ignores.
     pub(super) fn links(&self, links: &[LinkBody], known: &Links) -> Result<Vec<Link>, String> {
-        if let Some(lost) = links.iter().filter_map(|link| known.by_id.get(&link.id)).find(|it| it.is_lost) {
+        if let Some(lost) = links.iter().filter_map(|link| known.by_id.get(&link.id)).find(|linked| linked.is_lost) {
             return Err(format!("links to {:?}, which is lost", lost.name));
         }
         let ids = links.iter().map(|link| parse_uuid(&link.id).map_err(|why| format!("the ID of a link: {why}")));

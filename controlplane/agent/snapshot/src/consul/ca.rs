@@ -54,14 +54,14 @@ fn convert(record: &Packed, roots: &[Packed], keys: &[Packed], now: Timestamp) -
     let given = given_config(record)?;
     let config = config::check(&given).map_err(|error| error.to_string())?.config;
     let mut roots = roots.iter().map(|root| public_part(root, now)).collect::<Result<Vec<_>, _>>()?;
-    let mut active = roots.iter_mut().filter(|root| root.active);
-    let (Some(active), None) = (active.next(), active.next()) else {
+    let mut active_roots: Vec<_> = roots.iter_mut().filter(|root| root.active).collect();
+    let [active] = active_roots.as_mut_slice() else {
         return Err("expected exactly one active root".to_owned());
     };
     if config.is_vault() {
         return vault::unsigned(domain.to_string(), &config, roots).map_err(|error| error.to_string());
     }
-    *active = with_key(active, keys, &domain, now)?;
+    **active = with_key(active, keys, &domain, now)?;
     Ok(CaState { trust_domain: domain.to_string(), config, roots, ..CaState::default() })
 }
 
@@ -79,7 +79,7 @@ fn public_part(record: &Packed, now: Timestamp) -> Result<CaRoot, String> {
     let root_cert = first_certificate(&record.text("RootCert"));
     let info = CertificateInfo::from_pem(&root_cert).map_err(|why| format!("RootCert: {why}"))?;
     let mut intermediate_certs = Vec::new();
-    for pem in fields.get("IntermediateCerts").and_then(|all| all.as_array()).into_iter().flatten() {
+    for pem in fields.get("IntermediateCerts").and_then(|certificates| certificates.as_array()).into_iter().flatten() {
         let pem = first_certificate(pem.as_str().unwrap_or_default());
         CertificateInfo::from_pem(&pem).map_err(|why| format!("IntermediateCerts: {why}"))?;
         intermediate_certs.push(pem);

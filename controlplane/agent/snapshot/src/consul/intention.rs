@@ -35,9 +35,9 @@ impl Import<'_> {
     pub(super) fn legacy_intentions(&mut self) -> Vec<(String, Result<Document, String>)> {
         let mut records: Vec<_> = self.records.take(records::INTENTION).collect();
         records.sort_by_key(|record| Reverse(record.number("Precedence")));
-        let is_plain = |own: &str| namespace::is_default(own) || own == WILDCARD;
+        let is_plain = |name: &str| namespace::is_default(name) || name == WILDCARD;
         let namespaces = |record: &Packed| [record.text("SourceNS"), record.text("DestinationNS")];
-        self.has_namespaces |= records.iter().flat_map(namespaces).any(|own| !is_plain(&own));
+        self.has_namespaces |= records.iter().flat_map(namespaces).any(|name| !is_plain(&name));
         let mut sources = BTreeMap::<String, Vec<_>>::new();
         let mut seen = BTreeSet::new();
         for record in records {
@@ -46,13 +46,13 @@ impl Import<'_> {
             let mut own = namespaces(&record);
             let name = format!("{}/{from} => {}/{to}", own[0], own[1]);
             // Consul's free edition accepts the wildcard too. The cluster shall not begin to use namespaces because of it.
-            let is_narrowed = !self.has_namespaces && own.iter().any(|own| own == WILDCARD);
+            let is_narrowed = !self.has_namespaces && own.iter().any(|name| name == WILDCARD);
             if is_narrowed {
                 own = Default::default();
             }
             let from = namespace::join(&own[0], &from);
             let to = namespace::join(&own[1], &to);
-            if let Some(why) = own.iter().filter(|own| !is_plain(own)).find_map(|own| namespace::check(own).err()) {
+            if let Some(why) = own.iter().filter(|name| !is_plain(name)).find_map(|name| namespace::check(name).err()) {
                 self.note(Lost, INTENTION, &name, &format!("namespace: {why}"));
             } else if seen.insert((from.clone(), to.clone())) {
                 if is_narrowed {
@@ -84,7 +84,11 @@ impl Import<'_> {
 
     /// Reports the intentions of `default` whose wildcard restricts other namespaces too.
     pub(super) fn note_wider_denials(&mut self, entry: &ConfigEntry) {
-        let Some(intentions) = entry.document::<ServiceIntentions>().filter(|_| self.has_namespaces) else { return };
+        if !self.has_namespaces {
+            return;
+        }
+
+        let Some(intentions) = entry.document::<ServiceIntentions>() else { return };
         let is_wider = |source: &Source| {
             (source.name == WILDCARD || intentions.name == WILDCARD)
                 && (source.action != Some(Action::Allow) || intentions.jwt.is_some())

@@ -17,7 +17,7 @@ pub(super) fn fields(mut message: &[u8]) -> Option<Vec<(u64, &[u8])>> {
 
 /// The string in a field of a message.
 pub(super) fn text(message: &[u8], number: u64) -> Option<&str> {
-    str::from_utf8(fields(message)?.into_iter().find(|(own, _)| *own == number)?.1).ok()
+    str::from_utf8(fields(message)?.into_iter().find(|(field, _)| *field == number)?.1).ok()
 }
 
 fn varint(bytes: &mut &[u8]) -> Option<u64> {

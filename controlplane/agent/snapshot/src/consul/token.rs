@@ -67,7 +67,7 @@ impl Import<'_> {
         let anonymous = self
             .target
             .access
-            .and_then(|it| it.bearer(&Token::ANONYMOUS_SECRET.into(), &weft_state::State::default()).ok());
+            .and_then(|access| access.bearer(&Token::ANONYMOUS_SECRET.into(), &weft_state::State::default()).ok());
         anonymous.is_some_and(|bearer| {
             bearer.authorizer.allows(&weft_model::acl::permission::service("any", AccessLevel::Write))
         })
