@@ -160,7 +160,7 @@ impl Offline {
 
     /// The write of a certificate with a hidden key. The stored key may be hidden too, so the public keys are compared.
     fn keep_key(&self, sent: &InlineCertificate) -> Result<ConfigOp, String> {
-        let public_key = certificates::leaf(sent)?.public_key;
+        let public_key = certificates::leaf(sent).map_err(|error| error.to_string())?.public_key;
         let view = StateView::untracked(&self.state);
         let stored = view.document::<InlineCertificate>(&sent.name);
         let stored = stored.filter(|stored| certificates::leaf(stored).is_ok_and(|leaf| leaf.public_key == public_key));

@@ -57,7 +57,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
         call.require_now(&need)?;
     }
     if let Some(certificate) = entry.document::<InlineCertificate>() {
-        certificates::check_certificate(certificate).map_err(ApiError::failed)?;
+        certificates::check_certificate(certificate).map_err(|error| ApiError::failed(error.to_string()))?;
     }
 
     let reply = call.propose(Command::ConfigUpsert { entry: Box::new(entry), cas }).await?;
@@ -108,7 +108,7 @@ pub(super) fn decode_for(
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
     if let Some(document) = entry.document() {
-        certificates::check_authorities(document).map_err(ApiError::bad_request)?;
+        certificates::check_authorities(document).map_err(|error| ApiError::bad_request(error.to_string()))?;
     }
     Ok(entry)
 }

@@ -9,7 +9,8 @@ use support::Agent;
 use tower::ServiceExt as _;
 use uuid::Uuid;
 use weft_host::access::{
-    AccessControl, AccessOff, AgentToken, Bearer, BearerName, LoginError, NoServer, UnknownToken, Verified,
+    AccessControl, AccessOff, AgentToken, AuthMethodError, Bearer, BearerName, LoginError, NoServer, SetTokenError,
+    UnknownToken, Verified,
 };
 use weft_host::forwarded::OnBehalf;
 use weft_model::acl::{AclOp, AuthMethod, Authorizer, Fallback, Rules, Token, TokenForm};
@@ -74,7 +75,7 @@ impl AccessControl for OneToken {
         AccessOff.prepare(token)
     }
 
-    fn set_token(&self, kind: AgentToken, token: Secret) -> Result<(), String> {
+    fn set_token(&self, kind: AgentToken, token: Secret) -> Result<(), SetTokenError> {
         AccessOff.set_token(kind, token)
     }
 
@@ -82,7 +83,7 @@ impl AccessControl for OneToken {
         0
     }
 
-    fn check_method(&self, method: AuthMethod, state: &State) -> Result<AuthMethod, String> {
+    fn check_method(&self, method: AuthMethod, state: &State) -> Result<AuthMethod, AuthMethodError> {
         AccessOff.check_method(method, state)
     }
 

@@ -71,7 +71,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
 
     method.validate(call.host.store.current().level()).map_err(ApiError::failed)?;
     let fault = |text: String| ApiError::failed(format!("Invalid Auth Method: {text}"));
-    let method = call.host.access.check_method(method, &state).map_err(fault)?;
+    let method = call.host.access.check_method(method, &state).map_err(|error| fault(error.to_string()))?;
 
     let name = method.name.clone();
     propose(&call, AclOp::MethodSet(Box::new(method))).await?;

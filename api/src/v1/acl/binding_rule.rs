@@ -67,7 +67,8 @@ fn check(call: &ApiCall, rule: &mut BindingRule) -> Result<(), ApiError> {
     }
     let Some(method) = view.auth_method(&rule.auth_method) else { return Ok(()) };
     rule.validate().map_err(ApiError::failed)?;
-    binding::check(rule, &call.host.access.variables(&method.value)).map_err(ApiError::failed)
+    binding::check(rule, &call.host.access.variables(&method.value))
+        .map_err(|error| ApiError::failed(error.to_string()))
 }
 
 fn shown(rule: Option<Indexed<BindingRule>>) -> Answer {

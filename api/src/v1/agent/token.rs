@@ -14,7 +14,8 @@ pub(crate) async fn set_token(call: ApiCall) -> ApiResult {
     let access = std::sync::Arc::clone(&call.host.access);
     // Persisting the token may write a file, which blocks.
     let kept = weft_tasks::spawn_blocking(move || access.set_token(kind, request.token)).await;
-    kept.map_err(|failure| ApiError::failed(failure.to_string()))?.map_err(ApiError::failed)?;
+    kept.map_err(|failure| ApiError::failed(failure.to_string()))?
+        .map_err(|error| ApiError::failed(error.to_string()))?;
     Ok(Answer::empty())
 }
 

@@ -44,7 +44,7 @@ fn set(target: &Target<'_>, document: Value, cas: Option<u64>) -> Result<ConfigO
     if let Some(certificate) = entry.document::<InlineCertificate>()
         && !config_entry::is_stored(&target.state, &entry)
     {
-        certificates::check_certificate(certificate)?;
+        certificates::check_certificate(certificate).map_err(|error| error.to_string())?;
     }
     Ok(ConfigOp::Set { entry: Box::new(entry), cas })
 }

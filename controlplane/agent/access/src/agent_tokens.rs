@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
-use weft_host::access::AgentToken;
+use weft_host::access::{AgentToken, SetTokenError};
 use weft_model::acl::SecretHash;
 use weft_model::secret::Secret;
 use weft_settings::saved_tokens;
@@ -73,11 +73,11 @@ impl AgentTokens {
         self.hash(AgentToken::Recovery).as_ref() == Some(hash)
     }
 
-    pub(super) fn set(&self, kind: AgentToken, token: Secret) -> Result<(), String> {
+    pub(super) fn set(&self, kind: AgentToken, token: Secret) -> Result<(), SetTokenError> {
         let Tokens { all, mut set_by_api, .. } = self.tokens.lock().clone();
         set_by_api.insert(kind, token);
         if let Some(path) = &self.saved_in {
-            saved_tokens::write(path, &set_by_api).map_err(|error| format!("failed to persist tokens: {error}"))?;
+            saved_tokens::write(path, &set_by_api).map_err(SetTokenError::Persist)?;
         }
         *self.tokens.lock() = Tokens::new(all, set_by_api);
         Ok(())

@@ -24,7 +24,10 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use weft_ca::seal::Keyring;
-use weft_host::access::{AccessControl, AgentToken, Bearer, BearerName, LoginError, NoServer, UnknownToken, Verified};
+use weft_host::access::{
+    AccessControl, AgentToken, AuthMethodError, Bearer, BearerName, LoginError, NoServer, SetTokenError, UnknownToken,
+    Verified,
+};
 use weft_model::acl::{AuthMethod, Authorizer, Fallback, NamedResource, Rule, RulePolicy, Rules, SecretHash, Token};
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
@@ -35,7 +38,7 @@ use weft_state::{Grant, State, secret_hash};
 use agent_tokens::AgentTokens;
 use cache::Cache;
 use remote_tokens::RemoteTokens;
-pub use remote_tokens::{Known, TokenSource};
+pub use remote_tokens::{Known, ResolveError, TokenSource};
 use weft_host::now;
 
 /// The file in the data directory that allows the ACL system to be bootstrapped again. It contains the reset index from
@@ -262,7 +265,7 @@ impl AccessControl for Acl {
         .boxed()
     }
 
-    fn set_token(&self, kind: AgentToken, token: Secret) -> Result<(), String> {
+    fn set_token(&self, kind: AgentToken, token: Secret) -> Result<(), SetTokenError> {
         self.shared.own.set(kind, token)
     }
 
@@ -278,7 +281,7 @@ impl AccessControl for Acl {
         decode::text(&bytes).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
     }
 
-    fn check_method(&self, method: AuthMethod, state: &State) -> Result<AuthMethod, String> {
+    fn check_method(&self, method: AuthMethod, state: &State) -> Result<AuthMethod, AuthMethodError> {
         auth_methods::stored(&self.shared.seal_keys, method, state)
     }
 

@@ -32,10 +32,13 @@ pub struct Known {
     pub expires: Option<Timestamp>,
 }
 
+/// The error of the transport through which a [`TokenSource`] asks the servers.
+pub type ResolveError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Lets a client agent resolve ACL tokens on the servers.
 pub trait TokenSource: Send + Sync {
     /// The accessor ID and rules of a token; `None`: the token is unknown.
-    fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, String>>;
+    fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, ResolveError>>;
 }
 
 /// A client agent's cache of ACL tokens that the servers have resolved.
@@ -110,11 +113,11 @@ mod tests {
     }
 
     impl TokenSource for Servers {
-        fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, String>> {
+        fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, ResolveError>> {
             self.asked.fetch_add(1, Ordering::SeqCst);
             let known =
                 (token.reveal() == "good").then(|| Known { accessor: uuid::Uuid::nil(), rules: None, expires: None });
-            ready(if self.down.load(Ordering::SeqCst) { Err("down".to_owned()) } else { Ok(known) }).boxed()
+            ready(if self.down.load(Ordering::SeqCst) { Err("down".into()) } else { Ok(known) }).boxed()
         }
     }
 

@@ -19,7 +19,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
-use weft_access::{Known, TokenSource};
+use weft_access::{Known, ResolveError, TokenSource};
 use weft_calls::{Call, Message};
 use weft_model::catalog::Node;
 use weft_model::secret::Secret;
@@ -368,13 +368,9 @@ impl Servers {
 }
 
 impl TokenSource for Servers {
-    fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, String>> {
+    fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, ResolveError>> {
         let this = self.clone();
-        async move {
-            let said = this.ask(RESOLVE_TOKEN, &(), &token, RESOLVE_MAX).await;
-            said.map_err(|error| error.to_string())
-        }
-        .boxed()
+        async move { this.ask(RESOLVE_TOKEN, &(), &token, RESOLVE_MAX).await.map_err(ResolveError::from) }.boxed()
     }
 }
 

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 use weft_ca::seal::secret::is_sealed_text;
-use weft_ca::seal::{Keyring, SealError, is_sealed};
+use weft_ca::seal::{Keyring, is_sealed};
+use weft_host::access::AuthMethodError;
 use weft_model::acl::AuthMethod;
 use weft_state::{State, StateView};
 
@@ -10,27 +11,29 @@ use super::check;
 
 /// Validates a new or changed auth method and returns it as it is stored: with its secrets encrypted if there is a seal
 /// key.
-pub(crate) fn stored(keys: &Keyring, mut method: AuthMethod, state: &State) -> Result<AuthMethod, String> {
+pub(crate) fn stored(keys: &Keyring, mut method: AuthMethod, state: &State) -> Result<AuthMethod, AuthMethodError> {
     let former = StateView::new(state).auth_method(&method.name).map(|former| former.value);
     if let Some(former) = &former {
         keep_forms(keys, &mut method, former);
     }
+
     for (key, text) in method.secrets() {
         let is_kept = former.as_ref().is_some_and(|former| secret(former, key) == Some(text));
         if is_sealed_text(text) && !is_kept {
-            return Err(format!("Config.{key} is an encrypted secret from elsewhere: set the plain secret"));
+            return Err(AuthMethodError::ForeignSecret { key: key.to_owned() });
         }
         if !is_sealed_text(text) && !text.is_empty() && keys.is_empty() && is_sealed_in(state) {
-            return Err(format!("Config.{key}: {}", SealError::Unsealed));
+            return Err(AuthMethodError::NoSealingKey { key: key.to_owned() });
         }
     }
+
     match keys.open_method(&method) {
-        Ok(open) => check(&open)?,
+        Ok(open) => check(&open).map_err(AuthMethodError::InvalidConfig)?,
         // This server cannot decrypt the auth method's secrets: validate the other settings only. The secrets were
         // validated before their encryption.
-        Err(_) => check(&method)?,
+        Err(_) => check(&method).map_err(AuthMethodError::InvalidConfig)?,
     }
-    keys.seal_method(&method).map_err(|error| error.to_string())
+    Ok(keys.seal_method(&method)?)
 }
 
 /// An unchanged secret keeps its encrypted form, so that writing the same auth method again changes nothing.
@@ -100,11 +103,11 @@ mod tests {
     #[test]
     fn plain_secrets_beside_encrypted_ones_and_foreign_encrypted_secrets_are_refused() {
         let sealed = stored(&keys(1), method("a.b.c"), &State::default()).unwrap();
-        let refused = stored(&Keyring::default(), method("d.e.f"), &with(&sealed)).unwrap_err();
+        let refused = stored(&Keyring::default(), method("d.e.f"), &with(&sealed)).unwrap_err().to_string();
         assert!(refused.contains("connect.ca_seal_key_file"), "{refused}");
-        let refused = stored(&keys(1), sealed, &State::default()).unwrap_err();
+        let refused = stored(&keys(1), sealed, &State::default()).unwrap_err().to_string();
         assert!(refused.contains("is an encrypted secret"), "{refused}");
-        let refused = stored(&keys(1), method("no token"), &State::default()).unwrap_err();
+        let refused = stored(&keys(1), method("no token"), &State::default()).unwrap_err().to_string();
         assert!(refused.contains("not a valid JWT"), "{refused}");
     }
 }

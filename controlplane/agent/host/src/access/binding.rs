@@ -14,17 +14,39 @@ use weft_model::names::namespace;
 
 use crate::access::Verified;
 
+/// The field of a binding rule that is invalid. The texts are Consul's, with their uneven capitals.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BindingRuleError {
+    #[error("invalid Binding Rule: {0}")]
+    SelectorTooLarge(String),
+    #[error("invalid Binding Rule: Selector is invalid: {0}")]
+    Selector(String),
+    #[error("Invalid Binding Rule: invalid BindName: {0}")]
+    BindName(InterpolationError),
+    #[error("Invalid Binding Rule: invalid BindVars: {0}")]
+    BindVars(InterpolationError),
+}
+
+/// Why the `${NAME}` variables in a text cannot be replaced.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InterpolationError {
+    #[error("parse error: syntax error")]
+    Unclosed,
+    #[error("1:{position}: unknown variable accessed: {name}")]
+    UnknownVariable { position: usize, name: String },
+}
+
 /// Validates a binding rule against the variables that its auth method provides.
-pub fn check(rule: &BindingRule, variables: &Verified) -> Result<(), String> {
+pub fn check(rule: &BindingRule, variables: &Verified) -> Result<(), BindingRuleError> {
     if !rule.selector.is_empty() {
         weft_mesh::restrictions::check_filter_size("Selector", &rule.selector)
-            .map_err(|faults| format!("invalid Binding Rule: {faults}"))?;
-        selector(rule, variables).map_err(|reason| format!("invalid Binding Rule: Selector is invalid: {reason}"))?;
+            .map_err(|faults| BindingRuleError::SelectorTooLarge(faults.to_string()))?;
+        selector(rule, variables).map_err(BindingRuleError::Selector)?;
     }
-    let name = fill_in(&rule.bind_name, variables);
-    name.map_err(|error| format!("Invalid Binding Rule: invalid BindName: {error}"))?;
+
+    fill_in(&rule.bind_name, variables).map_err(BindingRuleError::BindName)?;
     if let Some(variable) = &rule.bind_vars {
-        fill_in(variable, variables).map_err(|error| format!("Invalid Binding Rule: invalid BindVars: {error}"))?;
+        fill_in(variable, variables).map_err(BindingRuleError::BindVars)?;
     }
     Ok(())
 }
@@ -105,15 +127,15 @@ fn tree(verified: &Verified) -> Value {
 }
 
 /// Replaces each `${NAME}` in a text by the value of the identity's variable `NAME`.
-fn fill_in(text: &str, verified: &Verified) -> Result<String, String> {
+fn fill_in(text: &str, verified: &Verified) -> Result<String, InterpolationError> {
     let mut filled = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
-        let (name, behind) = after.split_once('}').ok_or("parse error: syntax error")?;
+        let (name, behind) = after.split_once('}').ok_or(InterpolationError::Unclosed)?;
         let name = name.trim();
         let position = text.len() - after.len() + 1;
         let value = verified.values.get(name);
-        let value = value.ok_or_else(|| format!("1:{position}: unknown variable accessed: {name}"))?;
+        let value = value.ok_or_else(|| InterpolationError::UnknownVariable { position, name: name.to_owned() })?;
         filled.push_str(before);
         filled.push_str(value);
         rest = behind;
@@ -207,7 +229,8 @@ mod tests {
 
     #[test]
     fn invalid_rules_are_refused() {
-        let fault = |name: &str, selector: &str| check(&rule("service", name, selector), &verified()).unwrap_err();
+        let fault =
+            |name: &str, selector: &str| check(&rule("service", name, selector), &verified()).unwrap_err().to_string();
         assert_eq!(fault("${bad}", ""), "Invalid Binding Rule: invalid BindName: 1:3: unknown variable accessed: bad");
         assert_eq!(
             fault("svc-${value.nope}", ""),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use weft_ca::seal::SealError;
 use weft_model::ErrorCode;
 use weft_model::acl::{AuthMethod, Authorizer, Fallback, Rules, Token};
 use weft_model::secret::Secret;
@@ -35,7 +36,7 @@ pub trait AccessControl: Send + Sync {
     ///
     /// # Errors
     /// The token cannot be persisted.
-    fn set_token(&self, kind: AgentToken, token: Secret) -> Result<(), String>;
+    fn set_token(&self, kind: AgentToken, token: Secret) -> Result<(), SetTokenError>;
 
     /// The reset index that an administrator wrote to this machine to allow another ACL bootstrap; 0 if there is none.
     fn bootstrap_reset(&self) -> u64;
@@ -50,7 +51,7 @@ pub trait AccessControl: Send + Sync {
     ///
     /// # Errors
     /// The first fault of the configuration.
-    fn check_method(&self, method: AuthMethod, state: &State) -> Result<AuthMethod, String>;
+    fn check_method(&self, method: AuthMethod, state: &State) -> Result<AuthMethod, AuthMethodError>;
 
     /// The variables that an auth method provides to the selectors and names of its binding rules.
     fn variables(&self, method: &AuthMethod) -> Verified;
@@ -66,6 +67,32 @@ pub struct UnknownToken;
 /// The error for an ACL token that a client agent cannot resolve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoServer;
+
+/// Why one of the agent's own ACL tokens was not replaced.
+#[derive(Debug, thiserror::Error)]
+pub enum SetTokenError {
+    #[error("{}", ErrorCode::AclDisabled)]
+    AclDisabled,
+    #[error("failed to persist tokens: {0}")]
+    Persist(std::io::Error),
+}
+
+/// Why an auth method cannot be stored.
+#[derive(Debug, thiserror::Error)]
+pub enum AuthMethodError {
+    #[error("{}", ErrorCode::AclDisabled)]
+    AclDisabled,
+    #[error("Config.{key} is an encrypted secret from elsewhere: set the plain secret")]
+    ForeignSecret { key: String },
+    /// The cluster encrypts its secrets, but this server has no sealing key.
+    #[error("Config.{key}: {}", SealError::Unsealed)]
+    NoSealingKey { key: String },
+    /// The first fault in `Config`.
+    #[error("{0}")]
+    InvalidConfig(String),
+    #[error(transparent)]
+    Seal(#[from] SealError),
+}
 
 /// The ACL tokens that are configured for the agent itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,16 +148,16 @@ impl AccessControl for AccessOff {
         futures::future::ready(Ok(())).boxed()
     }
 
-    fn set_token(&self, _: AgentToken, _: Secret) -> Result<(), String> {
-        Err(ErrorCode::AclDisabled.into())
+    fn set_token(&self, _: AgentToken, _: Secret) -> Result<(), SetTokenError> {
+        Err(SetTokenError::AclDisabled)
     }
 
     fn bootstrap_reset(&self) -> u64 {
         0
     }
 
-    fn check_method(&self, _: AuthMethod, _: &State) -> Result<AuthMethod, String> {
-        Err(ErrorCode::AclDisabled.into())
+    fn check_method(&self, _: AuthMethod, _: &State) -> Result<AuthMethod, AuthMethodError> {
+        Err(AuthMethodError::AclDisabled)
     }
 
     fn variables(&self, _: &AuthMethod) -> Verified {

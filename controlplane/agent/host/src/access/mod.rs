@@ -5,4 +5,6 @@ pub mod binding;
 mod control;
 
 pub use bearer::{Bearer, BearerName};
-pub use control::{AccessControl, AccessOff, AgentToken, LoginError, NoServer, UnknownToken, Verified};
+pub use control::{
+    AccessControl, AccessOff, AgentToken, AuthMethodError, LoginError, NoServer, SetTokenError, UnknownToken, Verified,
+};

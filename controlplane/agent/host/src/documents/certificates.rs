@@ -5,32 +5,48 @@ use weft_ca::cert::CertificateInfo;
 use weft_model::ca::PrivateKeyPem;
 use weft_model::config_entry::{ApiGateway, InlineCertificate};
 
-/// Checks that a gateway can serve TLS with an inline certificate.
-pub fn check_certificate(entry: &InlineCertificate) -> Result<(), String> {
-    let certificate = leaf(entry)?;
-    let key = CaKey::from_pem(&PrivateKeyPem(entry.private_key.reveal().to_owned())).map_err(|_| {
+/// Why a certificate or key in a config entry cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    #[error("{field}: {reason}")]
+    Unreadable { field: String, reason: String },
+    #[error(
         "PrivateKey: expected one unencrypted key, RSA with 2048, 3072 or 4096 bits or ECDSA with P-256, P-384 or P-521"
-    })?;
-    if key.public_key() == certificate.public_key {
-        Ok(())
-    } else {
-        Err("PrivateKey: the key does not belong to the first certificate in Certificate".to_owned())
+    )]
+    UnsupportedKey,
+    #[error("PrivateKey: the key does not belong to the first certificate in Certificate")]
+    KeyMismatch,
+}
+
+impl CertificateError {
+    fn unreadable(field: &str, reason: impl std::fmt::Display) -> Self {
+        Self::Unreadable { field: field.to_owned(), reason: reason.to_string() }
     }
 }
 
+/// Checks that a gateway can serve TLS with an inline certificate.
+pub fn check_certificate(entry: &InlineCertificate) -> Result<(), CertificateError> {
+    let certificate = leaf(entry)?;
+    let key = CaKey::from_pem(&PrivateKeyPem(entry.private_key.reveal().to_owned()))
+        .map_err(|_| CertificateError::UnsupportedKey)?;
+    if key.public_key() == certificate.public_key { Ok(()) } else { Err(CertificateError::KeyMismatch) }
+}
+
 /// The first certificate of an entry.
-pub fn leaf(entry: &InlineCertificate) -> Result<CertificateInfo, String> {
+pub fn leaf(entry: &InlineCertificate) -> Result<CertificateInfo, CertificateError> {
     let leaf = entry.certificate.split_inclusive("-----END CERTIFICATE-----").next().unwrap_or_default();
-    CertificateInfo::from_pem(leaf).map_err(|why| format!("Certificate: {why}"))
+    CertificateInfo::from_pem(leaf).map_err(|why| CertificateError::unreadable("Certificate", why))
 }
 
 /// Checks that Envoy can read the CA certificates of a gateway. It would reject their listener or cluster.
-pub fn check_authorities(gateway: &ApiGateway) -> Result<(), String> {
+pub fn check_authorities(gateway: &ApiGateway) -> Result<(), CertificateError> {
     const END: &str = "-----END CERTIFICATE-----";
     let check = |place: String, pem: &str| {
         let pem: String = pem.lines().flat_map(|line| [line.trim(), "\n"]).collect();
         let mut blocks = pem.split_inclusive(END).filter(|block| block.contains("-----"));
-        blocks.try_for_each(|block| CertificateInfo::from_pem(block).map(drop)).map_err(|why| format!("{place}: {why}"))
+        blocks
+            .try_for_each(|block| CertificateInfo::from_pem(block).map(drop))
+            .map_err(|why| CertificateError::unreadable(&place, why))
     };
     for (at, listener) in gateway.listeners.iter().enumerate() {
         check(format!("Listeners[{at}].TLS.ClientCACertificates"), &listener.tls.client_ca_certificates)?;

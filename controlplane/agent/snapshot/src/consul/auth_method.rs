@@ -51,7 +51,7 @@ impl Import<'_> {
         let mut method = AuthMethod { name, kind: record.text("Type"), ..document::decode(fields)? };
         method.validate(self.state.level())?;
         if let Some(access) = self.target.access {
-            method = access.check_method(method, &self.state)?;
+            method = access.check_method(method, &self.state).map_err(|error| error.to_string())?;
         }
         self.apply_acl(AclOp::MethodSet(Box::new(method.clone())))?;
         rules.iter().try_for_each(|rule| {
@@ -76,7 +76,7 @@ impl Import<'_> {
             }
         }
         if let Some(access) = self.target.access {
-            binding::check(&rule, &access.variables(method))?;
+            binding::check(&rule, &access.variables(method)).map_err(|error| error.to_string())?;
         }
         let defaults = self.default_rules(&rule, own, known)?;
         // Consul refuses a login that binds nothing. Here the rules for the defaults would admit it.

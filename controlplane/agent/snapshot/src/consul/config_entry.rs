@@ -122,6 +122,8 @@ fn decode(kind: &str, mut document: Document) -> Result<ConfigEntry, String> {
     intention::keep_legacy_fields(&mut document);
     let entry = ConfigEntry::decode(document.into()).map_err(|error| error.faults().to_string())?;
     entry.validate().and_then(|()| restrictions::check_entry(&entry)).map_err(|faults| faults.to_string())?;
-    entry.document::<InlineCertificate>().map_or(Ok(()), check_certificate)?;
+    if let Some(certificate) = entry.document::<InlineCertificate>() {
+        check_certificate(certificate).map_err(|error| error.to_string())?;
+    }
     Ok(entry)
 }
