@@ -354,7 +354,7 @@ fn damaged_states_give_errors() {
         (vec![0xdb; 17 << 20], "larger than 16777216 bytes"),
         (vec![0xc1], "not Consul's MessagePack"),
     ] {
-        let error = inspect(&snapshot(&[vec![KEY], value])).unwrap_err();
+        let error = inspect(&snapshot(&[vec![KEY], value])).unwrap_err().to_string();
         assert!(error.starts_with("cannot read the record of type 2 at byte") && error.contains(reason), "{error}");
     }
     // No type of record panics on a value of another shape.

@@ -26,7 +26,7 @@ mod token;
 
 use std::collections::BTreeMap;
 
-use weft_ca::seal::Keyring;
+use weft_ca::seal::{Keyring, SealError};
 use weft_host::access::AccessControl;
 use weft_host::sealing;
 use weft_model::feature::LEVEL;
@@ -35,7 +35,25 @@ use weft_model::{Command, Datacenter, Reply, Timestamp};
 use weft_state::State;
 
 use crate::consul::report::{Report, ReportRow, Treatment};
-use records::Records;
+use records::{RECORDS_MAX, Records};
+
+/// Why a snapshot of Consul cannot be converted at all. Single objects that are lost are in the [`Report`] instead.
+#[derive(Debug, thiserror::Error)]
+pub enum ConvertError {
+    #[error("cannot read the header of state.bin: {0}")]
+    DamagedHeader(String),
+    #[error("the header of state.bin has no LastIndex")]
+    NoLastIndex,
+    #[error("state.bin has more than {RECORDS_MAX} records")]
+    TooManyRecords,
+    #[error("cannot read the record of type {kind} at byte {offset} of state.bin: {reason}")]
+    DamagedRecord { kind: u8, offset: usize, reason: String },
+    #[error(transparent)]
+    Seal(#[from] SealError),
+    /// A part without which the state is unusable, such as the CA, cannot be imported.
+    #[error("{0}")]
+    Import(String),
+}
 
 /// Whether a `state.bin` that is not encrypted is Consul's: that begins with a MessagePack map, and weft's with a small
 /// format number.
@@ -48,7 +66,7 @@ pub fn is_consul(state: &[u8]) -> bool {
 ///
 /// # Errors
 /// The state is damaged or exceeds a limit.
-pub fn inspect(state: &[u8]) -> Result<Report, String> {
+pub fn inspect(state: &[u8]) -> Result<Report, ConvertError> {
     let present = State::default();
     let keys = Keyring::default();
     Ok(convert(state, &Target::unknown(&present, &keys, weft_host::now()))?.1)
@@ -88,20 +106,14 @@ impl<'a> Target<'a> {
 ///
 /// # Errors
 /// The state is damaged or exceeds a limit, or this server cannot seal secrets.
-pub fn convert(state: &[u8], target: &Target<'_>) -> Result<(State, Report), String> {
+pub fn convert(state: &[u8], target: &Target<'_>) -> Result<(State, Report), ConvertError> {
     if target.keys.is_empty() {
-        sealing::allow_clear_text(target.present).map_err(|error| error.to_string())?;
+        sealing::allow_clear_text(target.present)?;
     }
+
     let records = Records::split(state)?;
     let mut import = Import { target, records, state: State::default(), has_namespaces: false, rows: BTreeMap::new() };
-    import.apply(Command::Level(LEVEL))?;
-    import.ca()?;
-    import.catalog();
-    import.config_entries()?;
-    import.acls()?;
-    import.default_policy()?;
-    import.keys();
-    import.other_records();
+    import.all_records().map_err(ConvertError::Import)?;
     Ok(import.finish())
 }
 
@@ -118,6 +130,18 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
+    fn all_records(&mut self) -> Result<(), String> {
+        self.apply(Command::Level(LEVEL))?;
+        self.ca()?;
+        self.catalog();
+        self.config_entries()?;
+        self.acls()?;
+        self.default_policy()?;
+        self.keys();
+        self.other_records();
+        Ok(())
+    }
+
     fn apply(&mut self, command: Command) -> Result<Reply, String> {
         let command = sealing::seal(self.target.keys, &self.state, command).map_err(|error| error.to_string())?;
         let applied = self.state.after(command, self.target.now);

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::ConvertError;
 use super::packed::Packed;
 
-const RECORDS_MAX: usize = 10_000_000;
+pub(super) const RECORDS_MAX: usize = 10_000_000;
 
 pub(super) const REGISTRATION: u8 = 0;
 pub(super) const KEY: u8 = 2;
@@ -31,23 +32,23 @@ pub(super) struct Records<'a>(BTreeMap<u8, Vec<&'a [u8]>>);
 
 impl<'a> Records<'a> {
     /// Checks that all records can be decoded.
-    pub(super) fn split(state: &'a [u8]) -> Result<Self, String> {
+    pub(super) fn split(state: &'a [u8]) -> Result<Self, ConvertError> {
         let mut rest = state;
-        let header = Packed::read(&mut rest).map_err(|why| format!("cannot read the header of state.bin: {why}"))?;
+        let header = Packed::read(&mut rest).map_err(ConvertError::DamagedHeader)?;
         if !matches!(header.get("LastIndex"), Packed::Number(_)) {
-            return Err("the header of state.bin has no LastIndex".to_owned());
+            return Err(ConvertError::NoLastIndex);
         }
+
         let mut records = BTreeMap::<u8, Vec<_>>::new();
         let mut count = 0;
         while let Some((kind, value)) = rest.split_first() {
             count += 1;
             if count > RECORDS_MAX {
-                return Err(format!("state.bin has more than {RECORDS_MAX} records"));
+                return Err(ConvertError::TooManyRecords);
             }
             let offset = state.len() - rest.len();
             rest = value;
-            Packed::read(&mut rest)
-                .map_err(|why| format!("cannot read the record of type {kind} at byte {offset} of state.bin: {why}"))?;
+            Packed::read(&mut rest).map_err(|reason| ConvertError::DamagedRecord { kind: *kind, offset, reason })?;
             records.entry(*kind).or_default().push(&value[..value.len() - rest.len()]);
         }
         Ok(Self(records))
