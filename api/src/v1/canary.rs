@@ -145,7 +145,7 @@ pub(crate) async fn check_returns(call: &ApiCall, command: &Command, topics: &[T
     for name in names.into_iter().filter(|name| is_derived(name) || stored(&before, name) != stored(&after, name)) {
         weft_host::canary::check_return(server, [&before, &after], &call.host.agent.node.datacenter, name)
             .await
-            .map_err(conflict)?;
+            .map_err(|error| conflict(error.to_string()))?;
     }
     Ok(())
 }

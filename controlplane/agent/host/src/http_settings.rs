@@ -61,6 +61,19 @@ pub struct Ui {
     pub agents: Vec<Origin>,
 }
 
+/// A setting of the web UI that is invalid, with its value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UiError {
+    #[error("{0:?} is invalid: expected a path of letters, digits, - and _, like /ui/")]
+    InvalidPath(String),
+    #[error("{0:?} is invalid: the HTTP API is under /v1/")]
+    ReservedPath(String),
+    #[error(
+        "{0:?} is invalid: expected a URL with a DNS name or an IPv4 address and no path, like https://weft-2:8501"
+    )]
+    InvalidOrigin(String),
+}
+
 impl Ui {
     /// The default path of the UI. The links in `index.html` begin with it.
     pub const CONTENT_PATH: &str = "/ui/";
@@ -69,14 +82,14 @@ impl Ui {
     ///
     /// # Errors
     /// The reason why the UI cannot be served at `content_path`.
-    pub fn new(content_path: &str, dir: Option<PathBuf>, agents: Vec<Origin>) -> Result<Self, String> {
+    pub fn new(content_path: &str, dir: Option<PathBuf>, agents: Vec<Origin>) -> Result<Self, UiError> {
         let names = content_path.trim_matches('/');
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
         if !names.split('/').all(|name| !name.is_empty() && name.chars().all(is_plain)) {
-            return Err(format!("{content_path:?} is invalid: expected a path of letters, digits, - and _, like /ui/"));
+            return Err(UiError::InvalidPath(content_path.to_owned()));
         }
         if names.split('/').next() == Some("v1") {
-            return Err(format!("{content_path:?} is invalid: the HTTP API is under /v1/"));
+            return Err(UiError::ReservedPath(content_path.to_owned()));
         }
         Ok(Self { content_path: format!("/{names}/"), dir, agents })
     }
@@ -97,9 +110,8 @@ impl Origin {
     ///
     /// # Errors
     /// The reason why `url` is no origin.
-    pub fn parse(url: &str) -> Result<Self, String> {
-        let expected = "expected a URL with a DNS name or an IPv4 address and no path, like https://weft-2:8501";
-        Self::normalized(&url.to_ascii_lowercase()).ok_or_else(|| format!("{url:?} is invalid: {expected}"))
+    pub fn parse(url: &str) -> Result<Self, UiError> {
+        Self::normalized(&url.to_ascii_lowercase()).ok_or_else(|| UiError::InvalidOrigin(url.to_owned()))
     }
 
     #[must_use]

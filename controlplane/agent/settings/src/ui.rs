@@ -18,7 +18,7 @@ pub(super) struct UiDraft {
 }
 
 pub(super) fn origins(value: &Value) -> Result<Vec<Origin>, String> {
-    read::texts(value)?.iter().map(|url| Origin::parse(url)).collect()
+    read::texts(value)?.iter().map(|url| Origin::parse(url).map_err(|error| error.to_string())).collect()
 }
 
 /// The settings of the UI; `None`: it is off. By default it is on with `--dev`, and as in Consul also with a directory.

@@ -8,8 +8,8 @@
 mod observe;
 
 pub use observe::{
-    Reporter, STEP_COUNTS, StepCounts, StepQuestion, check_return, confirm, observe, observe_here, of_callers,
-    unconfirmed,
+    Reporter, STEP_COUNTS, StepCounts, StepQuestion, UnhealthyVersion, check_return, confirm, observe, observe_here,
+    of_callers, unconfirmed,
 };
 
 use weft_model::config_entry::Canary;

@@ -113,6 +113,17 @@ fn question(state: &State, canary: &Canary) -> StepQuestion {
     }
 }
 
+/// A write would move the calls of a service to a version without healthy instances.
+#[derive(Debug, thiserror::Error)]
+#[error("the calls of {service} would leave {losing}, but {reason}")]
+pub struct UnhealthyVersion {
+    pub service: String,
+    /// The version that would lose calls.
+    pub losing: Version,
+    /// Which version lacks instances, and where.
+    pub reason: String,
+}
+
 /// Refuses a write that sends the calls of a canary's service back to a version without healthy instances.
 ///
 /// # Errors
@@ -122,7 +133,7 @@ pub async fn check_return(
     [before, after]: [&State; 2],
     local: &Datacenter,
     name: &str,
-) -> Result<(), String> {
+) -> Result<(), UnhealthyVersion> {
     let [was, is] = [before, after].map(|state| state.splits_in_effect(name));
     let versions =
         |splitter: &ServiceSplitter| Vec::from_iter(splitter.splits.iter().map(|split| Version::of(name, split)));
@@ -145,7 +156,9 @@ pub async fn check_return(
         let question =
             StepQuestion { versions, ..question(before, &Canary { name: name.to_owned(), ..Canary::default() }) };
         let checked = ask_all(server, before, local, &question).await.check_instances(0, &gaining);
-        checked.map_err(|why| format!("the calls of {name} would leave {losing}, but {why}"))?;
+        if let Err(reason) = checked {
+            return Err(UnhealthyVersion { service: name.to_owned(), losing, reason: reason.to_string() });
+        }
     }
     Ok(())
 }
@@ -274,7 +287,7 @@ async fn unconfirmed_by(host: &Host, state: &State, service: &str) -> Option<(bo
     let here = of_callers(here, &StateView::untracked(state), &host.mesh, &name);
 
     let is_foreign = |proxy: &UnconfirmedProxy| proxy.service.namespace() != name.namespace();
-    let of_datacenter = |(datacenter, answer): (Datacenter, Result<VisibleEnforcement, String>)| match answer {
+    let of_datacenter = |(datacenter, answer): (Datacenter, Result<VisibleEnforcement, _>)| match answer {
         Ok(enforcement) => {
             // An earlier version names no proxy, or also the deregistered ones.
             let gone =
