@@ -59,7 +59,8 @@ impl ChangeReport {
         let mut report = Self::new(call, change.index, here);
         for (name, answer) in elsewhere {
             let complete = answer.as_ref().is_ok_and(VisibleEnforcement::is_complete);
-            let unreported = answer.map(|proxies| report.add(Some(&name), proxies)).err();
+            let unreported =
+                answer.map(|proxies| report.add(Some(&name), proxies)).err().map(|error| error.to_string());
             report.complete &= complete;
             report.datacenters.get_or_insert_default().push(DatacenterReport { name, complete, unreported });
         }

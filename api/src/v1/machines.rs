@@ -75,7 +75,8 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
 
     let secret = Secret::from(Uuid::new_v4().to_string().as_str());
     let grant = MachineGrant { secret: secret_hash(&secret), services, expires: weft_host::now().plus(ttl) };
-    let token = call.host.server()?.cluster.machine_token(node.clone(), secret).map_err(conflict)?;
+    let token =
+        call.host.server()?.cluster.machine_token(node.clone(), secret).map_err(|error| conflict(error.to_string()))?;
     call.propose(MachineOp::Invite { node, grant }.into()).await?;
     Ok(Answer::json(JoinTokenAnswer { token }))
 }

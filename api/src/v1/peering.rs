@@ -27,7 +27,13 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
     validate(&name, &partition, &meta)?;
     let id = Uuid::new_v4();
     let secret = Secret::from(Uuid::new_v4().to_string().as_str());
-    let text = |id| call.host.server()?.peerings.token(id, &secret, &addresses).map_err(ApiError::bad_request);
+    let text = |id| {
+        call.host
+            .server()?
+            .peerings
+            .token(id, &secret, &addresses)
+            .map_err(|error| ApiError::bad_request(error.to_string()))
+    };
     call.caught_up().await?;
     // A request that cannot get a token must change nothing.
     text(id)?;
@@ -52,8 +58,13 @@ pub(crate) async fn establish(call: ApiCall) -> ApiResult {
     if call.caught_up().await?.level() < DATACENTERS {
         return Err(call.too_early("cluster peering", DATACENTERS));
     }
-    let op =
-        call.host.server()?.peerings.exchange(PeeringRequest { name, meta, token }).await.map_err(ApiError::failed)?;
+    let op = call
+        .host
+        .server()?
+        .peerings
+        .exchange(PeeringRequest { name, meta, token })
+        .await
+        .map_err(|error| ApiError::failed(error.to_string()))?;
     call.propose(op.into()).await?;
     Ok(Answer::json(json!({})))
 }

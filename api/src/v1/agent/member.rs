@@ -128,7 +128,7 @@ pub(crate) async fn join(call: ApiCall) -> ApiResult {
     if call.flag("wan")? {
         let failed = |why| ApiError::failed(format!("1 error occurred:\n\t* Failed to join {address}: {why}\n\n"));
         let server = call.host.server().map_err(|_| failed("Must be a server to join WAN cluster".to_owned()))?;
-        server.datacenters.join(address.clone()).await.map_err(failed)?;
+        server.datacenters.join(address.clone()).await.map_err(|error| failed(error.to_string()))?;
     } else {
         call.host.cluster.join(address).await?;
     }

@@ -9,6 +9,6 @@ use crate::error::ApiError;
 /// Reloads the configuration files. Responds when the changes are in effect, or with all faults of the files.
 pub(crate) async fn reload(call: ApiCall) -> ApiResult {
     let files = Arc::clone(&call.host.reload);
-    files.reload().await.map_err(ApiError::failed)?;
+    files.reload().await.map_err(|error| ApiError::failed(error.to_string()))?;
     Ok(Answer::empty())
 }

@@ -46,11 +46,11 @@ impl Datacenters for Alone {
         _: Change,
         _: weft_host::RolloutReader,
         _: Duration,
-    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, DatacenterError>>> {
         nothing()
     }
 
-    fn canary(&self, _: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, String>>> {
+    fn canary(&self, _: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, DatacenterError>>> {
         nothing()
     }
 
@@ -58,24 +58,24 @@ impl Datacenters for Alone {
         nothing()
     }
 
-    fn join(&self, _: String) -> BoxFuture<'_, Result<(), String>> {
+    fn join(&self, _: String) -> BoxFuture<'_, Result<(), ClusterError>> {
         refused()
     }
 
     fn join_token(&self, _: Datacenter, _: Duration) -> BoxFuture<'_, Result<String, ClusterError>> {
-        Box::pin(async { refused().await.map_err(ClusterError::Refused) })
+        refused()
     }
 
     fn become_secondary(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
-        Box::pin(async { refused().await.map_err(ClusterError::Refused) })
+        refused()
     }
 
     fn check_join(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
-        Box::pin(async { refused().await.map_err(ClusterError::Refused) })
+        refused()
     }
 
     fn promote(&self, _: bool) -> BoxFuture<'_, Result<(), ClusterError>> {
-        Box::pin(async { refused().await.map_err(ClusterError::Refused) })
+        refused()
     }
 }
 
@@ -84,12 +84,12 @@ impl Peerings for Alone {
         true
     }
 
-    fn token(&self, _: Uuid, _: &Secret, _: &[String]) -> Result<String, String> {
+    fn token(&self, _: Uuid, _: &Secret, _: &[String]) -> Result<String, PeeringTokenError> {
         Ok("e30=".to_owned())
     }
 
-    fn exchange(&self, _: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>> {
-        Box::pin(async { Err("only servers talk to cluster peers".to_owned()) })
+    fn exchange(&self, _: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, EstablishError>> {
+        Box::pin(async { Err(EstablishError::Refused("only servers talk to cluster peers".to_owned())) })
     }
 }
 
@@ -143,6 +143,6 @@ fn nothing<T: Default>() -> BoxFuture<'static, T> {
     Box::pin(async { T::default() })
 }
 
-fn refused<T>() -> BoxFuture<'static, Result<T, String>> {
-    Box::pin(async { Err("Must be a server to join WAN cluster".to_owned()) })
+fn refused<T>() -> BoxFuture<'static, Result<T, ClusterError>> {
+    Box::pin(async { Err(ClusterError::Refused("Must be a server to join WAN cluster".to_owned())) })
 }

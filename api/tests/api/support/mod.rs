@@ -176,7 +176,7 @@ impl Agent {
 struct NoFiles;
 
 impl Reload for NoFiles {
-    fn reload(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn reload(&self) -> BoxFuture<'_, Result<(), weft_host::ReloadError>> {
         Box::pin(async { Ok(()) })
     }
 }
@@ -569,8 +569,8 @@ impl ServerCluster for Members {
         vec!["n2 at 127.0.0.2:8300 (weft 0.1.0)".to_owned()]
     }
 
-    fn machine_token(&self, _: NodeName, _: Secret) -> Result<String, String> {
-        Err("this test has no server port".to_owned())
+    fn machine_token(&self, _: NodeName, _: Secret) -> Result<String, ClusterError> {
+        Err(ClusterError::Refused("this test has no server port".to_owned()))
     }
 
     fn seal_keys(&self) -> Vec<SealKey> {

@@ -16,7 +16,7 @@ use weft_state::FailoverResult;
 use crate::canary::StepQuestion;
 use crate::{Change, ClusterError, VisibleEnforcement};
 
-/// The servers of other datacenters. Errors are texts for users.
+/// The servers of other datacenters.
 pub trait Datacenters: Send + Sync {
     /// Lets a known datacenter answer a request.
     fn pass_on(&self, datacenter: &str, request: Request<Body>) -> BoxFuture<'static, Response<Body>>;
@@ -37,7 +37,7 @@ pub trait Datacenters: Send + Sync {
         change: Change,
         reader: RolloutReader,
         max_wait: Duration,
-    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>>;
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, DatacenterError>>>;
 
     /// Waits for a moment until all secondaries and peers have the revocations with this ID. Returns those that have not confirmed it.
     fn distribute_revocations(&self, _id: String) -> BoxFuture<'_, Vec<OpenCluster>> {
@@ -45,14 +45,14 @@ pub trait Datacenters: Send + Sync {
     }
 
     /// Observes the step of a canary in the other datacenters of the federation.
-    fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, String>>>;
+    fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, DatacenterError>>>;
 
     /// Repeats the cut of connections at the log index `cut` in the other datacenters of the federation, once they have
     /// the change `rules`. Returns the datacenters that have not confirmed it yet.
     fn cut(&self, rules: Change, cut: u64, services: Vec<ServiceName>) -> BoxFuture<'_, Vec<Datacenter>>;
 
     /// Meets the datacenter of the server at this address.
-    fn join(&self, address: String) -> BoxFuture<'_, Result<(), String>>;
+    fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>>;
 
     /// Creates a token with which a datacenter can join this one as a secondary, once and for a limited time.
     fn join_token(&self, secondary: Datacenter, ttl: Duration) -> BoxFuture<'_, Result<String, ClusterError>>;
@@ -65,6 +65,18 @@ pub trait Datacenters: Send + Sync {
 
     /// Makes this datacenter the primary; with `is_forced`, also if the primary does not answer.
     fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), ClusterError>>;
+}
+
+/// Why nothing is known about another datacenter. The text follows the datacenter's name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DatacenterError {
+    #[error("it is not known: see `weft datacenter list`")]
+    Unknown,
+    #[error("the server that should ask it does not have the change yet")]
+    ChangeNotApplied,
+    /// The datacenter could not be reached, has not answered in time, or has refused the request.
+    #[error("{0}")]
+    Request(String),
 }
 
 /// A server's connection to another datacenter.

@@ -47,8 +47,10 @@ use weft_state::Store;
 use crate::access::AccessControl;
 use crate::http_settings::RequestLimits;
 use crate::metrics::ApiMetrics;
-pub use datacenters::{DatacenterLink, Datacenters, OpenCluster, RolloutReader, nearest_first};
-pub use peerings::{PEERING_STREAMS, PeeringRequest, Peerings, StreamStatus, peering_streams};
+pub use datacenters::{DatacenterError, DatacenterLink, Datacenters, OpenCluster, RolloutReader, nearest_first};
+pub use peerings::{
+    EstablishError, PEERING_STREAMS, PeeringRequest, PeeringTokenError, Peerings, StreamStatus, peering_streams,
+};
 pub use permits::{ChangeWaits, EventStreams, STREAMS_MAX, WAITS_MAX};
 pub use provers::{ProvenWrite, Provers};
 pub use proxies::{
@@ -161,9 +163,24 @@ pub struct AgentInfo {
 
 /// The part of the agent that reloads its configuration files.
 pub trait Reload: Send + Sync {
-    /// Reloads the configuration files and applies the changes. The error lists every fault; in that case nothing
-    /// changes.
-    fn reload(&self) -> BoxFuture<'_, Result<(), String>>;
+    /// Reloads the configuration files and applies the changes.
+    fn reload(&self) -> BoxFuture<'_, Result<(), ReloadError>>;
+}
+
+/// Why a reload has not put the configuration files into effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReloadError {
+    /// Nothing has changed. The text lists every fault.
+    #[error("{0}")]
+    Rejected(String),
+    #[error(
+        "the configuration is reloaded, but other machines can still connect without a certificate to {}: restart \
+         the agent to enforce verify_incoming",
+        .ports.join(" and ")
+    )]
+    NeedsRestart { ports: Vec<&'static str> },
+    #[error("the agent is shutting down")]
+    ShuttingDown,
 }
 
 /// The agent's log.
@@ -367,7 +384,7 @@ pub trait ServerCluster: Send + Sync {
     ///
     /// # Errors
     /// No machine could verify the servers.
-    fn machine_token(&self, node: NodeName, secret: Secret) -> Result<String, String>;
+    fn machine_token(&self, node: NodeName, secret: Secret) -> Result<String, ClusterError>;
 
     /// The snapshot encryption keys, derived from the join secrets. New snapshots are encrypted with the first key; all
     /// keys are tried for decryption.

@@ -12,7 +12,7 @@ use weft_model::catalog::Meta;
 use weft_model::peering::PeeringOp;
 use weft_model::secret::Secret;
 
-/// The connections to cluster peers. Errors are texts for users.
+/// The connections to cluster peers.
 pub trait Peerings: Send + Sync {
     /// `peering.enabled`.
     fn is_enabled(&self) -> bool;
@@ -21,10 +21,50 @@ pub trait Peerings: Send + Sync {
     ///
     /// # Errors
     /// An address is invalid, or a peer could not reach or verify this cluster.
-    fn token(&self, id: Uuid, secret: &Secret, addresses: &[String]) -> Result<String, String>;
+    fn token(&self, id: Uuid, secret: &Secret, addresses: &[String]) -> Result<String, PeeringTokenError>;
 
     /// Presents a token to the cluster that has generated it, and returns the write that stores the peering.
-    fn exchange(&self, request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>>;
+    fn exchange(&self, request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, EstablishError>>;
+}
+
+/// Why this cluster cannot generate a peering token.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeeringTokenError {
+    #[error(
+        "a server with --dev has no server port that a peer could dial: generate the token in the other cluster, or \
+         start this one with --encrypt"
+    )]
+    NoServerPort,
+    #[error(
+        "this server has no join secret, so a peer could not verify it after a restart: run `weft keygen` and start \
+         it with --encrypt"
+    )]
+    NoJoinSecret,
+    #[error("ServerExternalAddresses: {0}")]
+    InvalidAddress(String),
+    #[error("PeerThroughMeshGateways is set, but no mesh gateway is registered")]
+    NoMeshGateway,
+    /// This cluster cannot describe itself to a peer yet.
+    #[error("{0}")]
+    NotReady(String),
+}
+
+/// The step at which establishing a peering has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EstablishError {
+    #[error("{0}")]
+    InvalidToken(String),
+    /// This cluster cannot store the peering. The token is still unused.
+    #[error("{0}")]
+    Refused(String),
+    #[error("no address in the token has answered within {0:?}")]
+    TimedOut(Duration),
+    /// No connection to the peer could be opened.
+    #[error("{0}")]
+    Dial(String),
+    /// The peer has refused the token, or has given no valid answer.
+    #[error("{0}")]
+    Exchange(String),
 }
 
 /// A peering that this cluster is asked to establish.

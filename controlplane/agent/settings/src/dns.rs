@@ -105,7 +105,7 @@ pub(super) fn recursors(value: &Value) -> Result<Vec<SocketAddr>, String> {
     };
     let mut found = Vec::new();
     for written in read::texts(value)?.iter().filter(|text| !text.is_empty()) {
-        for word in sockaddr::expand(written)?.split_whitespace() {
+        for word in sockaddr::expand(written).map_err(|error| error.to_string())?.split_whitespace() {
             found.push(address(word.to_owned())?);
         }
     }

@@ -81,7 +81,7 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
 }
 
 fn read_token(file: &Path, own: &Datacenter) -> Result<JoinToken, String> {
-    let token = JoinToken::decode(&secret_file::read(file)?)?;
+    let token = JoinToken::decode(&secret_file::read(file)?).map_err(|error| error.to_string())?;
     if token.secondary == *own {
         Ok(token)
     } else {

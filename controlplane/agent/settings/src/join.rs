@@ -58,7 +58,7 @@ pub(super) fn servers(key: JoinKey, written: Vec<String>, notes: &mut Vec<String
 }
 
 /// The server address in an entry of `retry_join`, or all addresses that a go-sockaddr template expands to.
-fn addresses(text: &str) -> Result<Vec<String>, String> {
+fn addresses(text: &str) -> Result<Vec<String>, AddressError> {
     if sockaddr::is_template(text) {
         sockaddr::expand(text)?.split_whitespace().map(address).collect()
     } else {
@@ -66,31 +66,51 @@ fn addresses(text: &str) -> Result<Vec<String>, String> {
     }
 }
 
+/// Why a text is not the address of a server.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressError {
+    #[error("\"\" is not an address: expected HOST or HOST:PORT")]
+    Empty,
+    #[error("{0:?} is a URL: expected HOST or HOST:PORT")]
+    Url(String),
+    #[error("{0:?} has an invalid port: expected HOST or HOST:PORT")]
+    InvalidPort(String),
+    #[error("{0:?} is neither an IP address nor a host name: expected HOST or HOST:PORT")]
+    InvalidHost(String),
+    #[error(transparent)]
+    Template(#[from] sockaddr::TemplateError),
+}
+
 /// Adds the default port to a server address that has none. Host names are not resolved here: they may not exist yet.
-pub fn address(text: &str) -> Result<String, String> {
+pub fn address(text: &str) -> Result<String, AddressError> {
     let text = text.trim();
-    let fault = |why: &str| Err(format!("{text:?} {why}: expected HOST or HOST:PORT"));
     if text.is_empty() {
-        return fault("is not an address");
+        return Err(AddressError::Empty);
     }
     if text.contains("://") {
-        return fault("is a URL");
+        return Err(AddressError::Url(text.to_owned()));
     }
+
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     if let Ok(ip) = bare.parse::<IpAddr>() {
         return Ok(SocketAddr::new(ip, SERVER_PORT).to_string());
     }
     if let Ok(address) = text.parse::<SocketAddr>() {
-        return if address.port() == 0 { fault("has an invalid port") } else { Ok(address.to_string()) };
+        return if address.port() == 0 {
+            Err(AddressError::InvalidPort(text.to_owned()))
+        } else {
+            Ok(address.to_string())
+        };
     }
+
     let (host, port) = text.split_once(':').unwrap_or((text, "8300"));
     if !port.parse::<u16>().is_ok_and(|port| port > 0) {
-        return fault("has an invalid port");
+        return Err(AddressError::InvalidPort(text.to_owned()));
     }
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     let numbers = host.split('.').next_back().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
     if numbers || !host.chars().all(plain) {
-        return fault("is neither an IP address nor a host name");
+        return Err(AddressError::InvalidHost(text.to_owned()));
     }
     Ok(format!("{host}:{port}"))
 }
@@ -169,7 +189,7 @@ mod tests {
             ("n1,n2", "is neither"),
         ] {
             let said = address(text);
-            assert!(said.as_ref().is_err_and(|said| said.contains(why)), "{text}: {said:?}");
+            assert!(said.as_ref().is_err_and(|said| said.to_string().contains(why)), "{text}: {said:?}");
         }
     }
 }

@@ -19,6 +19,20 @@ impl fmt::Debug for JoinSecret {
     }
 }
 
+/// Why a text is not a join secret. The message follows the name of the setting, and never repeats the text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinSecretError {
+    #[error("holds no key: create one with `weft keygen`")]
+    Empty,
+    #[error("is not base64: create a key with `weft keygen`")]
+    NotBase64,
+    #[error("holds {0} bytes, but a key has 16, 24 or 32: create one with `weft keygen`")]
+    WrongLength(usize),
+    /// One of several lines is invalid.
+    #[error("line {number} {error}")]
+    InLine { number: usize, error: Box<JoinSecretError> },
+}
+
 /// A new join secret, as text.
 #[must_use]
 pub fn generate() -> String {
@@ -37,24 +51,29 @@ impl JoinSecret {
     ///
     /// # Errors
     /// A line is not a join secret, or the text contains none. The error does not repeat the text.
-    pub fn read_all(text: &str) -> Result<Vec<Self>, String> {
-        let is_one = text.trim().lines().count() <= 1;
-        let read =
-            |(at, line)| Self::read(line).map_err(|fault| if is_one { fault } else { format!("line {at} {fault}") });
-        let secrets = lines(text).map(read).collect::<Result<Vec<_>, _>>()?;
-        if secrets.is_empty() { Err("holds no key: create one with `weft keygen`".to_owned()) } else { Ok(secrets) }
+    pub fn read_all(text: &str) -> Result<Vec<Self>, JoinSecretError> {
+        let is_single_line = text.trim().lines().count() <= 1;
+        let mut secrets = Vec::new();
+        for (number, line) in lines(text) {
+            match Self::read(line) {
+                Ok(secret) => secrets.push(secret),
+                Err(error) if is_single_line => return Err(error),
+                Err(error) => return Err(JoinSecretError::InLine { number, error: Box::new(error) }),
+            }
+        }
+
+        if secrets.is_empty() { Err(JoinSecretError::Empty) } else { Ok(secrets) }
     }
 
     /// Reads one join secret in base64.
     ///
     /// # Errors
     /// The text is not a join secret. The error does not repeat it.
-    pub fn read(text: &str) -> Result<Self, String> {
-        let bytes =
-            STANDARD.decode(text.trim()).map_err(|_| "is not base64: create a key with `weft keygen`".to_owned())?;
+    pub fn read(text: &str) -> Result<Self, JoinSecretError> {
+        let bytes = STANDARD.decode(text.trim()).map_err(|_| JoinSecretError::NotBase64)?;
         match bytes.len() {
             16 | 24 | 32 => Ok(Self(bytes)),
-            length => Err(format!("holds {length} bytes, but a key has 16, 24 or 32: create one with `weft keygen`")),
+            length => Err(JoinSecretError::WrongLength(length)),
         }
     }
 
@@ -103,16 +122,21 @@ mod tests {
         let text = format!("# the new one\n{}\r\n\n  {}\n", STANDARD.encode([1; 32]), STANDARD.encode([2; 16]));
         let secrets = JoinSecret::read_all(&text).unwrap();
         assert_eq!(secrets.iter().map(|secret| secret.0.len()).collect::<Vec<_>>(), [32, 16]);
-        assert!(JoinSecret::read_all(&format!("{text}no base64")).unwrap_err().starts_with("line 5 is not base64"));
+        assert!(
+            JoinSecret::read_all(&format!("{text}no base64"))
+                .unwrap_err()
+                .to_string()
+                .starts_with("line 5 is not base64")
+        );
         for nothing in ["", "\n# none\n"] {
-            assert!(JoinSecret::read_all(nothing).unwrap_err().contains("weft keygen"));
+            assert!(JoinSecret::read_all(nothing).unwrap_err().to_string().contains("weft keygen"));
         }
     }
 
     #[test]
     fn errors_do_not_repeat_the_secret() {
         for text in ["not base64, but secret", "c2VjcmV0"] {
-            let fault = JoinSecret::read(text).unwrap_err();
+            let fault = JoinSecret::read(text).unwrap_err().to_string();
             assert!(fault.contains("weft keygen") && !fault.contains(text), "{fault}");
         }
         assert_eq!(format!("{:?}", JoinSecret::random()), "JoinSecret(hidden)");

@@ -36,6 +36,30 @@ pub struct MachineToken {
     pub secret: Secret,
 }
 
+/// Why a join token cannot be used. The message never repeats the token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinTokenError {
+    #[error("is the join token of a machine: give it to `weft agent --join-token`")]
+    ForMachine,
+    #[error("is the join token of a datacenter: give it to `weft init --join`")]
+    ForDatacenter,
+    #[error("{0}: create one with `weft datacenter token` in the primary datacenter")]
+    InvalidDatacenterToken(MalformedToken),
+    #[error("{0}: create one with `weft machine token`")]
+    InvalidMachineToken(MalformedToken),
+    #[error("expected the name of a file, found a join token: write the token to a file")]
+    NotAPath,
+}
+
+/// What is wrong with the text of a join token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MalformedToken {
+    #[error("is not a join token")]
+    NoPrefix,
+    #[error("holds an incomplete join token")]
+    Incomplete,
+}
+
 impl JoinToken {
     pub fn encode(&self) -> String {
         encode(DATACENTER, self)
@@ -43,12 +67,11 @@ impl JoinToken {
 
     /// # Errors
     /// The text is not a datacenter's join token. The error does not repeat it.
-    pub fn decode(text: &str) -> Result<Self, String> {
+    pub fn decode(text: &str) -> Result<Self, JoinTokenError> {
         if text.trim_start().starts_with(MACHINE) {
-            return Err("is the join token of a machine: give it to `weft agent --join-token`".to_owned());
+            return Err(JoinTokenError::ForMachine);
         }
-        let fault = |what| format!("{what}: create one with `weft datacenter token` in the primary datacenter");
-        decode(DATACENTER, text).map_err(fault)
+        decode(DATACENTER, text).map_err(JoinTokenError::InvalidDatacenterToken)
     }
 }
 
@@ -59,11 +82,11 @@ impl MachineToken {
 
     /// # Errors
     /// The text is not a machine's join token. The error does not repeat it.
-    pub fn decode(text: &str) -> Result<Self, String> {
+    pub fn decode(text: &str) -> Result<Self, JoinTokenError> {
         if text.trim_start().starts_with(DATACENTER) {
-            return Err("is the join token of a datacenter: give it to `weft init --join`".to_owned());
+            return Err(JoinTokenError::ForDatacenter);
         }
-        decode(MACHINE, text).map_err(|what| format!("{what}: create one with `weft machine token`"))
+        decode(MACHINE, text).map_err(JoinTokenError::InvalidMachineToken)
     }
 }
 
@@ -71,10 +94,10 @@ impl MachineToken {
 ///
 /// # Errors
 /// The text is a join token.
-pub fn check_token_path(path: &str) -> Result<(), String> {
+pub fn check_token_path(path: &str) -> Result<(), JoinTokenError> {
     // The JSON of every token begins with `{"`, which is `eyJ` in base64.
     if [DATACENTER, MACHINE].iter().any(|prefix| path.contains(&format!("{prefix}eyJ"))) {
-        Err("expected the name of a file, found a join token: write the token to a file".to_owned())
+        Err(JoinTokenError::NotAPath)
     } else {
         Ok(())
     }
@@ -85,11 +108,11 @@ fn encode(prefix: &str, token: &impl Serialize) -> String {
 }
 
 /// Parses the text of a token. White space, such as line breaks from a mail program, is ignored.
-fn decode<T: DeserializeOwned>(prefix: &str, text: &str) -> Result<T, &'static str> {
+fn decode<T: DeserializeOwned>(prefix: &str, text: &str) -> Result<T, MalformedToken> {
     let text: String = text.split_whitespace().collect();
-    let encoded = text.strip_prefix(prefix).ok_or("is not a join token")?;
+    let encoded = text.strip_prefix(prefix).ok_or(MalformedToken::NoPrefix)?;
     let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|bytes| weft_codec::json::from_slice(&bytes).ok());
-    token.ok_or("holds an incomplete join token")
+    token.ok_or(MalformedToken::Incomplete)
 }
 
 #[cfg(test)]
@@ -107,7 +130,7 @@ mod tests {
         let text = token.encode();
         assert_eq!(JoinToken::decode(&format!(" {}\r\n{}\n", &text[..40], &text[40..])), Ok(token));
         for (bad, what) in [(&text[..60], "incomplete"), (&text[1..], "is not a join token")] {
-            let fault = JoinToken::decode(bad).unwrap_err();
+            let fault = JoinToken::decode(bad).unwrap_err().to_string();
             assert!(fault.contains(what) && !fault.contains(&text[20..40]), "{fault}");
         }
     }

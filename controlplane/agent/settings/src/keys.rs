@@ -337,7 +337,7 @@ fn file(place: &mut Option<PathBuf>, value: &Value) -> Result<(), String> {
 }
 
 fn token_file(place: &mut Option<PathBuf>, value: &Value) -> Result<(), String> {
-    crate::check_token_path(&read::text(value)?)?;
+    crate::check_token_path(&read::text(value)?).map_err(|error| error.to_string())?;
     file(place, value)
 }
 

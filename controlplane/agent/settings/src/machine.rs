@@ -127,7 +127,8 @@ fn token(draft: &mut Draft, source: &Flags, has_joined: bool, faults: &mut Fault
 
 fn read_token(file: &Path) -> Result<MachineToken, String> {
     let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
-    MachineToken::decode(&decode::text(&bytes).map_err(|error| error.to_string())?)
+    let text = decode::text(&bytes).map_err(|error| error.to_string())?;
+    MachineToken::decode(&text).map_err(|error| error.to_string())
 }
 
 fn default_token_dir(data_dir: &Path) -> PathBuf {

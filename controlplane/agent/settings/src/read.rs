@@ -126,7 +126,7 @@ pub(super) fn address(value: &Value) -> Result<IpAddr, String> {
 pub(super) fn addresses(value: &Value) -> Result<Vec<IpAddr>, String> {
     let mut found = Vec::new();
     for written in texts(value)? {
-        for word in sockaddr::expand(&written)?.split_whitespace() {
+        for word in sockaddr::expand(&written).map_err(|error| error.to_string())?.split_whitespace() {
             found.push(ip(word)?);
         }
     }
@@ -233,7 +233,7 @@ pub(super) fn down_policy(value: &Value) -> Result<DownPolicy, String> {
 /// Reads join secrets, one per line. Errors do not contain them.
 pub(super) fn join_secrets(value: &Value) -> Result<Secret, String> {
     let text = value.as_str().ok_or("expected a string")?;
-    JoinSecret::read_all(text)?;
+    JoinSecret::read_all(text).map_err(|error| error.to_string())?;
     Ok(text.into())
 }
 
@@ -241,7 +241,7 @@ pub(super) fn join_secrets(value: &Value) -> Result<Secret, String> {
 pub(super) fn join_secret_file(value: &Value) -> Result<Secret, String> {
     let file = text(value)?;
     let secrets = secret_file::read(Path::new(&file)).and_then(|text| {
-        JoinSecret::read_all(&text)?;
+        JoinSecret::read_all(&text).map_err(|error| error.to_string())?;
         Ok(Secret::from(text.as_str()))
     });
     secrets.map_err(|fault| format!("{file}: {fault}"))

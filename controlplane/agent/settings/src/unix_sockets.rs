@@ -33,7 +33,8 @@ pub(super) struct HttpAddresses {
 /// Reads the HTTP API's IP addresses and Unix socket, separated by spaces as in Consul.
 pub(super) fn http_addresses(value: &Value) -> Result<HttpAddresses, String> {
     let mut found = HttpAddresses::default();
-    for word in sockaddr::expand(&read::texts(value)?.join(" "))?.split_whitespace() {
+    let expanded = sockaddr::expand(&read::texts(value)?.join(" ")).map_err(|error| error.to_string())?;
+    for word in expanded.split_whitespace() {
         match word.strip_prefix("unix://") {
             Some(path) if path.starts_with('/') && found.socket.is_none() => found.socket = Some(path.into()),
             Some(_) if found.socket.is_none() => return Err(format!("{word:?} is not unix:// and an absolute path")),

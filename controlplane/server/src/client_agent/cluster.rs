@@ -79,7 +79,7 @@ impl Cluster for ClientCluster {
         async move {
             let joined = match weft_settings::join::address(&address) {
                 Ok(address) => self.servers.join(&address).await.map_err(|error| error.to_string()),
-                Err(why) => Err(why),
+                Err(error) => Err(error.to_string()),
             };
             joined.map_err(|why| join_error(&address, &why))
         }

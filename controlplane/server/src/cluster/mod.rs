@@ -99,8 +99,8 @@ impl Cluster for LocalCluster {
     fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>> {
         async move {
             let joined = match join::address(&address) {
-                Ok(address) => self.formation.join(address).await,
-                Err(why) => Err(why),
+                Ok(address) => self.formation.join(address).await.map_err(|error| error.to_string()),
+                Err(error) => Err(error.to_string()),
             };
             joined.map_err(|why| join_error(&address, &why))
         }
@@ -192,12 +192,13 @@ impl ServerCluster for LocalCluster {
         self.formation.servers_below_level(level, &self.raft)
     }
 
-    fn machine_token(&self, node: NodeName, secret: Secret) -> Result<String, String> {
+    fn machine_token(&self, node: NodeName, secret: Secret) -> Result<String, ClusterError> {
         if !self.tls.is_lasting {
-            return Err("this server has no join secret, so machines could not verify it after a restart: run `weft \
-                        keygen` and start it with --encrypt-file"
-                .to_owned());
+            let why = "this server has no join secret, so machines could not verify it after a restart: run `weft \
+                       keygen` and start it with --encrypt-file";
+            return Err(ClusterError::Refused(why.to_owned()));
         }
+
         let datacenter = self.node.datacenter.clone();
         let servers = self.peers().into_iter().collect();
         let membership = Membership { datacenter, node, servers, roots: self.tls.roots() };

@@ -18,7 +18,7 @@ use anyhow::anyhow;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
-use weft_host::Reload;
+use weft_host::{Reload, ReloadError};
 use weft_settings::Definitions;
 
 use crate::common::{Common, check_settings};
@@ -27,27 +27,25 @@ use crate::{definitions, systemd};
 /// The capacity of the queue of reload requests; senders wait while it is full.
 const QUEUE: usize = 16;
 
-const GONE: &str = "the agent is shutting down";
-
 /// The handle for requesting configuration reloads.
 struct Reloads {
-    requests: mpsc::Sender<oneshot::Sender<Result<(), String>>>,
+    requests: mpsc::Sender<oneshot::Sender<Result<(), ReloadError>>>,
 }
 
 /// Processes reload requests one at a time.
 pub(crate) struct Reloader {
-    requests: mpsc::Receiver<oneshot::Sender<Result<(), String>>>,
+    requests: mpsc::Receiver<oneshot::Sender<Result<(), ReloadError>>>,
     common: Common,
     /// The services and checks in the configuration files as of the last successful reload.
     definitions: Definitions,
 }
 
 impl Reload for Reloads {
-    fn reload(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn reload(&self) -> BoxFuture<'_, Result<(), ReloadError>> {
         Box::pin(async move {
             let (reply, answer) = oneshot::channel();
-            self.requests.send(reply).await.map_err(|_| GONE)?;
-            answer.await.map_err(|_| GONE)?
+            self.requests.send(reply).await.map_err(|_| ReloadError::ShuttingDown)?;
+            answer.await.map_err(|_| ReloadError::ShuttingDown)?
         })
     }
 }
@@ -102,25 +100,21 @@ impl Reloader {
 }
 
 /// Logs the result of a reload, and returns the answer to its request.
-fn report(reloaded: anyhow::Result<Vec<&str>>) -> Result<(), String> {
+fn report(reloaded: anyhow::Result<Vec<&'static str>>) -> Result<(), ReloadError> {
     match reloaded {
         Ok(still_exposed) if still_exposed.is_empty() => {
             tracing::info!("configuration reloaded");
             Ok(())
         }
         Ok(still_exposed) => {
-            let message = format!(
-                "the configuration is reloaded, but other machines can still connect without a certificate to {}: \
-                 restart the agent to enforce verify_incoming",
-                still_exposed.join(" and ")
-            );
-            tracing::error!("{message}");
-            Err(message)
+            let error = ReloadError::NeedsRestart { ports: still_exposed };
+            tracing::error!("{error}");
+            Err(error)
         }
         Err(error) => {
             let message = format!("{error:#}").trim_end().to_owned();
             tracing::error!("cannot reload the configuration, keeping the old one: {message}");
-            Err(message)
+            Err(ReloadError::Rejected(message))
         }
     }
 }

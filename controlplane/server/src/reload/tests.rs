@@ -30,7 +30,7 @@ impl Running {
 
     async fn reload(&self, text: &str) -> Result<(), String> {
         fs::write(self.dir.path().join("weft.hcl"), text.replace("DIR", self.dir.path().to_str().unwrap())).unwrap();
-        self.agent.reloads().reload().await
+        self.agent.reloads().reload().await.map_err(|error| error.to_string())
     }
 
     /// The IDs of all registered services and checks except the server's own.

@@ -70,7 +70,7 @@ impl Datacenters {
             let verified = if [DNS.name, QUERY.name].contains(&path) {
                 Ok(())
             } else {
-                self.registry().tls.verify(chain).map(drop)
+                self.registry().tls.verify(chain).map(drop).map_err(|error| error.to_string())
             };
             async {
                 verified?;
@@ -89,7 +89,8 @@ impl Datacenters {
         chain: &[CertificateDer<'static>],
     ) -> Result<Introduction, String> {
         // The registry may have lost the datacenter, and with it its CAs, since the connection was opened.
-        other.check(&self.registry().tls.verify(chain)?)?;
+        let certified = self.registry().tls.verify(chain).map_err(|error| error.to_string())?;
+        other.check(&certified)?;
         let OtherDatacenter { name, cluster, rebuilt, .. } = &other.datacenter;
         if rebuilt.is_some()
             && self.link(name).is_some_and(|link| link.cluster != *cluster && link.servers.is_connected())

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use weft_calls::{AllServers, Call};
+use weft_host::DatacenterError;
 use weft_host::canary::{StepQuestion, observe_here};
 use weft_model::Datacenter;
 use weft_policy::canary::Observation;
@@ -20,15 +21,15 @@ impl Datacenters {
     pub(super) async fn observe_members(
         &self,
         step: &StepQuestion,
-    ) -> BTreeMap<Datacenter, Result<Observation, String>> {
+    ) -> BTreeMap<Datacenter, Result<Observation, DatacenterError>> {
         let members = self.registry().store.current().other_members();
         let answers = join_all(members.iter().map(|name| self.observe_member(name, step))).await;
         members.into_iter().zip(answers).collect()
     }
 
-    async fn observe_member(&self, name: &Datacenter, step: &StepQuestion) -> Result<Observation, String> {
-        let link = self.link(name).ok_or("it is not known: see `weft datacenter list`")?;
-        link.ask(CANARY, step, &Default::default(), step.max_wait + TRANSIT).await
+    async fn observe_member(&self, name: &Datacenter, step: &StepQuestion) -> Result<Observation, DatacenterError> {
+        let link = self.link(name).ok_or(DatacenterError::Unknown)?;
+        link.ask(CANARY, step, &Default::default(), step.max_wait + TRANSIT).await.map_err(DatacenterError::Request)
     }
 
     /// Answers [`CANARY`].

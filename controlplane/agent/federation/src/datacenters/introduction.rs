@@ -175,7 +175,7 @@ impl IntroductionGreeting {
     pub(super) async fn exchange(&self, connection: &Connection) -> Result<Introduction, RequestError> {
         let refused = |why| RequestError::Refused(StatusCode::CONFLICT, why);
         let certificate = connection.certificate.as_ref().ok_or_else(|| refused("no certificate".to_owned()))?;
-        let name = self.registry.tls.datacenter_of(certificate).map_err(refused)?;
+        let name = self.registry.tls.datacenter_of(certificate).map_err(|error| refused(error.to_string()))?;
         if let Some(expected) = self.expected.as_ref().filter(|expected| **expected != name) {
             return Err(refused(format!("{} belongs to datacenter {name}, not to {expected}", connection.address)));
         }

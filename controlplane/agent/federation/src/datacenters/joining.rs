@@ -100,7 +100,8 @@ impl Datacenters {
     pub(super) async fn meet(&self, servers: &Servers) -> Result<Datacenter, String> {
         let connection = servers.connection().await.map_err(|error| error.to_string())?;
         servers.close(&connection);
-        self.registry().tls.datacenter_of(connection.certificate.as_ref().ok_or("the server has no certificate")?)
+        let certificate = connection.certificate.as_ref().ok_or("the server has no certificate")?;
+        self.registry().tls.datacenter_of(certificate).map_err(|error| error.to_string())
     }
 
     /// On the leader of a datacenter whose configuration names no other primary: ends a join that has never begun.

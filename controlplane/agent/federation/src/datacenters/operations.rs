@@ -10,7 +10,7 @@ use http::{Request, Response};
 use weft_host;
 use weft_host::RolloutReader;
 use weft_host::canary::StepQuestion;
-use weft_host::{Change, ClusterError, DatacenterLink, VisibleEnforcement};
+use weft_host::{Change, ClusterError, DatacenterError, DatacenterLink, VisibleEnforcement};
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::{Feed, Origin};
@@ -63,20 +63,20 @@ impl weft_host::Datacenters for Datacenters {
         change: Change,
         reader: RolloutReader,
         max_wait: Duration,
-    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, DatacenterError>>> {
         let (token, callers_of) = match reader {
             RolloutReader::Token(token) if !token.is_empty() => (token, None),
             RolloutReader::Token(_) => (self.0.parts.acl.default_token(), None),
             RolloutReader::CanaryOf(service) => (self.0.parts.acl.default_token(), Some(service)),
         };
-        async move { self.ask_members((change, callers_of), &token, max_wait).await }.boxed()
+        async move { self.ask_members(change, callers_of, &token, max_wait).await }.boxed()
     }
 
     fn distribute_revocations(&self, id: String) -> BoxFuture<'_, Vec<weft_host::OpenCluster>> {
         async move { self.distribute_root(&id).await }.boxed()
     }
 
-    fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, String>>> {
+    fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, DatacenterError>>> {
         async move { self.observe_members(&step).await }.boxed()
     }
 
@@ -84,12 +84,12 @@ impl weft_host::Datacenters for Datacenters {
         self.cut_members(rules, cut, services).boxed()
     }
 
-    fn join(&self, address: String) -> BoxFuture<'_, Result<(), String>> {
+    fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>> {
         async move {
-            let address = join::address(&address)?;
-            let servers = self.unmet(BTreeSet::from([address.clone()]), None)?;
+            let address = join::address(&address).map_err(|error| ClusterError::Refused(error.to_string()))?;
+            let servers = self.unmet(BTreeSet::from([address.clone()]), None).map_err(ClusterError::Refused)?;
             let hint = join::gossip_port(&address).map(|hint| format!("; {hint}")).unwrap_or_default();
-            self.meet(&servers).await.map(drop).map_err(|why| format!("{why}{hint}"))
+            self.meet(&servers).await.map(drop).map_err(|why| ClusterError::Unavailable(format!("{why}{hint}")))
         }
         .boxed()
     }

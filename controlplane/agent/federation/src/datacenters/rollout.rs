@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use uuid::Uuid;
 use weft_calls::Call;
 use weft_host::access::AccessControl as _;
-use weft_host::{Change, Enforcement, VisibleEnforcement};
+use weft_host::{Change, DatacenterError, Enforcement, VisibleEnforcement};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::ca::CaRoot;
 use weft_model::replication::Feed;
@@ -79,10 +79,11 @@ impl Datacenters {
     /// Waits until the proxies of all other members enforce or have refused a change, for at most `max_wait`.
     pub(super) async fn ask_members(
         &self,
-        (change, callers_of): (Change, Option<ServiceName>),
+        change: Change,
+        callers_of: Option<ServiceName>,
         token: &Secret,
         max_wait: Duration,
-    ) -> BTreeMap<Datacenter, Result<VisibleEnforcement, String>> {
+    ) -> BTreeMap<Datacenter, Result<VisibleEnforcement, DatacenterError>> {
         let members = self.registry().store.current().other_members();
         let deadline = Instant::now() + max_wait;
         if members.is_empty() {
@@ -99,9 +100,9 @@ impl Datacenters {
     }
 
     /// `None`: the change is one of this datacenter alone.
-    async fn question(&self, change: Change, max_wait: Duration) -> Result<Option<Question>, String> {
+    async fn question(&self, change: Change, max_wait: Duration) -> Result<Option<Question>, DatacenterError> {
         let applied = timeout(max_wait.max(COPY_MIN), self.registry().raft.wait_applied(change.index)).await;
-        applied.map_err(|_| "the server that should ask it does not have the change yet")?;
+        applied.map_err(|_| DatacenterError::ChangeNotApplied)?;
         let state = self.registry().store.current();
         let Some(place) = state.place() else { return Ok(None) };
         let mut topics = named(&state, change);
@@ -130,13 +131,13 @@ impl Datacenters {
         mut question: Question,
         token: &Secret,
         deadline: Instant,
-    ) -> Result<VisibleEnforcement, String> {
+    ) -> Result<VisibleEnforcement, DatacenterError> {
         loop {
             let begun = Instant::now();
             let round = deadline.saturating_duration_since(begun).min(ROUND_MAX);
             question.timeout_ms = u64::try_from(round.as_millis()).unwrap_or_default();
-            let link = self.link(name).ok_or("it is not known: see `weft datacenter list`")?;
-            let answer: Result<VisibleEnforcement, _> = link.ask(ROLLOUT, &question, token, round + TRANSIT).await;
+            let link = self.link(name).ok_or(DatacenterError::Unknown)?;
+            let answer = link.ask(ROLLOUT, &question, token, round + TRANSIT).await.map_err(DatacenterError::Request);
             if answer.as_ref().is_ok_and(|answer| answer.is_decided) || Instant::now() + ROUND_MIN >= deadline {
                 return answer;
             }

@@ -13,6 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 use weft_agent_link::message::TOKEN;
 use weft_calls::{AllServers, Call};
+use weft_host::PeeringTokenError;
 use weft_model::Timestamp;
 use weft_model::acl::SecretHash;
 use weft_model::peering::{PeerCluster, Peering, PeeringOp, Phase, Side};
@@ -66,28 +67,30 @@ impl From<String> for Refusal {
 }
 
 impl Peerings {
-    pub(super) fn create_token(&self, peer_id: Uuid, secret: &Secret, manual: &[String]) -> Result<String, String> {
+    pub(super) fn create_token(
+        &self,
+        peer_id: Uuid,
+        secret: &Secret,
+        manual: &[String],
+    ) -> Result<String, PeeringTokenError> {
         if !self.has_listener {
-            return Err(
-                "a server with --dev has no server port that a peer could dial: generate the token in the other \
-                        cluster, or start this one with --encrypt"
-                    .to_owned(),
-            );
+            return Err(PeeringTokenError::NoServerPort);
         }
         if !self.registry.tls.is_lasting {
-            return Err("this server has no join secret, so a peer could not verify it after a restart: run `weft \
-                        keygen` and start it with --encrypt"
-                .to_owned());
+            return Err(PeeringTokenError::NoJoinSecret);
         }
         for address in manual {
-            check_address(address).map_err(|why| format!("ServerExternalAddresses: {why}"))?;
+            check_address(address).map_err(PeeringTokenError::InvalidAddress)?;
         }
-        let own = self.describe_acceptor(&StateView::new(&self.registry.store.current()), "")?;
+
+        let own = self.describe_acceptor(&StateView::new(&self.registry.store.current()), "");
+        let own = own.map_err(PeeringTokenError::NotReady)?;
         let is_manual = !manual.is_empty();
         let addresses = if is_manual { manual.iter().cloned().collect() } else { own.addresses };
         if addresses.is_empty() {
-            return Err("PeerThroughMeshGateways is set, but no mesh gateway is registered".to_owned());
+            return Err(PeeringTokenError::NoMeshGateway);
         }
+
         let roots = own.server_roots;
         let datacenter = own.datacenter;
         let trust_domain = own.trust_domain;

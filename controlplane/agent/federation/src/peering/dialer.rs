@@ -15,7 +15,7 @@ use uuid::Uuid;
 use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers, refusal};
 use weft_agent_link::message::TOKEN;
 use weft_base::backoff::Backoff;
-use weft_host::PeeringRequest;
+use weft_host::{EstablishError, PeeringRequest};
 use weft_model::peering::{Dialer, PeerCluster, Peering, PeeringOp, Phase};
 use weft_model::replication::Origin;
 use weft_model::secret::Secret;
@@ -66,27 +66,31 @@ impl Greeting for NoGreeting {
 
 impl Peerings {
     /// Presents a token to the acceptor, and returns the write that stores the peering.
-    pub(super) async fn present_token(&self, request: PeeringRequest) -> Result<PeeringOp, String> {
+    pub(super) async fn present_token(&self, request: PeeringRequest) -> Result<PeeringOp, EstablishError> {
         let PeeringRequest { name, meta, token } = request;
-        let token = PeeringToken::decode(token.reveal())?;
+        let token = PeeringToken::decode(token.reveal()).map_err(EstablishError::InvalidToken)?;
+
         let state = self.registry.store.current();
         // What this cluster would refuse must not use up the token.
-        state.check_dialer(&name)?;
-        state.check_trust_domain_of(&name, &token.trust_domain)?;
-        let own = self.describe(&StateView::new(&state), &name)?;
+        state.check_dialer(&name).map_err(refused)?;
+        state.check_trust_domain_of(&name, &token.trust_domain).map_err(refused)?;
+        let own = self.describe(&StateView::new(&state), &name).map_err(refused)?;
         let secret = Secret::from(weft_settings::join_secret::generate().as_str());
-        let sealed = self.seal_keys.seal_peering(token.peer_id, &secret).map_err(|error| error.to_string())?;
+        let sealed = self.seal_keys.seal_peering(token.peer_id, &secret).map_err(refused)?;
+
         let PeeringToken { roots, addresses, is_manual, datacenter, trust_domain, peer_id, secret: establishment } =
             token;
         let dialer = Dialer { peer_id, secret: sealed, addresses, is_manual };
         let expected = PeerCluster { datacenter, trust_domain, server_roots: roots, ..PeerCluster::default() };
         let dialed = timeout(ANSWER_MAX, self.dial(&dialer, &expected)).await;
-        let dialed = dialed.map_err(|_| format!("no address in the token has answered within {ANSWER_MAX:?}"))??;
+        let dialed = dialed.map_err(|_| EstablishError::TimedOut(ANSWER_MAX))?.map_err(EstablishError::Dial)?;
+
         let exchange = Exchange { stream: secret_hash(&secret), cluster: own };
         let credential = credential(peer_id, &establishment);
         let answer = dialed.connection.ask(EXCHANGE, &exchange, &credential, ANSWER_MAX).await;
-        let cluster: PeerCluster = answer.map_err(|error| error.to_string())?;
-        description::check(&cluster)?;
+        let cluster: PeerCluster = answer.map_err(|error| EstablishError::Exchange(error.to_string()))?;
+        description::check(&cluster).map_err(EstablishError::Exchange)?;
+
         Ok(PeeringOp::Dial {
             id: Uuid::new_v4(),
             name,
@@ -214,4 +218,8 @@ impl Peerings {
         }
         self.propose(PeeringOp::Purge(peering.id)).await
     }
+}
+
+fn refused(reason: impl std::fmt::Display) -> EstablishError {
+    EstablishError::Refused(reason.to_string())
 }

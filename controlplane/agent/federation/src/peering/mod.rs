@@ -25,7 +25,7 @@ use futures::future::BoxFuture;
 use uuid::Uuid;
 use weft_ca::seal::Keyring;
 use weft_host;
-use weft_host::PeeringRequest;
+use weft_host::{EstablishError, PeeringRequest, PeeringTokenError};
 use weft_mesh::Mesh;
 use weft_model::Author;
 use weft_model::peering::PeeringOp;
@@ -84,11 +84,11 @@ impl weft_host::Peerings for Peerings {
         self.is_enabled
     }
 
-    fn token(&self, id: Uuid, secret: &Secret, addresses: &[String]) -> Result<String, String> {
+    fn token(&self, id: Uuid, secret: &Secret, addresses: &[String]) -> Result<String, PeeringTokenError> {
         self.create_token(id, secret, addresses)
     }
 
-    fn exchange(&self, request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>> {
+    fn exchange(&self, request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, EstablishError>> {
         self.present_token(request).boxed()
     }
 }

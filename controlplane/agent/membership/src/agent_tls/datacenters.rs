@@ -33,6 +33,24 @@ pub struct DatacenterTls {
     pub is_lasting: bool,
 }
 
+/// Why a certificate does not identify a server of another datacenter.
+#[derive(Debug, thiserror::Error)]
+pub enum DatacenterCertificateError {
+    #[error("the server has no certificate")]
+    Missing,
+    #[error("it cannot be parsed")]
+    Unparsable,
+    #[error(transparent)]
+    Untrusted(#[from] rustls::Error),
+    #[error("it does not belong to a server: it must name server.<datacenter>.{domain}")]
+    NotAServer { domain: String },
+    #[error("it belongs to a server of {0}, like this one: each datacenter needs a name of its own")]
+    SameDatacenter(Datacenter),
+    /// The connection trusts only the CAs in a token.
+    #[error("the connection has no datacenter")]
+    TokenConnection,
+}
+
 impl DatacenterTls {
     /// The configuration for connections to other datacenters. With `datacenter`, its mesh gateways can pass them on.
     pub fn of_datacenter(&self, datacenter: Option<&Datacenter>) -> anyhow::Result<Tls> {
@@ -69,19 +87,19 @@ impl DatacenterTls {
     ///
     /// # Errors
     /// The chain belongs to no other datacenter, or its CA is not trusted for that datacenter.
-    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<Datacenter, String> {
-        let (leaf, above) = chain.split_first().ok_or("the server has no certificate")?;
-        self.verifier.verify(leaf, above, UnixTime::now()).map_err(|error| error.to_string())?;
+    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<Datacenter, DatacenterCertificateError> {
+        let (leaf, above) = chain.split_first().ok_or(DatacenterCertificateError::Missing)?;
+        self.verifier.verify(leaf, above, UnixTime::now())?;
         self.datacenter_of(leaf)
     }
 
     /// The other datacenter that a certificate names.
-    pub fn datacenter_of(&self, certificate: &CertificateDer<'_>) -> Result<Datacenter, String> {
+    pub fn datacenter_of(&self, certificate: &CertificateDer<'_>) -> Result<Datacenter, DatacenterCertificateError> {
         match &self.verifier.trusted {
             Trusted::Others { own, .. } => {
                 role::other_datacenter(certificate, own, &self.verifier.credentials.domain_of_datacenters())
             }
-            Trusted::Pinned(..) => Err("the connection has no datacenter".to_owned()),
+            Trusted::Pinned(..) => Err(DatacenterCertificateError::TokenConnection),
         }
     }
 }
@@ -126,8 +144,8 @@ impl DatacenterVerifier {
             }
             Trusted::Others { own, store } => (own, store),
         };
-        let datacenter =
-            role::other_datacenter(leaf, own, &self.credentials.domain_of_datacenters()).map_err(refused)?;
+        let datacenter = role::other_datacenter(leaf, own, &self.credentials.domain_of_datacenters())
+            .map_err(|error| refused(error.to_string()))?;
         let name = server_name(&datacenter).map_err(|error| refused(error.to_string()))?;
         let name = domain.name_to_verify(&name, leaf);
         self.credentials.current().servers.verify_server_cert(leaf, above, &name, &[], now).or_else(|error| {

@@ -96,8 +96,7 @@ impl MachineTls {
     /// # Errors
     /// The machine's key or a CA of the servers cannot be decoded.
     pub fn new(config: &Config, credentials: &Credentials) -> anyhow::Result<Self> {
-        let key =
-            JoinSecret::read(credentials.key.reveal()).map_err(anyhow::Error::msg).context("the machine's key")?;
+        let key = JoinSecret::read(credentials.key.reveal()).context("the machine's key")?;
         let issuer = Arc::new(Issuer::new(&[key], Role::client(config).of_machine(config.node.name.clone()))?);
         issuer.pin(decode(&credentials.membership.roots)?);
         let source = Source::Issued(Arc::clone(&issuer));

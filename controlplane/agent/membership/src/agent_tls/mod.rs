@@ -48,7 +48,7 @@ use issuer::Issuer;
 use machines::AgentVerifier;
 use role::Role;
 
-pub use datacenters::DatacenterTls;
+pub use datacenters::{DatacenterCertificateError, DatacenterTls};
 pub use machines::{MachineIdentity, MachineTls};
 
 /// The ALPN protocol between servers: gRPC after a greeting.
@@ -180,13 +180,13 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
             && config.security.auto_encrypt.allows
             && !given.is_client()
         {
-            let secrets = JoinSecret::read_all(text.reveal()).map_err(anyhow::Error::msg).context("encrypt")?;
+            let secrets = JoinSecret::read_all(text.reveal()).context("encrypt")?;
             agents_of.extend_from_slice(Issuer::new(&secrets, issued.clone())?.roots());
         }
         return Ok(Source::Given(Box::new(Files::new(files.clone(), given.clone()).with_agents_of(agents_of))));
     }
     let secrets = match &config.security.encrypt {
-        Some(text) => JoinSecret::read_all(text.reveal()).map_err(anyhow::Error::msg).context("encrypt")?,
+        Some(text) => JoinSecret::read_all(text.reveal()).context("encrypt")?,
         None if is_random(config, alone) => {
             vec![kept_secret_file(config).map_or_else(|| Ok(JoinSecret::random()), |file| kept_secret(&file))?]
         }

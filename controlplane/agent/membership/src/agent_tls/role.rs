@@ -8,6 +8,8 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 
+use super::DatacenterCertificateError;
+
 /// The agent's `domain`. As in Consul, the names in an operator's certificates may end in it instead of `consul`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Domain(String);
@@ -201,16 +203,15 @@ pub(super) fn other_datacenter(
     certificate: &CertificateDer<'_>,
     own: &Datacenter,
     domain: &Domain,
-) -> Result<Datacenter, String> {
-    let Names { dns, uris } = Names::read(certificate).ok_or("it cannot be parsed")?;
+) -> Result<Datacenter, DatacenterCertificateError> {
+    let Names { dns, uris } = Names::read(certificate).ok_or(DatacenterCertificateError::Unparsable)?;
     let in_domain: Vec<_> = dns.iter().filter_map(|name| domain.in_default(name)).collect();
     let names = dns.iter().chain(&in_domain).filter_map(|name| server_name::parse_servers(name));
     let mut names = names.filter_map(|name| Datacenter::parse(name).ok()).peekable();
     if names.peek().is_none() || uris.iter().any(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
-        return Err(format!("it does not belong to a server: it must name server.<datacenter>.{}", domain.0));
+        return Err(DatacenterCertificateError::NotAServer { domain: domain.0.to_string() });
     }
-    let same = || format!("it belongs to a server of {own}, like this one: each datacenter needs a name of its own");
-    names.find(|name| name != own).ok_or_else(same)
+    names.find(|name| name != own).ok_or_else(|| DatacenterCertificateError::SameDatacenter(own.clone()))
 }
 
 struct Names {

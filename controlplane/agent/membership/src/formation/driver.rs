@@ -38,11 +38,25 @@ pub(crate) enum Input {
     /// Another server's answer, or the failure of the request to it.
     Answered { address: String, asked: Question, result: Result<Box<Answer>, TransportError> },
     /// An operator asks to join the server at this address.
-    Join { address: String, reply: oneshot::Sender<Result<(), String>> },
+    Join { address: String, reply: oneshot::Sender<Result<(), JoinError>> },
     /// This server is about to leave its cluster, or stays after all.
     Departing(bool),
     /// This server has left its cluster.
     Left(oneshot::Sender<anyhow::Result<()>>),
+}
+
+/// Why an operator's request to join another server has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    /// The other server does not accept this one, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Transport(TransportError),
+    #[error("this server's disk is full")]
+    DiskFull,
+    #[error("the agent is shutting down")]
+    ShuttingDown,
 }
 
 /// The state of cluster formation, as other tasks see it.
@@ -203,7 +217,7 @@ impl Driver {
                 match input.ok_or_else(|| anyhow::anyhow!("this server is stopping"))? {
                     Input::Asked(_, reply) => unanswered.push(reply),
                     Input::Answered { .. } => {}
-                    Input::Join { reply, .. } => drop(reply.send(Err("this server's disk is full".to_owned()))),
+                    Input::Join { reply, .. } => drop(reply.send(Err(JoinError::DiskFull))),
                     Input::Departing(departing) => self.machine.departing = departing,
                     Input::Left(reply) => self.record_left(reply).await,
                 }
@@ -238,16 +252,16 @@ impl Driver {
     }
 
     /// Sends a request to the server at `address`. `reply` tells an operator whether that server has accepted this one.
-    fn ask(&mut self, address: String, question: Question, reply: Option<oneshot::Sender<Result<(), String>>>) {
+    fn ask(&mut self, address: String, question: Question, reply: Option<oneshot::Sender<Result<(), JoinError>>>) {
         let Some(results) = self.results.upgrade() else { return };
         let asked = Asked { hello: self.machine.hello(self.now()), question };
         let transport = Arc::clone(&self.transport);
         self.asking.spawn(async move {
             let result = ask(&*transport, &address, &asked).await;
             let said = match &result {
-                Ok(Answer { verdict: Verdict::Refused(refused), .. }) => Err(refused.why.clone()),
+                Ok(Answer { verdict: Verdict::Refused(refused), .. }) => Err(JoinError::Refused(refused.why.clone())),
                 Ok(_) => Ok(()),
-                Err(error) => Err(error.to_string()),
+                Err(error) => Err(JoinError::Transport(error.clone())),
             };
             // Sending fails if the driver has ended, or if the operator no longer waits for the reply.
             drop(results.send(Input::Answered { address, asked: asked.question, result: result.map(Box::new) }).await);

@@ -38,8 +38,8 @@ use weft_raft::{Raft, Server, Transport};
 use weft_settings::ClusterConfig;
 
 pub use data_dir::{Opened, Rejoin, inspect, open};
-pub use driver::FormationStatus;
 use driver::{Driver, Input};
+pub use driver::{FormationStatus, JoinError};
 pub use fence::InboundFence;
 use fence::{OutboundFence, Participation};
 use hello::{Asked, Hello, JoinProgress, Question, Verdict};
@@ -160,11 +160,10 @@ impl Formation {
     }
 
     /// Joins the cluster of the server at `address`, or lets that server join this one's.
-    pub async fn join(&self, address: String) -> Result<(), String> {
+    pub async fn join(&self, address: String) -> Result<(), JoinError> {
         let (reply, answer) = oneshot::channel();
-        let gone = || "the agent is shutting down".to_owned();
-        self.sender.send(Input::Join { address, reply }).await.map_err(|_| gone())?;
-        answer.await.map_err(|_| gone())?
+        self.sender.send(Input::Join { address, reply }).await.map_err(|_| JoinError::ShuttingDown)?;
+        answer.await.map_err(|_| JoinError::ShuttingDown)?
     }
 
     /// Tells the driver that this server is about to leave, or stays after all.

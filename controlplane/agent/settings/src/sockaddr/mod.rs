@@ -12,6 +12,18 @@ mod parse;
 use interface::Interface;
 use parse::Piece;
 
+/// Why a go-sockaddr template gives no addresses.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TemplateError {
+    #[error("{template:?}: {reason}")]
+    Invalid { template: String, reason: String },
+    #[error("{template:?}: no address of this machine matches")]
+    NoMatch { template: String },
+    /// The network interfaces cannot be listed.
+    #[error("{0}")]
+    Interfaces(String),
+}
+
 pub(super) fn is_template(text: &str) -> bool {
     text.contains("{{")
 }
@@ -20,22 +32,27 @@ pub(super) fn is_template(text: &str) -> bool {
 ///
 /// # Errors
 /// A template is invalid or matches no address, or the interfaces cannot be listed.
-pub fn expand(text: &str) -> Result<String, String> {
-    if is_template(text) { expand_for(text, &interface::all()?) } else { Ok(text.to_owned()) }
+pub fn expand(text: &str) -> Result<String, TemplateError> {
+    if is_template(text) {
+        expand_for(text, &interface::all().map_err(TemplateError::Interfaces)?)
+    } else {
+        Ok(text.to_owned())
+    }
 }
 
-fn expand_for(text: &str, interfaces: &[Interface]) -> Result<String, String> {
+fn expand_for(text: &str, interfaces: &[Interface]) -> Result<String, TemplateError> {
+    let invalid = |reason| TemplateError::Invalid { template: text.to_owned(), reason };
     let mut expanded = String::new();
-    for piece in parse::pieces(text).map_err(|fault| format!("{text:?}: {fault}"))? {
+    for piece in parse::pieces(text).map_err(invalid)? {
         match piece {
             Piece::Literal(literal) => expanded.push_str(&literal),
             Piece::Pipeline(commands) => {
-                let found = functions::run(&commands, interfaces).map_err(|fault| format!("{text:?}: {fault}"))?;
+                let found = functions::run(&commands, interfaces).map_err(invalid)?;
                 expanded.push_str(&found);
             }
         }
     }
-    if expanded.trim().is_empty() { Err(format!("{text:?}: no address of this machine matches")) } else { Ok(expanded) }
+    if expanded.trim().is_empty() { Err(TemplateError::NoMatch { template: text.to_owned() }) } else { Ok(expanded) }
 }
 
 #[cfg(test)]
@@ -119,7 +136,7 @@ mod tests {
             ("{{ GetAllInterfaces | include \"network\" \"ten\" | attr \"address\" }}", "\"ten\" is not a network"),
             ("{{ range GetAllInterfaces }}{{ end }}", "range is not supported"),
         ] {
-            let fault = expand_for(template, &machine()).unwrap_err();
+            let fault = expand_for(template, &machine()).unwrap_err().to_string();
             assert!(fault.contains(why) && fault.contains("{{"), "{template}: {fault}");
         }
         assert_eq!(expand("10.0.0.1").as_deref(), Ok("10.0.0.1"), "text without a template is unchanged");

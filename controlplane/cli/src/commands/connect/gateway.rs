@@ -247,7 +247,7 @@ impl GatewayFlags {
 impl HostPort {
     /// Parses `host`, `host:port`, `:port` or `[IPv6]:port`, after expanding templates.
     fn parse(written: &str) -> Result<Self, String> {
-        let text = expand_addresses(written)?;
+        let text = expand_addresses(written).map_err(|error| error.to_string())?;
         let expected = || format!("expected one address like 10.0.0.1:8443, found {text:?}");
 
         // The last colon of a bare IPv6 address does not begin a port.

@@ -95,7 +95,7 @@ impl Init {
 }
 
 fn read_token(file: &str) -> Result<JoinToken, String> {
-    check_token_path(file)?;
-    let text = input::text(file).map_err(|error| format!("{file}: {error}"))?;
+    check_token_path(file).map_err(|error| error.to_string())?;
+    let text = input::text(file).map_err(|fault| format!("{file}: {fault}"))?;
     JoinToken::decode(&text).map_err(|fault| format!("{file}: {fault}"))
 }
