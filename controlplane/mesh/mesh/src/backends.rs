@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use weft_model::config_entry::{Backend, ConfigEntry, Kind, Protocol, ServiceResolver, VirtualPort};
-use weft_model::discovery_chain::{Entries, Overrides, Request, Selection, Target, compile};
+use weft_model::discovery_chain::{ChainError, Entries, Overrides, Request, Selection, Target, compile};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
@@ -23,7 +23,7 @@ pub(crate) fn of_port(
     resolver: &ServiceResolver,
     port: &VirtualPort,
     protocol: Protocol,
-) -> Result<Routing, String> {
+) -> Result<Routing, ChainError> {
     // Clusters of another protocol get other names, so that the former ones serve until the listener has changed.
     let pool = format!("{}:{} {}", resolver.name, port.port, port.protocol);
     let is_http = protocol.is_http();
@@ -164,7 +164,7 @@ struct Pool<'a> {
 
 impl Pool<'_> {
     /// The routes are those of the first backend. Where they lead to its instances, they lead to all backends.
-    fn routing(&self) -> Result<Routing, String> {
+    fn routing(&self) -> Result<Routing, ChainError> {
         let none = Backend::default();
         let (first, others) = self.backends.split_first().unwrap_or((&none, &[]));
         let routing = self.compile(first, "", self.is_http)?;
@@ -197,7 +197,7 @@ impl Pool<'_> {
     }
 
     /// The routing of one backend. `subset` replaces the default subset of a service that has it.
-    fn compile(&self, backend: &Backend, subset: &str, is_http: bool) -> Result<Routing, String> {
+    fn compile(&self, backend: &Backend, subset: &str, is_http: bool) -> Result<Routing, ChainError> {
         let service = self.service(backend);
         let protocol = if is_http && !backend.start_at.is_empty() { "" } else { "tcp" };
         let request = Request {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use weft_model::config_entry::{Protocol, ServiceResolver};
-use weft_model::discovery_chain::{CompiledChain, Overrides, Request, Target, compile};
+use weft_model::discovery_chain::{ChainError, CompiledChain, Overrides, Request, Target, compile};
 use weft_model::{Datacenter, ServiceName};
-use weft_state::StateView;
+use weft_state::{ResolveQueryError, StateView};
 
 use crate::call::CHAIN_KINDS;
 use crate::defaults::Defaults;
@@ -16,13 +16,39 @@ use crate::{Notice, backends, no_effect};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Chain {
     /// The chain as the REST API returns it, or the reason why the config entries do not compile.
-    pub compiled: Result<CompiledChain, String>,
+    pub compiled: Result<CompiledChain, RoutingError>,
     /// The routing of HTTP requests.
-    pub requests: Result<Arc<Routing>, String>,
+    pub requests: Result<Arc<Routing>, RoutingError>,
     /// The routing of TCP connections, which ignores the service's router and splitter.
-    pub connections: Result<Arc<Routing>, String>,
+    pub connections: Result<Arc<Routing>, RoutingError>,
     /// Settings of the service's router, splitter and resolver that proxies do not support.
     pub notices: Vec<Notice>,
+}
+
+/// Why the calls for a service, a virtual port or a prepared query have no routes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RoutingError {
+    #[error(transparent)]
+    Chain(ChainError),
+    #[error("{service} has no port {port}")]
+    UnknownPort { service: ServiceName, port: u16 },
+    #[error("a port has the discovery chains of its backends")]
+    PortWithoutChain,
+    #[error(transparent)]
+    Query(#[from] ResolveQueryError),
+    #[error("the prepared query {0:?} does not exist")]
+    UnknownQuery(String),
+    #[error("only prepared queries of this datacenter can be called: use the query's Failover")]
+    RemoteQuery,
+    #[error("the mesh gateway of a peer cannot select instances by the query's tags or metadata")]
+    FilteredQueryAtPeer,
+}
+
+/// Plans and reports show the error as a text.
+impl From<RoutingError> for String {
+    fn from(error: RoutingError) -> Self {
+        error.to_string()
+    }
 }
 
 impl Chain {
@@ -44,14 +70,14 @@ pub fn compiled(
     service: &ServiceName,
     datacenter: &Datacenter,
     overrides: Overrides,
-) -> Result<CompiledChain, String> {
+) -> Result<CompiledChain, ChainError> {
     let trust_domain = view.trust_domain().unwrap_or_default().to_owned();
     let request = Request { service: service.to_string(), datacenter: datacenter.clone(), trust_domain, overrides };
-    compile(view, &request).map_err(String::from)
+    compile(view, &request)
 }
 
 pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacenter) -> Chain {
-    let compiled = compiled(view, service, datacenter, Overrides::default());
+    let compiled = compiled(view, service, datacenter, Overrides::default()).map_err(RoutingError::Chain);
     let defaults = Defaults::of(view);
     let entries = CHAIN_KINDS.into_iter().filter_map(|kind| view.config_entry(kind, service.as_str()));
     let mut notices: Vec<Notice> = entries.flat_map(|entry| no_effect::entry(&entry.value)).collect();
@@ -65,7 +91,8 @@ pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacente
         // The chain has a router or splitter. With protocol `tcp` it has neither.
         Ok(chain) if chain.start_target().is_none() || has_backends => {
             let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
-            self::compiled(view, service, datacenter, tcp).map(|chain| routing(&chain, false, &mut Vec::new()))
+            let compiled = self::compiled(view, service, datacenter, tcp).map_err(RoutingError::Chain);
+            compiled.map(|chain| routing(&chain, false, &mut Vec::new()))
         }
         Ok(_) | Err(_) => requests.clone(),
     };
@@ -78,11 +105,11 @@ pub(crate) fn of_port(view: &StateView<'_>, (service, port, protocol): &PortKey,
     let requests = if let Some(resolver) = resolver
         && let Some(port) = resolver.ports.iter().find(|declared| declared.port == *port)
     {
-        backends::of_port(view, datacenter, resolver, port, *protocol).map(Arc::new)
+        backends::of_port(view, datacenter, resolver, port, *protocol).map(Arc::new).map_err(RoutingError::Chain)
     } else {
-        Err(format!("{service} has no port {port}"))
+        Err(RoutingError::UnknownPort { service: service.clone(), port: *port })
     };
-    let compiled = Err("a port has the discovery chains of its backends".to_owned());
+    let compiled = Err(RoutingError::PortWithoutChain);
     Chain { compiled, connections: requests.clone(), requests, notices: Vec::new() }
 }
 

@@ -8,9 +8,11 @@ use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::Origin;
 use weft_state::StateView;
 
+use crate::chain::RoutingError;
+
 /// The query with this name or ID.
-pub(crate) fn find(view: &StateView<'_>, name: &str) -> Result<ServiceQuery, String> {
-    let query = view.resolve_query(name, "")?.ok_or_else(|| format!("the prepared query {name:?} does not exist"))?;
+pub(crate) fn find(view: &StateView<'_>, name: &str) -> Result<ServiceQuery, RoutingError> {
+    let query = view.resolve_query(name, "")?.ok_or_else(|| RoutingError::UnknownQuery(name.to_owned()))?;
     Ok(query.value.service.clone())
 }
 
@@ -19,9 +21,9 @@ pub(crate) fn targets(
     view: &StateView<'_>,
     local: &Datacenter,
     upstream: &Upstream,
-) -> Result<(Target, Vec<Target>), String> {
+) -> Result<(Target, Vec<Target>), RoutingError> {
     if !upstream.destination_peer.is_empty() || (!upstream.datacenter.is_empty() && upstream.datacenter != *local) {
-        return Err("only prepared queries of this datacenter can be called: use the query's Failover".to_owned());
+        return Err(RoutingError::RemoteQuery);
     }
     let name = upstream.destination_name.to_string();
     let query = find(view, &name)?;
@@ -33,7 +35,7 @@ pub(crate) fn targets(
     });
     let first = Target { peer: query.peer.clone(), ..here.clone() }.named_in(view);
     if !first.peer.is_empty() && is_filtered(view, &first) {
-        return Err("the mesh gateway of a peer cannot select instances by the query's tags or metadata".to_owned());
+        return Err(RoutingError::FilteredQueryAtPeer);
     }
     let is_usable = |target: &Target| *target != first && (target.peer.is_empty() || !is_filtered(view, target));
     let failover = failover.map(|target| target.named_in(view)).filter(is_usable).collect();

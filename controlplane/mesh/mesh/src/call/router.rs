@@ -15,6 +15,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
 use super::{CHAIN_KINDS, Call, Caller, GATEWAY_KINDS, Listener, Lookup, Table, UpstreamSettings, gateways};
+use crate::chain::RoutingError;
 use crate::gateway::hosts;
 use crate::routing::Routing;
 use crate::{Mesh, Scope, effective, peers, queries, replicas};
@@ -58,7 +59,7 @@ impl<'a> Router<'a> {
     ///
     /// # Errors
     /// The discovery chain of the called service does not compile.
-    pub fn tables(&self, call: &Call) -> Result<Vec<Rc<Table>>, String> {
+    pub fn tables(&self, call: &Call) -> Result<Vec<Rc<Table>>, RoutingError> {
         let Call { from, to, port, .. } = call;
         if from.peer.is_empty() && self.is_gateway(&from.service) {
             // Gateways call only default ports.
@@ -86,7 +87,7 @@ impl<'a> Router<'a> {
 
     /// The table of the upstream, and then those of transparent proxies for the `Ports` of a resolver. These count as
     /// calls for the default port.
-    fn of_sidecar(&self, call: &Call) -> Result<Vec<Table>, String> {
+    fn of_sidecar(&self, call: &Call) -> Result<Vec<Table>, RoutingError> {
         let Call { to, .. } = call;
         let view = self.view;
         let local = &self.mesh.scope().datacenter;
@@ -131,7 +132,7 @@ impl<'a> Router<'a> {
 
     /// The routes that this cluster exports to the caller's peer. The peer's own routes, which apply before, are not
     /// known. The peer chooses the protocol of its upstreams, so a redirect that only connections follow has a table too.
-    fn of_peer(&self, call: &Call) -> Result<Vec<Table>, String> {
+    fn of_peer(&self, call: &Call) -> Result<Vec<Table>, RoutingError> {
         let Call { from, to, .. } = call;
         let view = self.view;
         let local = &self.mesh.scope().datacenter;
@@ -169,7 +170,7 @@ impl<'a> Router<'a> {
     ///
     /// # Errors
     /// Its discovery chain does not compile.
-    pub fn routing(&self, service: &ServiceName, is_http: bool) -> Result<Arc<Routing>, String> {
+    pub fn routing(&self, service: &ServiceName, is_http: bool) -> Result<Arc<Routing>, RoutingError> {
         self.routing_in(&self.mesh.scope().datacenter, service, is_http)
     }
 
@@ -178,7 +179,7 @@ impl<'a> Router<'a> {
         datacenter: &Datacenter,
         service: &ServiceName,
         is_http: bool,
-    ) -> Result<Arc<Routing>, String> {
+    ) -> Result<Arc<Routing>, RoutingError> {
         let chain = self.mesh.chain_in(self.view, service, datacenter);
         if is_http { chain.value.requests.clone() } else { chain.value.connections.clone() }
     }

@@ -10,6 +10,7 @@ use weft_model::{ServiceName, Timestamp};
 use weft_state::StateView;
 
 use super::{Basis, Call, Caller, End, Guard, Router, Ruling, Table};
+use crate::chain::RoutingError;
 use crate::mesh_gateways::GatewayMode;
 use crate::{Mesh, effective, replicas};
 
@@ -60,7 +61,7 @@ impl<'a> CallView<'a> {
     ///
     /// # Errors
     /// The discovery chain of the called service does not compile.
-    pub fn follow(&self, call: &Call) -> Result<Vec<End>, String> {
+    pub fn follow(&self, call: &Call) -> Result<Vec<End>, RoutingError> {
         Ok(self.ends(call, &self.router.tables(call)?))
     }
 

@@ -161,7 +161,7 @@ fn accept_services(
     }
     let callable = |service: &ServiceName| {
         check_protocol(view, service, kind == Kind::HttpRoute)?;
-        mesh.chain(view, service).value.compiled.as_ref().map(drop).map_err(Clone::clone)
+        mesh.chain(view, service).value.compiled.as_ref().map(drop).map_err(ToString::to_string)
     };
     services.iter().try_for_each(callable).map_err(|message| Refusal { reason: "InvalidDiscoveryChain", message })
 }

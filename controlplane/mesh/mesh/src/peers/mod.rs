@@ -18,7 +18,7 @@ use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::discovery_chain::{Entries, Overrides, Request, compile};
 use weft_state::StateView;
 
-use crate::chain::Chain;
+use crate::chain::{Chain, RoutingError};
 use crate::defaults::Defaults;
 use crate::routing;
 
@@ -43,7 +43,7 @@ pub fn chain(view: &StateView<'_>, local: &Datacenter, upstream: &Upstream) -> C
         &entries,
         &Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() },
     )
-    .map_err(String::from);
+    .map_err(RoutingError::Chain);
     let routing = compiled
         .as_ref()
         .map(|chain| Arc::new(routing::compile(chain, Defaults::of(view), &mut Vec::new())))

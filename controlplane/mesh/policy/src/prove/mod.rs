@@ -299,7 +299,7 @@ impl<'a> Prover<'a> {
 
         for port in self.ports(action) {
             let call = caller.calling(&calls.to, &port);
-            for end in self.state.calls.follow(&call).map_err(|why| Unknown::new(&why))? {
+            for end in self.state.calls.follow(&call).map_err(|why| Unknown::new(&why.to_string()))? {
                 // `at_sidecars` has already searched the allowed calls that arrive unchanged.
                 let is_direct = end.service() == Some(&call.to) && Edited::by(&end) == Edited::default();
                 if action == Action::Allow && is_direct {

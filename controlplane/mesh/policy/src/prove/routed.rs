@@ -8,6 +8,7 @@ use std::slice;
 use weft_mesh::authz::Expr;
 use weft_mesh::authz::space::{self, Budget, Unknown};
 use weft_mesh::call::{self, Basis, Call, CallView, Caller, End, Guard, Outcome, Router, Table};
+use weft_mesh::chain::RoutingError;
 use weft_mesh::plan::{REFUSED, can_be_hidden, closed_service};
 use weft_mesh::request::Request;
 use weft_mesh::routing::{self, Route};
@@ -30,7 +31,7 @@ pub(super) struct Routed<'a> {
 }
 
 /// The result of [`Router::tables`].
-type Tables = Result<Vec<Rc<Table>>, String>;
+type Tables = Result<Vec<Rc<Table>>, RoutingError>;
 
 /// All that decides about the calls for one name. Equal inputs give equal decisions.
 #[derive(PartialEq)]
