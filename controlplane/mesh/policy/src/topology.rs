@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_mesh::call::{self, Call, CallView, Caller, End, Lookup, Outcome, Ruling, TargetStates};
+use weft_mesh::call::{self, Call, CallView, Caller, Disposition, End, Lookup, Ruling, TargetStates};
 use weft_mesh::mesh_gateways::GatewayMode;
 use weft_mesh::plan::hidden_from;
 use weft_mesh::{Mesh, endpoints, peers};
@@ -151,7 +151,7 @@ impl Topology<'_> {
         };
 
         for end in &ends {
-            let Outcome::Target { target, forward, leg } = end.outcome() else { continue };
+            let Disposition::Target { target, forward, leg } = end.outcome() else { continue };
             let taken = self.taken(call, end);
             if *target == leg.target {
                 // The first target is listed with the verdict of whichever targets really get its calls.
@@ -204,7 +204,7 @@ impl Topology<'_> {
 
     /// The targets that can get the calls of an end's leg now.
     fn taken<'e>(&self, call: &Call, end: &'e End) -> Vec<&'e Target> {
-        let Outcome::Target { leg, .. } = end.outcome() else { return Vec::new() };
+        let Disposition::Target { leg, .. } = end.outcome() else { return Vec::new() };
         let view = self.calls.router.view;
         let local = &self.mesh.scope().datacenter;
         let is_up = |target: &Target| {

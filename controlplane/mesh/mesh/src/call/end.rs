@@ -27,14 +27,14 @@ pub struct End {
 
 /// What a route does with a call.
 #[derive(Clone, Copy)]
-pub enum Outcome<'a> {
+pub enum Disposition<'a> {
     /// The target is that of the leg, or one of its failover targets.
     Target { target: &'a Target, forward: &'a Forward, leg: &'a Leg },
     /// The caller's proxy answers with this HTTP status.
     Answer(u32),
 }
 
-impl<'a> Outcome<'a> {
+impl<'a> Disposition<'a> {
     /// The service of this mesh whose intentions decide.
     #[must_use]
     pub fn service(self) -> Option<&'a ServiceName> {
@@ -52,7 +52,7 @@ impl End {
     }
 
     #[must_use]
-    pub fn outcome(&self) -> Outcome<'_> {
+    pub fn outcome(&self) -> Disposition<'_> {
         self.table.outcome(self.position, self.choice)
     }
 
@@ -66,8 +66,8 @@ impl End {
     #[must_use]
     pub fn port(&self) -> &str {
         match self.outcome() {
-            Outcome::Target { target, .. } => &target.port,
-            Outcome::Answer(_) => "",
+            Disposition::Target { target, .. } => &target.port,
+            Disposition::Answer(_) => "",
         }
     }
 
@@ -80,8 +80,8 @@ impl End {
             (Some(guard), _) => {
                 guard.policies(&self.from, self.port()).map(|policy| policy.verdict(received.as_ref()).action).collect()
             }
-            (None, Outcome::Answer(status)) => Vec::from_iter(is_error(status).then_some(Action::Deny)),
-            (None, Outcome::Target { target, .. }) => Vec::from_iter(target.is_plain().then_some(Action::Allow)),
+            (None, Disposition::Answer(status)) => Vec::from_iter(is_error(status).then_some(Action::Deny)),
+            (None, Disposition::Target { target, .. }) => Vec::from_iter(target.is_plain().then_some(Action::Allow)),
         }
     }
 
@@ -102,8 +102,10 @@ impl End {
     #[must_use]
     pub fn received(&self, request: &Request) -> Request {
         match self.outcome() {
-            Outcome::Target { forward, leg, .. } => routing::received(&self.route().criteria, forward, leg, request),
-            Outcome::Answer(_) => request.clone(),
+            Disposition::Target { forward, leg, .. } => {
+                routing::received(&self.route().criteria, forward, leg, request)
+            }
+            Disposition::Answer(_) => request.clone(),
         }
     }
 
@@ -142,9 +144,9 @@ impl End {
     #[must_use]
     pub fn way(&self) -> String {
         match self.outcome() {
-            Outcome::Target { target, leg, .. } if *target != leg.target => "failover to".to_owned(),
-            Outcome::Target { leg, .. } if leg.share < SHARES => format!("{} % to", f64::from(leg.share) / 100.0),
-            Outcome::Target { .. } | Outcome::Answer(_) => "to".to_owned(),
+            Disposition::Target { target, leg, .. } if *target != leg.target => "failover to".to_owned(),
+            Disposition::Target { leg, .. } if leg.share < SHARES => format!("{} % to", f64::from(leg.share) / 100.0),
+            Disposition::Target { .. } | Disposition::Answer(_) => "to".to_owned(),
         }
     }
 }

@@ -24,7 +24,7 @@ use weft_model::names::{ALL, SERVERS, WILDCARD};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, StateView};
 
-pub use end::{End, Outcome};
+pub use end::{Disposition, End};
 pub use failover::{Hidden, Taken, TargetStates, taken};
 pub use guard::{Decision, Guard, Ruling};
 pub use ports::{Basis, Ports};

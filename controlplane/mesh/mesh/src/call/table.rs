@@ -7,7 +7,7 @@ use std::sync::Arc;
 use weft_model::ServiceName;
 use weft_model::discovery_chain::Target;
 
-use super::Outcome;
+use super::Disposition;
 use crate::plan::TokenRequirement;
 use crate::routing::{Action, Criteria, Leg, MILLION, Route, Routing};
 
@@ -46,7 +46,7 @@ pub struct GatewayRule {
     pub tokens: Vec<TokenRequirement>,
 }
 
-/// The place of an [`Outcome`] in its route.
+/// The place of an [`Disposition`] in its route.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Choice {
     Answer(u32),
@@ -79,7 +79,11 @@ impl Table {
     }
 
     /// All ways in which the calls of `from` for `to` can end, without the rules there.
-    pub fn outcomes<'a>(&'a self, from: &ServiceName, to: &ServiceName) -> impl Iterator<Item = Outcome<'a>> + use<'a> {
+    pub fn outcomes<'a>(
+        &'a self,
+        from: &ServiceName,
+        to: &ServiceName,
+    ) -> impl Iterator<Item = Disposition<'a>> + use<'a> {
         self.choices(from, to).into_iter().map(|(position, choice)| self.outcome(position, choice))
     }
 
@@ -119,12 +123,12 @@ impl Table {
         choices
     }
 
-    pub(super) fn outcome(&self, position: usize, choice: Choice) -> Outcome<'_> {
+    pub(super) fn outcome(&self, position: usize, choice: Choice) -> Disposition<'_> {
         match (choice, &self.routing.routes[position].action) {
-            (Choice::Answer(status), _) => Outcome::Answer(status),
+            (Choice::Answer(status), _) => Disposition::Answer(status),
             (Choice::Target(at, rank), Action::Forward(forward)) => {
                 let leg = &forward.legs[at];
-                Outcome::Target { target: self.targets_of(leg).nth(rank).unwrap_or(&leg.target), forward, leg }
+                Disposition::Target { target: self.targets_of(leg).nth(rank).unwrap_or(&leg.target), forward, leg }
             }
             (Choice::Target(..), Action::Redirect(_) | Action::Respond(_)) => unreachable!("only a forward has legs"),
         }

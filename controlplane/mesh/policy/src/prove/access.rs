@@ -5,7 +5,7 @@ use std::fmt;
 use std::rc::Rc;
 
 use weft_mesh::authz::space::{self, Budget, Policy};
-use weft_mesh::call::{self, Call, End, Outcome, Table};
+use weft_mesh::call::{self, Call, Disposition, End, Table};
 use weft_mesh::plan::REFUSED;
 use weft_model::ServiceName;
 use weft_model::config_entry::Calls;
@@ -109,11 +109,11 @@ fn parts_of(
 ) -> Vec<Part> {
     let part = |target, edits, access| Part { conditions: end.conditions(), target, edits, access };
     let (target, forward, leg) = match end.outcome() {
-        Outcome::Answer(status) if is_closed_if_isolated => {
+        Disposition::Answer(status) if is_closed_if_isolated => {
             return vec![part(String::new(), String::new(), Access::AnswerUnlessIsolated(status))];
         }
-        Outcome::Answer(status) => return vec![part(String::new(), String::new(), Access::Answer(status))],
-        Outcome::Target { target, forward, leg } => (target, forward, leg),
+        Disposition::Answer(status) => return vec![part(String::new(), String::new(), Access::Answer(status))],
+        Disposition::Target { target, forward, leg } => (target, forward, leg),
     };
 
     let is_shown = shows(&target.service);

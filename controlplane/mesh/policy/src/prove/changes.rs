@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use weft_mesh::authz::space::{self, Budget, Policy, Unknown};
-use weft_mesh::call::{Basis, Call, Caller, End, Outcome, Table};
+use weft_mesh::call::{Basis, Call, Caller, Disposition, End, Table};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Kind};
@@ -318,7 +318,7 @@ impl<'a> Comparison<'a> {
             let readable =
                 state.calls.ends(call, tables).into_iter().filter(|end| end.service().is_none_or(self.shows));
             for end in readable.take(SEARCHED_MAX) {
-                if end.table.is_http && matches!(end.outcome(), Outcome::Answer(_)) {
+                if end.table.is_http && matches!(end.outcome(), Disposition::Answer(_)) {
                     answered.extend(state.request(call, &end, &mut self.budget)?.map(Some));
                     continue;
                 }

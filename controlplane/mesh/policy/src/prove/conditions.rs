@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use weft_mesh::authz::Expr;
-use weft_mesh::call::{End, Outcome};
+use weft_mesh::call::{Disposition, End};
 use weft_mesh::request::{Request, header_name};
 use weft_mesh::routing::{Condition, Criteria, Matcher, PathCriterion, Rewrite};
 use weft_mesh::text::{Form, Text};
@@ -100,7 +100,7 @@ pub(super) fn completed(end: &End, mut request: Request) -> Request {
 
 impl Edited {
     pub(super) fn by(end: &End) -> Self {
-        let Outcome::Target { forward, leg, .. } = end.outcome() else { return Self::default() };
+        let Disposition::Target { forward, leg, .. } = end.outcome() else { return Self::default() };
         let mut headers = BTreeSet::new();
         for edits in [&forward.request_headers, &leg.request_headers] {
             let written = edits.set.iter().chain(&edits.add).map(|(name, _)| name);
@@ -161,7 +161,7 @@ impl Edited {
 
 /// What is known about the edited parts of the requests among `calls` that the target receives.
 fn results(end: &End, calls: &Calls) -> Vec<Expr> {
-    let Outcome::Target { forward, leg, .. } = end.outcome() else { return Vec::new() };
+    let Disposition::Target { forward, leg, .. } = end.outcome() else { return Vec::new() };
     let header = |name: &str, value: &str| Expr::Header { name: header_name(name), text: Text::of(Form::Exact, value) };
     let mut known = Vec::from_iter(forward.rewrite.as_ref().and_then(|rewrite| new_path(end, rewrite, calls)));
     known.extend((!forward.host.is_empty()).then(|| header("host", &forward.host)));

@@ -7,7 +7,7 @@ use std::slice;
 
 use weft_mesh::authz::Expr;
 use weft_mesh::authz::space::{self, Budget, Unknown};
-use weft_mesh::call::{self, Basis, Call, CallView, Caller, End, Guard, Outcome, Router, Table};
+use weft_mesh::call::{self, Basis, Call, CallView, Caller, Disposition, End, Guard, Router, Table};
 use weft_mesh::chain::RoutingError;
 use weft_mesh::plan::{REFUSED, can_be_hidden, closed_service};
 use weft_mesh::request::Request;
@@ -103,7 +103,7 @@ impl<'a> Routed<'a> {
             }
         }
         for table in of_peers.values().flatten() {
-            services.extend(table.outcomes(from, to).filter_map(Outcome::service));
+            services.extend(table.outcomes(from, to).filter_map(Disposition::service));
         }
 
         // The rules of the other targets matter only where they decide whether an isolated sidecar refuses all requests.
@@ -146,7 +146,8 @@ impl<'a> Routed<'a> {
         for table in tables {
             let is_closed = LazyCell::new(|| self.is_closed_if_isolated(&call.from, table, &|_| true));
             ends.extend(self.calls.ends(call, slice::from_ref(table)).into_iter().map(|end| {
-                let is_replaced = matches!(end.outcome(), Outcome::Answer(status) if status != REFUSED) && *is_closed;
+                let is_replaced =
+                    matches!(end.outcome(), Disposition::Answer(status) if status != REFUSED) && *is_closed;
                 (end, is_replaced)
             }));
         }
@@ -234,9 +235,9 @@ impl<'a> Routed<'a> {
     /// Says who decides whether the calls that take an end get `action`.
     fn decider<'e>(&self, call: &Call, end: &'e End, action: Action) -> Decider<'e> {
         let (target, leg) = match end.outcome() {
-            Outcome::Target { target, leg, .. } => (target, leg),
-            Outcome::Answer(status) if action == Action::Deny => return self.refusal_by_proxy(call, end, status),
-            Outcome::Answer(_) => return Decider::Irrelevant,
+            Disposition::Target { target, leg, .. } => (target, leg),
+            Disposition::Answer(status) if action == Action::Deny => return self.refusal_by_proxy(call, end, status),
+            Disposition::Answer(_) => return Decider::Irrelevant,
         };
 
         if !target.peer.is_empty() {
@@ -305,7 +306,7 @@ fn reached_services<'t>(table: &'t Table, caller: &ServiceName, to: &ServiceName
     if *caller == WILDCARD {
         callers.extend(table.routing.routes.iter().flat_map(|route| &route.callers));
     }
-    callers.into_iter().flat_map(|from| table.outcomes(from, to)).filter_map(Outcome::service).collect()
+    callers.into_iter().flat_map(|from| table.outcomes(from, to)).filter_map(Disposition::service).collect()
 }
 
 /// Whether a sidecar's table answers some requests itself, which an isolated sidecar may refuse instead.

@@ -9,7 +9,7 @@ use weft_state::StateView;
 use super::{EdgeHttp, EdgeListener, EdgeTraffic, GatewayPart, NextHop};
 use crate::Mesh;
 use crate::address::Bind;
-use crate::call::{Outcome, Router};
+use crate::call::{Disposition, Router};
 use crate::plan::{ClusterId, Outbound, Part, Plan, PlannedUpstream};
 
 impl Plan {
@@ -127,11 +127,11 @@ impl Plan {
 }
 
 /// Whether one of the ends of a call is at this target.
-fn is_called(target: &Target, ends: &[Outcome<'_>]) -> bool {
+fn is_called(target: &Target, ends: &[Disposition<'_>]) -> bool {
     // The routes of a peer divide its service into further targets.
     let subset = if target.peer.is_empty() { target.subset.clone() } else { String::new() };
     let target = Target { subset, ..target.clone() };
-    ends.iter().any(|end| matches!(end, Outcome::Target { leg, .. } if leg.target == target))
+    ends.iter().any(|end| matches!(end, Disposition::Target { leg, .. } if leg.target == target))
 }
 
 fn forwarded(name: String, listener: &str, cluster: String) -> PlannedUpstream {
