@@ -1,5 +1,6 @@
-//! Reads and writes single DER elements, which the libraries in use do not offer, and parses the
-//! structure (body, algorithm, signature) that certificates and CSRs share.
+//! Writes DER elements, and splits keys, certificates and CSRs into their encoded parts. x509-parser reads the elements.
+
+use x509_parser::asn1_rs::{Any, FromDer as _};
 
 pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
@@ -19,18 +20,18 @@ pub(crate) struct Element<'a> {
 
 /// Writes one element.
 pub(crate) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
-    let mut out = vec![tag];
-    let length = content.len().to_be_bytes();
-    let significant = &length[length.iter().take_while(|byte| **byte == 0).count()..];
-    match content.len() {
-        short @ 0..=0x7f => out.push(short as u8),
-        _ => {
-            out.push(0x80 | significant.len() as u8);
-            out.extend_from_slice(significant);
-        }
+    [&header(tag, content.len()), content].concat()
+}
+
+/// Encodes the tag and the length of an element.
+fn header(tag: u8, length: usize) -> Vec<u8> {
+    if length <= 0x7f {
+        return vec![tag, length as u8];
     }
-    out.extend_from_slice(content);
-    out
+
+    let bytes = length.to_be_bytes();
+    let significant = &bytes[length.leading_zeros() as usize / 8..];
+    [&[tag, 0x80 | significant.len() as u8], significant].concat()
 }
 
 /// Encodes a DER SEQUENCE of elements that are already encoded.
@@ -41,21 +42,13 @@ pub(crate) fn sequence(parts: &[&[u8]]) -> Vec<u8> {
 /// Reads the first DER element of `input`, whose length must be definite and minimally encoded. Also returns
 /// the rest of the input.
 pub(crate) fn read(input: &[u8]) -> Option<(Element<'_>, &[u8])> {
-    let (&tag, after_tag) = input.split_first()?;
-    let (&first, after_first) = after_tag.split_first()?;
-    let (length, body) = match first {
-        0..=0x7f => (usize::from(first), after_first),
-        0x81..=0x84 => {
-            let (bytes, body) = after_first.split_at_checked(usize::from(first & 0x7f))?;
-            let length = bytes.iter().fold(0usize, |sum, byte| sum << 8 | usize::from(*byte));
-            let minimal = length > 0x7f && bytes[0] != 0;
-            minimal.then_some((length, body))?
-        }
-        _ => return None,
-    };
-    let (content, rest) = body.split_at_checked(length)?;
+    let (rest, value) = Any::from_der(input).ok()?;
     let raw = &input[..input.len() - rest.len()];
-    Some((Element { tag, content, raw }, rest))
+    let tag = *raw.first()?;
+
+    // The parser also accepts lengths with needless bytes, which DER forbids, and tags of several bytes.
+    let is_minimal = raw.strip_suffix(value.data)? == header(tag, value.data.len());
+    is_minimal.then_some((Element { tag, content: value.data, raw }, rest))
 }
 
 /// Reads all DER elements of `content`; trailing bytes are refused.
