@@ -26,7 +26,7 @@ fn read(file: &Path, data_dir: Option<&Path>) -> Result<Keyring, String> {
             dir.display()
         ));
     }
-    Keyring::read(&secret_file::read(&place)?)
+    Keyring::read(&secret_file::read(&place)?).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

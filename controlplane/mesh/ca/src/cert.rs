@@ -2,15 +2,41 @@
 
 use rustls_pki_types::pem::SectionKind;
 use weft_model::Timestamp;
-use weft_names::SpiffeId;
+use weft_names::{SpiffeError, SpiffeId};
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::parse_x509_certificate;
 use x509_parser::prelude::X509Certificate;
 
 use crate::id::{colon_hex, key_id, root_id};
 use crate::key::KeySpec;
-use crate::pem;
+use crate::pem::{self, PemError};
 use crate::signature;
+
+/// Why a certificate cannot be parsed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    #[error(transparent)]
+    Pem(#[from] PemError),
+    #[error("not an X.509 certificate")]
+    NotX509,
+    #[error("trailing bytes after the certificate")]
+    TrailingBytes,
+    #[error("invalid basicConstraints extension")]
+    BasicConstraints,
+    #[error("invalid subjectAltName extension")]
+    SubjectAltName,
+}
+
+/// Why a certificate does not identify a peer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IdentityError {
+    #[error("a CA certificate cannot identify a peer")]
+    Authority,
+    #[error("expected exactly one URI SAN, found {0}")]
+    UriCount(usize),
+    #[error(transparent)]
+    Spiffe(#[from] SpiffeError),
+}
 
 /// The parsed fields of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,14 +69,14 @@ pub struct CertificateInfo {
 
 impl CertificateInfo {
     /// Parses one certificate in PEM.
-    pub fn from_pem(text: &str) -> Result<Self, String> {
+    pub fn from_pem(text: &str) -> Result<Self, CertificateError> {
         Self::from_der(&pem::decode_one(text, SectionKind::Certificate)?)
     }
 
     /// Parses one certificate in DER; trailing bytes are refused.
-    pub fn from_der(der: &[u8]) -> Result<Self, String> {
+    pub fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
         let certificate = parse(der)?;
-        let constraints = certificate.basic_constraints().map_err(|_| "invalid basicConstraints extension")?;
+        let constraints = certificate.basic_constraints().map_err(|_| CertificateError::BasicConstraints)?;
         let public_key = certificate.public_key().raw.to_vec();
         Ok(Self {
             der: der.to_vec(),
@@ -58,8 +84,8 @@ impl CertificateInfo {
             serial_number: low_bits(certificate.raw_serial()),
             not_before: seconds(certificate.validity().not_before.timestamp()),
             not_after: seconds(certificate.validity().not_after.timestamp()),
-            is_ca: constraints.as_ref().is_some_and(|found| found.value.ca),
-            path_len: constraints.and_then(|found| found.value.path_len_constraint),
+            is_ca: constraints.as_ref().is_some_and(|extension| extension.value.ca),
+            path_len: constraints.and_then(|extension| extension.value.path_len_constraint),
             key_id: subject_key_id(&certificate).unwrap_or_else(|| key_id(&public_key)),
             key_spec: KeySpec::of_public_key(&public_key),
             public_key,
@@ -95,22 +121,22 @@ impl CertificateInfo {
 
     /// The peer's identity: the certificate's only URI SAN, in canonical form. CA certificates have no identity. The
     /// caller must verify the certificate chain.
-    pub fn identity(&self) -> Result<SpiffeId, String> {
+    pub fn identity(&self) -> Result<SpiffeId, IdentityError> {
         if self.is_ca {
-            return Err("a CA certificate cannot identify a peer".into());
+            return Err(IdentityError::Authority);
         }
         match self.uris.as_slice() {
-            [uri] => uri.parse().map_err(|error| format!("{error}")),
-            uris => Err(format!("expected exactly one URI SAN, found {}", uris.len())),
+            [uri] => Ok(uri.parse()?),
+            uris => Err(IdentityError::UriCount(uris.len())),
         }
     }
 }
 
-pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, String> {
+pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     match parse_x509_certificate(der) {
         Ok(([], certificate)) => Ok(certificate),
-        Ok(_) => Err("trailing bytes after the certificate".into()),
-        Err(_) => Err("not an X.509 certificate".into()),
+        Ok(_) => Err(CertificateError::TrailingBytes),
+        Err(_) => Err(CertificateError::NotX509),
     }
 }
 
@@ -131,8 +157,8 @@ fn subject_key_id(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
     })
 }
 
-fn uris(certificate: &X509Certificate<'_>) -> Result<Vec<String>, String> {
-    let names = certificate.subject_alternative_name().map_err(|_| "invalid subjectAltName extension")?;
+fn uris(certificate: &X509Certificate<'_>) -> Result<Vec<String>, CertificateError> {
+    let names = certificate.subject_alternative_name().map_err(|_| CertificateError::SubjectAltName)?;
     let uri = |name: &GeneralName<'_>| if let GeneralName::URI(uri) = name { Some((*uri).to_owned()) } else { None };
     Ok(names.map(|names| names.value.general_names.iter().filter_map(uri).collect()).unwrap_or_default())
 }

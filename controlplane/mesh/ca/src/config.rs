@@ -58,6 +58,7 @@ pub fn check(config: &CaConfig) -> Result<CheckedConfig, CaError> {
     if config.provider != PROVIDER && !config.is_vault() {
         return Err(CaError::UnknownProvider(config.provider.clone()));
     }
+
     let mut faults = ConfigFaults::default();
     let mut settings = CaSettings::default();
     let mut stored = Map::new();
@@ -68,7 +69,8 @@ pub fn check(config: &CaConfig) -> Result<CheckedConfig, CaError> {
             }
             continue;
         }
-        let of_vault = config.is_vault().then(|| keys::spelled(&vault::settings::KEYS, key)).flatten();
+
+        let of_vault = if config.is_vault() { keys::spelled(&vault::settings::KEYS, key) } else { None };
         let Some(name) = of_vault.or_else(|| keys::canonical(key)) else {
             faults.unreadable.push(format!("invalid config key {key:?}"));
             continue;
@@ -82,11 +84,13 @@ pub fn check(config: &CaConfig) -> Result<CheckedConfig, CaError> {
             faults.unreadable.push(format!("config key {name:?} is given twice"));
         }
     }
+
     check_settings(&settings, &mut faults.refused);
     let vault = config.is_vault().then(|| vault::settings::read(&stored, &mut faults));
     if faults != ConfigFaults::default() {
         return Err(faults.into());
     }
+
     if settings.private_key.is_some() {
         stored.insert("PrivateKey".into(), HIDDEN.into());
     }
@@ -111,7 +115,7 @@ pub fn settings(stored: &CaConfig) -> Result<CaSettings, CaError> {
 /// # Errors
 /// The settings did not pass [`check`].
 pub fn key_spec(settings: &CaSettings) -> Result<KeySpec, CaError> {
-    KeySpec::from_config(&settings.private_key_type, settings.private_key_bits).map_err(CaError::Internal)
+    KeySpec::from_config(&settings.private_key_type, settings.private_key_bits).map_err(CaError::internal)
 }
 
 fn check_settings(settings: &CaSettings, faults: &mut Faults) {
@@ -122,6 +126,7 @@ fn check_settings(settings: &CaSettings, faults: &mut Faults) {
     if *leaf > LEAF_TTL_MAX {
         faults.say(format!("leaf cert TTL must be less than {LEAF_TTL_MAX}"));
     }
+
     let three_leaves = GoDuration(leaf.0.saturating_mul(3));
     if *intermediate < three_leaves {
         faults.say(format!("Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>={three_leaves})."));
@@ -132,8 +137,9 @@ fn check_settings(settings: &CaSettings, faults: &mut Faults) {
              intermediate cert ttl: {intermediate}"
         ));
     }
+
     if let Err(fault) = KeySpec::from_config(&settings.private_key_type, settings.private_key_bits) {
-        faults.say(fault);
+        faults.say(fault.to_string());
     }
     if settings.csr_max_per_second < 0.0 {
         faults.add("CSRMaxPerSecond", "cannot be negative");

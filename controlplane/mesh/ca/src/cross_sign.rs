@@ -40,20 +40,22 @@ pub fn cross_sign(
     params: CrossSignParams,
 ) -> Result<String, CaError> {
     let refuse = |reason: &str| CaError::CrossSigning(reason.to_owned());
-    let old_info = CertificateInfo::from_pem(&old.root_cert).map_err(CaError::Internal)?;
-    let new_info = CertificateInfo::from_pem(&new.root_cert).map_err(CaError::Internal)?;
+    let old_info = CertificateInfo::from_pem(&old.root_cert).map_err(CaError::internal)?;
+    let new_info = CertificateInfo::from_pem(&new.root_cert).map_err(CaError::internal)?;
     let old_key = CaKey::from_pem(&old.signing_key).map_err(|fault| {
         if seal::is_sealed(&old.signing_key) {
-            refuse(&fault)
+            refuse(&fault.to_string())
         } else {
             refuse("the old root's private key has been deleted")
         }
     })?;
+
     if old_info.not_after < params.now {
         return Err(refuse("the old root has expired"));
     }
     let path_len = path_len(old_info.path_len, new_info.path_len)
         .ok_or_else(|| refuse("the old root's path length constraint allows no CA below it"))?;
+
     let template = Template {
         serial_number: params.serial_number,
         subject: new_info.subject,

@@ -110,7 +110,7 @@ fn check_with(
     if csr_pem.len() > MAX_LENGTH {
         return Err(CsrFault::TooLarge);
     }
-    let der = pem::decode_one(csr_pem, SectionKind::Csr).map_err(CsrFault::Malformed)?;
+    let der = pem::decode_one(csr_pem, SectionKind::Csr).map_err(|error| CsrFault::Malformed(error.to_string()))?;
     let request = match X509CertificationRequest::from_der(&der) {
         Ok(([], request)) => request,
         _ => return Err(CsrFault::Malformed("invalid DER encoding".into())),
@@ -138,7 +138,7 @@ fn requested<'a>(request: &'a X509CertificationRequest<'_>) -> Result<Vec<&'a X5
         .collect();
     let extensions: Vec<_> = match lists.as_slice() {
         [] => vec![],
-        [one] => one.iter().collect(),
+        [list] => list.iter().collect(),
         _ => return Err(CsrFault::Repeated),
     };
     let repeated = |position: usize| extensions[..position].iter().any(|seen| seen.oid == extensions[position].oid);
@@ -153,12 +153,12 @@ fn check_extensions(extensions: &[&X509Extension<'_>], grant: &Grant) -> Result<
     let mut names: &[GeneralName<'_>] = &[];
     for extension in extensions {
         match extension.parsed_extension() {
-            ParsedExtension::SubjectAlternativeName(found) => names = &found.general_names,
-            ParsedExtension::BasicConstraints(found) if found.ca => return Err(CsrFault::Authority),
-            ParsedExtension::KeyUsage(found) if found.key_cert_sign() || found.crl_sign() => {
+            ParsedExtension::SubjectAlternativeName(alternative) => names = &alternative.general_names,
+            ParsedExtension::BasicConstraints(constraints) if constraints.ca => return Err(CsrFault::Authority),
+            ParsedExtension::KeyUsage(usage) if usage.key_cert_sign() || usage.crl_sign() => {
                 return Err(CsrFault::Authority);
             }
-            ParsedExtension::ExtendedKeyUsage(found) if goes_beyond_tls(found) => {
+            ParsedExtension::ExtendedKeyUsage(usage) if goes_beyond_tls(usage) => {
                 return Err(CsrFault::ExtendedKeyUsage);
             }
             ParsedExtension::BasicConstraints(_)
@@ -199,6 +199,7 @@ fn check_names(names: &[GeneralName<'_>], grant: &Grant) -> Result<(), CsrFault>
             _ => return Err(CsrFault::NameKind),
         }
     }
+
     let granted = grant.identity.to_string();
     match uris.as_slice() {
         [uri] if *uri == granted => Ok(()),

@@ -1,5 +1,7 @@
 //! Errors of the CA. Their texts reach the user.
 
+use std::fmt;
+
 use weft_names::SpiffeError;
 
 use crate::config::faults::ConfigFaults;
@@ -62,7 +64,15 @@ impl From<rcgen::Error> for CaError {
 }
 
 impl CaError {
-    pub(crate) fn internal(message: impl Into<String>) -> Self {
-        Self::Internal(message.into())
+    pub(crate) fn internal(reason: impl fmt::Display) -> Self {
+        Self::Internal(reason.to_string())
+    }
+
+    pub(crate) fn chain(reason: impl fmt::Display) -> Self {
+        Self::Chain(reason.to_string())
+    }
+
+    pub(crate) fn material(field: &'static str, reason: impl fmt::Display) -> Self {
+        Self::Material { field, reason: reason.to_string() }
     }
 }

@@ -24,9 +24,9 @@ use crate::pem;
 #[must_use]
 pub fn of_root(root: &CaRoot) -> Option<CertificateInfo> {
     let first = CertificateInfo::from_pem(root.intermediate_certs.first()?).ok()?;
-    let own = CertificateInfo::from_pem(&root.root_cert).ok()?;
+    let root_info = CertificateInfo::from_pem(&root.root_cert).ok()?;
     // A cross-signed certificate has the root's key.
-    (first.public_key != own.public_key && first.signing_key_id() == root.signing_key_id).then_some(first)
+    (first.public_key != root_info.public_key && first.signing_key_id() == root.signing_key_id).then_some(first)
 }
 
 /// The configuration of a secondary's CA, which has no root of its own.
@@ -43,12 +43,12 @@ pub fn without_root(configured: &CaConfig) -> Result<CaConfig, CaError> {
 ///
 /// # Errors
 /// A certificate cannot be parsed.
-pub fn follow(own: &CaState, primary: &CaState) -> Result<CaState, CaError> {
-    let signing = own.active_root().filter(|_| own.trust_domain == primary.trust_domain);
+pub fn follow(secondary: &CaState, primary: &CaState) -> Result<CaState, CaError> {
+    let signing = if secondary.trust_domain == primary.trust_domain { secondary.active_root() } else { None };
     let mut roots = primary.roots.iter().map(inactive).collect::<Result<Vec<_>, _>>()?;
     match (signing, roots.iter_mut().find(|root| signing.is_some_and(|signing| signing.id == root.id))) {
         (Some(signing), Some(root)) => {
-            let intermediate = signing.intermediate_certs.first().filter(|_| of_root(signing).is_some());
+            let intermediate = if of_root(signing).is_some() { signing.intermediate_certs.first() } else { None };
             let chain = intermediate.into_iter().chain(&root.intermediate_certs).cloned().collect();
             *root = CaRoot { intermediate_certs: chain, ..signing.clone() };
         }
@@ -57,7 +57,7 @@ pub fn follow(own: &CaState, primary: &CaState) -> Result<CaState, CaError> {
     }
     Ok(CaState {
         trust_domain: primary.trust_domain.clone(),
-        config: without_root(&own.config)?,
+        config: without_root(&secondary.config)?,
         roots,
         request_key: None,
         revoked: primary.revoked.clone(),
@@ -129,7 +129,7 @@ pub fn sign(
         public_key: public_key.to_vec(),
         key_id: key_id(public_key),
     };
-    let key = CaKey::from_pem(&root.signing_key).map_err(CaError::Internal)?;
+    let key = CaKey::from_pem(&root.signing_key).map_err(CaError::internal)?;
     let authority = Authority { name: info.subject, key_id: info.key_id, key: &key };
     Ok(pem::encode(pem::CERTIFICATE, &issue::issue(&template, &authority)?))
 }
@@ -151,5 +151,5 @@ pub fn install(own: &CaState, primary: &CaState, key: &CaKey, certificate: &str)
 }
 
 fn parse(certificate: &str) -> Result<CertificateInfo, CaError> {
-    CertificateInfo::from_pem(certificate).map_err(CaError::Internal)
+    CertificateInfo::from_pem(certificate).map_err(CaError::internal)
 }

@@ -12,10 +12,33 @@ use zeroize::Zeroize;
 
 use crate::der::{self, INTEGER, OCTET_STRING, SEQUENCE};
 use crate::error::CaError;
-use crate::pem;
+use crate::pem::{self, PemError};
 use crate::seal;
 
-pub use spec::KeySpec;
+pub use spec::{KeySpec, KeySpecError};
+
+/// Why a private key cannot be used. The message never contains key material.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyError {
+    #[error(
+        "the private key is encrypted with seal key {id}, which this server does not have: check \
+         connect.ca_seal_key_file"
+    )]
+    Sealed { id: String },
+    #[error(transparent)]
+    Pem(#[from] PemError),
+    #[error("no PEM-encoded private key found")]
+    Missing,
+    #[error("more than one private key found")]
+    Several,
+    #[error("not a usable private key")]
+    Malformed,
+    #[error(
+        "the key type is not supported: PrivateKeyType must be ec (PrivateKeyBits 256, 384, 521) \
+         or rsa (PrivateKeyBits 2048, 3072, 4096)"
+    )]
+    UnsupportedType,
+}
 
 /// A key pair of a supported type. Debug output shows only the type.
 pub struct CaKey {
@@ -49,21 +72,19 @@ impl CaKey {
             KeySpec::Rsa3072 => KeyPair::generate_rsa_for(spec.algorithm(), RsaKeySize::_3072),
             KeySpec::Rsa4096 => KeyPair::generate_rsa_for(spec.algorithm(), RsaKeySize::_4096),
         }?;
-        Self::from_der(&pair.serialize_der()).map_err(CaError::Internal)
+        Self::from_der(&pair.serialize_der()).map_err(CaError::internal)
     }
 
     /// Reads a key in PKCS#8, SEC1 or PKCS#1.
     ///
     /// # Errors
     /// The message never contains the key's text.
-    pub fn from_pem(key: &PrivateKeyPem) -> Result<Self, String> {
+    pub fn from_pem(key: &PrivateKeyPem) -> Result<Self, KeyError> {
         if seal::is_sealed(key) {
             let id = seal::sealed_with(key).unwrap_or("(unknown)");
-            return Err(format!(
-                "the private key is encrypted with seal key {id}, which this server does not have: check \
-                 connect.ca_seal_key_file"
-            ));
+            return Err(KeyError::Sealed { id: id.to_owned() });
         }
+
         let keys: Vec<_> = pem::decode_all(&key.0)?
             .into_iter()
             .filter(|(kind, _)| {
@@ -72,18 +93,15 @@ impl CaKey {
             .collect();
         match keys.as_slice() {
             [(_, der)] => Self::from_der(der),
-            [] => Err("no PEM-encoded private key found".into()),
-            _ => Err("more than one private key found".into()),
+            [] => Err(KeyError::Missing),
+            _ => Err(KeyError::Several),
         }
     }
 
-    fn from_der(key: &[u8]) -> Result<Self, String> {
-        let pair = KeyPair::try_from(key).map_err(|_| "not a usable private key".to_owned())?;
-        let spec = KeySpec::of_public_key(&pair.subject_public_key_info()).ok_or(
-            "the key type is not supported: PrivateKeyType must be ec (PrivateKeyBits 256, 384, 521) \
-             or rsa (PrivateKeyBits 2048, 3072, 4096)",
-        )?;
-        let pem = PrivateKeyPem(traditional::pem(key, &pair, spec).ok_or("not a usable private key")?);
+    fn from_der(key: &[u8]) -> Result<Self, KeyError> {
+        let pair = KeyPair::try_from(key).map_err(|_| KeyError::Malformed)?;
+        let spec = KeySpec::of_public_key(&pair.subject_public_key_info()).ok_or(KeyError::UnsupportedType)?;
+        let pem = PrivateKeyPem(traditional::pem(key, &pair, spec).ok_or(KeyError::Malformed)?);
         Ok(Self { pair, spec, pem })
     }
 
@@ -102,11 +120,12 @@ impl CaKey {
     ///
     /// # Errors
     /// When the cryptographic library fails.
-    pub fn pkcs8_pem(&self) -> Result<PrivateKeyPem, String> {
+    pub fn pkcs8_pem(&self) -> Result<PrivateKeyPem, KeyError> {
         let keys = pem::decode_all(&self.pem.0)?;
         let spki = self.public_key();
-        let ((_, inner), (algorithm, _)) =
-            keys.first().zip(der::read_public_key(&spki)).ok_or("not a usable private key")?;
+        let (_, inner) = keys.first().ok_or(KeyError::Malformed)?;
+        let (algorithm, _) = der::read_public_key(&spki).ok_or(KeyError::Malformed)?;
+
         let version = der::element(INTEGER, &[0]);
         let key = der::element(OCTET_STRING, inner);
         Ok(PrivateKeyPem(pem::encode(
@@ -170,7 +189,7 @@ mod tests {
     #[test]
     fn other_kinds_of_key_are_refused_without_showing_them() {
         let foreign = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap().serialize_pem();
-        let refusal = CaKey::from_pem(&PrivateKeyPem(foreign)).unwrap_err();
+        let refusal = CaKey::from_pem(&PrivateKeyPem(foreign)).unwrap_err().to_string();
         assert!(refusal.contains("PrivateKeyType"), "{refusal}");
         assert!(CaKey::from_pem(&PrivateKeyPem("garbage".into())).is_err());
     }

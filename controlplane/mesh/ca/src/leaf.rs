@@ -78,13 +78,13 @@ impl Signer {
     /// The root has no usable private key, for example because it was rotated out.
     pub fn new(root: &CaRoot) -> Result<Self, CaError> {
         let read =
-            |text: &String| CertificateInfo::from_pem(text).map(|info| (text.clone(), info)).map_err(CaError::Internal);
+            |text: &String| CertificateInfo::from_pem(text).map(|info| (text.clone(), info)).map_err(CaError::internal);
         let intermediates = root.intermediate_certs.iter().map(read).collect::<Result<_, _>>()?;
-        let own = CertificateInfo::from_pem(&root.root_cert).map_err(CaError::Internal)?;
+        let root_info = CertificateInfo::from_pem(&root.root_cert).map_err(CaError::internal)?;
         Ok(Self {
-            root_id: own.id.clone(),
-            key: CaKey::from_pem(&root.signing_key).map_err(CaError::Internal)?,
-            info: crate::intermediate::of_root(root).unwrap_or(own),
+            root_id: root_info.id.clone(),
+            key: CaKey::from_pem(&root.signing_key).map_err(CaError::internal)?,
+            info: crate::intermediate::of_root(root).unwrap_or(root_info),
             intermediates,
         })
     }
@@ -102,14 +102,15 @@ impl Signer {
             return Err(CaError::internal("a serial number cannot be zero"));
         }
         let grant = csr.grant();
-        if let Some(odd) = grant.dns_names.iter().find(|name| !is_dns_name(name)) {
-            return Err(CaError::internal(format!("{odd:?} is not a DNS name")));
+        if let Some(invalid) = grant.dns_names.iter().find(|name| !is_dns_name(name)) {
+            return Err(CaError::internal(format!("{invalid:?} is not a DNS name")));
         }
+
         let template = Template {
             serial_number: params.serial_number,
             subject: issue::subject(
                 &common_name(&grant.identity),
-                params.holder.map(|it| format!("{it:032x}")).as_deref(),
+                params.holder.map(|holder| format!("{holder:032x}")).as_deref(),
             ),
             not_before: params.now.minus(BACK_DATE),
             not_after: params.now.plus(params.ttl).min(self.info.not_after),
@@ -130,7 +131,7 @@ impl Signer {
 
     /// Packages a signed leaf with its certificate chain: the leaf, then the intermediates that have not expired.
     fn package(&self, der: &[u8], uri: String, now: Timestamp) -> Result<SignedLeaf, CaError> {
-        let leaf = CertificateInfo::from_der(der).map_err(CaError::Internal)?;
+        let leaf = CertificateInfo::from_der(der).map_err(CaError::internal)?;
         let mut cert_pem = pem::encode(pem::CERTIFICATE, der);
         for (text, _) in self.intermediates.iter().filter(|(_, info)| info.is_valid_at(now)) {
             cert_pem.push_str(text);

@@ -34,3 +34,4 @@ pub mod vault;
 
 pub use error::CaError;
 pub use key::{CaKey, KeySpec};
+pub use pem::PemError;

@@ -14,13 +14,13 @@ use weft_model::ca::{CaRoot, CaState};
 use weft_model::{GoDuration, Timestamp};
 use weft_names::{SpiffeId, TrustDomain};
 
-use crate::cert::CertificateInfo;
+use crate::cert::{CertificateError, CertificateInfo};
 use crate::error::CaError;
 use crate::id::{colon_hex, key_id};
 use crate::issue::{Authority, ia5};
 use crate::key::CaKey;
-use crate::pem;
-use crate::root::{self, RootParams};
+use crate::pem::{self, PemError};
+use crate::root::{self, RootParams, UnfitAuthority};
 use crate::rotation::{self, Activation, PlanInputs};
 
 /// The name of the roots that an outside CA has signed.
@@ -28,6 +28,31 @@ const ROOT_NAME: &str = "Intermediate of an outside CA";
 
 /// The longest chain, with its root. Each TLS handshake in the mesh carries the chain.
 pub(crate) const CHAIN_MAX: usize = 5;
+
+/// Why the chain of an outside CA cannot be used. Certificates are numbered from 1.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ChainError {
+    #[error(transparent)]
+    Pem(#[from] PemError),
+    #[error("expected only certificates, found a PEM block of type {0:?}")]
+    OtherBlock(SectionKind),
+    #[error(
+        "expected 2 to {CHAIN_MAX} certificates in PEM, from the signed one to the root of the outside CA, found {0}"
+    )]
+    Length(usize),
+    #[error("certificate {number}: {reason}")]
+    Unreadable { number: usize, reason: CertificateError },
+    #[error("the signed certificate must be the first one, but is number {number}")]
+    Misordered { number: usize },
+    #[error("no certificate has the key of the pending request")]
+    OtherKey,
+    #[error("certificate {number}: {reason}")]
+    Unfit { number: usize, reason: UnfitAuthority },
+    #[error("certificate {number}: its path length constraint allows fewer than {below} CAs below it")]
+    PathLength { number: usize, below: usize },
+    #[error("certificate {number}: is not signed by the next certificate with a supported signature")]
+    Signature { number: usize },
+}
 
 /// Whether an outside CA has signed the key of this root.
 #[must_use]
@@ -42,8 +67,8 @@ pub(crate) fn chain_len(root: &CaRoot) -> usize {
         return 0;
     }
     let key = |certificate: &String| CertificateInfo::from_pem(certificate).ok().map(|info| info.public_key);
-    let own = key(&root.root_cert);
-    let mut of_key = root.intermediate_certs.iter().enumerate().filter(|(_, certificate)| key(certificate) == own);
+    let root_key = key(&root.root_cert);
+    let mut of_key = root.intermediate_certs.iter().enumerate().filter(|(_, certificate)| key(certificate) == root_key);
     of_key.nth(1).map_or(root.intermediate_certs.len(), |(position, _)| position)
 }
 
@@ -53,7 +78,7 @@ pub(crate) fn chain_len(root: &CaRoot) -> usize {
 /// The request cannot be encoded.
 pub fn request(trust_domain: &TrustDomain, key: &CaKey) -> Result<String, CaError> {
     // Each key gets a name of its own, because some verifiers choose an issuer by its name alone.
-    let tag: String = colon_hex(&key_id(&key.public_key())).chars().filter(|one| *one != ':').take(8).collect();
+    let tag: String = colon_hex(&key_id(&key.public_key())).chars().filter(|digit| *digit != ':').take(8).collect();
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, format!("int-{tag}.consul.ca.{}.consul", trust_domain.short()));
@@ -70,9 +95,9 @@ pub fn request(trust_domain: &TrustDomain, key: &CaKey) -> Result<String, CaErro
 /// [`CaError::Chain`] names the faulty certificate. The active root may be unable to cross-sign.
 pub fn install(state: &CaState, chain: &str, inputs: &PlanInputs) -> Result<CaState, CaError> {
     let no_request = || CaError::Chain("no request is pending: create one with \"weft connect ca request\"".to_owned());
-    let key = CaKey::from_pem(state.request_key.as_ref().ok_or_else(no_request)?).map_err(CaError::Internal)?;
-    let chain = read_chain(chain).map_err(CaError::Chain)?;
-    check_chain(&chain, &key, inputs.now).map_err(CaError::Chain)?;
+    let key = CaKey::from_pem(state.request_key.as_ref().ok_or_else(no_request)?).map_err(CaError::internal)?;
+    let chain = read_chain(chain).map_err(CaError::chain)?;
+    check_chain(&chain, &key, inputs.now).map_err(CaError::chain)?;
     if !chain.last().is_some_and(CertificateInfo::is_self_signed) {
         let last = chain.len();
         return Err(CaError::Chain(format!("certificate {last}: is not self-signed: end the chain with the root")));
@@ -106,38 +131,39 @@ pub(crate) fn root_of(
 }
 
 /// Parses two or more certificates.
-fn read_chain(text: &str) -> Result<Vec<CertificateInfo>, String> {
+fn read_chain(text: &str) -> Result<Vec<CertificateInfo>, ChainError> {
     let sections = pem::decode_all(text)?;
     if let Some((kind, _)) = sections.iter().find(|(kind, _)| *kind != SectionKind::Certificate) {
-        return Err(format!("expected only certificates, found a PEM block of type {kind:?}"));
+        return Err(ChainError::OtherBlock(*kind));
     }
     if !(2..=CHAIN_MAX).contains(&sections.len()) {
-        return Err(format!(
-            "expected 2 to {CHAIN_MAX} certificates in PEM, from the signed one to the root of the outside CA, found {}",
-            sections.len()
-        ));
+        return Err(ChainError::Length(sections.len()));
     }
-    let read = |(number, (_, der)): (u32, &(SectionKind, Vec<u8>))| {
-        CertificateInfo::from_der(der).map_err(|fault| format!("certificate {number}: {fault}"))
-    };
-    (1..).zip(&sections).map(read).collect()
+
+    let mut chain = Vec::new();
+    for (number, (_, der)) in (1..).zip(&sections) {
+        chain.push(CertificateInfo::from_der(der).map_err(|reason| ChainError::Unreadable { number, reason })?);
+    }
+    Ok(chain)
 }
 
 /// Checks that a verifier with the last certificate of `chain` would accept the leaves that `key` signs.
-pub(crate) fn check_chain(chain: &[CertificateInfo], key: &CaKey, now: Timestamp) -> Result<(), String> {
+pub(crate) fn check_chain(chain: &[CertificateInfo], key: &CaKey, now: Timestamp) -> Result<(), ChainError> {
     match chain.iter().position(|info| info.public_key == key.public_key()) {
         Some(0) => {}
-        Some(at) => return Err(format!("the signed certificate must be the first one, but is number {}", at + 1)),
-        None => return Err("no certificate has the key of the pending request".to_owned()),
+        Some(index) => return Err(ChainError::Misordered { number: index + 1 }),
+        None => return Err(ChainError::OtherKey),
     }
+
     for (below, info) in chain.iter().enumerate() {
-        let fault = |reason: &str| format!("certificate {}: {reason}", below + 1);
-        root::check_authority(info, now).and_then(|()| root::check_extensions(&info.der)).map_err(|why| fault(&why))?;
+        let number = below + 1;
+        root::check_authority(info, now).map_err(|reason| ChainError::Unfit { number, reason })?;
+        root::check_extensions(&info.der).map_err(|reason| ChainError::Unfit { number, reason })?;
         if info.path_len.is_some_and(|limit| (limit as usize) < below) {
-            return Err(fault(&format!("its path length constraint allows fewer than {below} CAs below it")));
+            return Err(ChainError::PathLength { number, below });
         }
         if chain.get(below + 1).is_some_and(|issuer| !info.is_issued_by(issuer)) {
-            return Err(fault("is not signed by the next certificate with a supported signature"));
+            return Err(ChainError::Signature { number });
         }
     }
     Ok(())

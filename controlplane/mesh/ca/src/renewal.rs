@@ -85,7 +85,8 @@ impl Schedule {
     /// `0..1` for the jitter. The current leaf stays in use.
     pub fn note_failure(&mut self, now: Timestamp, unit: f64) {
         let retry = if self.validity.contains(&now) { RETRY } else { URGENT_RETRY };
-        (self.waits_since, self.due_at) = (now, now.plus(retry.pause_after(self.failures, unit)));
+        self.waits_since = now;
+        self.due_at = now.plus(retry.pause_after(self.failures, unit));
         self.failures = self.failures.saturating_add(1);
     }
 }

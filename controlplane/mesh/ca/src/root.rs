@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use rustls_pki_types::pem::SectionKind;
 use weft_model::Timestamp;
 use weft_model::ca::{CaRoot, PrivateKeyPem};
 use weft_names::{SpiffeId, TrustDomain};
 use x509_parser::extensions::ParsedExtension;
 
-use crate::cert::{self, CertificateInfo};
+use crate::cert::{self, CertificateError, CertificateInfo};
 use crate::error::CaError;
 use crate::id::key_id;
 use crate::issue::{self, Authority, BACK_DATE, Template, Usage};
@@ -17,6 +16,33 @@ use crate::pem;
 
 /// The name that Consul shows for every root of the built-in CA provider.
 pub const ROOT_NAME: &str = "Consul CA Root Cert";
+
+/// Why a certificate cannot serve as a CA of the mesh.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UnfitAuthority {
+    #[error(transparent)]
+    Unreadable(#[from] CertificateError),
+    #[error("is not a CA certificate")]
+    NotCa,
+    #[error("is not self-signed with a supported signature")]
+    NotSelfSigned,
+    #[error("has a key of an unsupported kind (ec 256, 384, 521 or rsa 2048, 3072, 4096)")]
+    KeyType,
+    #[error("has expired")]
+    Expired,
+    #[error("is not valid yet")]
+    NotValidYet,
+    #[error("its KeyUsage does not allow signing certificates")]
+    KeyUsage,
+    #[error("its ExtendedKeyUsage leaves out client or server authentication")]
+    ExtendedKeyUsage,
+    #[error("has name constraints")]
+    NameConstraints,
+    #[error("has a malformed extension")]
+    MalformedExtension,
+    #[error("has an unknown critical extension {oid}")]
+    UnknownCriticalExtension { oid: String },
+}
 
 /// The parameters of a generated root certificate, besides its key.
 #[derive(Clone, Debug)]
@@ -54,7 +80,7 @@ pub(crate) fn self_signed(params: &RootParams<'_>, authority: &Authority<'_>) ->
         key_id: authority.key_id.clone(),
         public_key: authority.key.public_key(),
     };
-    let info = CertificateInfo::from_der(&issue::issue(&template, authority)?).map_err(CaError::Internal)?;
+    let info = CertificateInfo::from_der(&issue::issue(&template, authority)?).map_err(CaError::internal)?;
     Ok(describe(&info, authority.key, params.trust_domain))
 }
 
@@ -68,20 +94,23 @@ pub fn import(
     trust_domain: &TrustDomain,
     now: Timestamp,
 ) -> Result<CaRoot, CaError> {
-    let bad_key = |reason: String| CaError::Material { field: "PrivateKey", reason };
-    let bad_certificate = |reason: String| CaError::Material { field: "RootCert", reason };
-    let key = CaKey::from_pem(key).map_err(bad_key)?;
-    let der = pem::decode_one(certificate, SectionKind::Certificate).map_err(bad_certificate)?;
-    let info = CertificateInfo::from_der(&der).map_err(bad_certificate)?;
-    check_authority(&info, now).map_err(bad_certificate)?;
-    if !info.is_self_signed() {
-        return Err(bad_certificate("is not self-signed with a supported signature".into()));
-    }
-    check_extensions(&der).map_err(bad_certificate)?;
+    let key = read_operator_key(key)?;
+    let info = read_operator_root(certificate, now).map_err(|reason| CaError::material("RootCert", reason))?;
     if info.public_key != key.public_key() {
-        return Err(bad_key("does not belong to RootCert".into()));
+        return Err(CaError::material("PrivateKey", "does not belong to RootCert"));
     }
     Ok(describe(&info, &key, trust_domain))
+}
+
+/// Parses the operator's `RootCert`, and checks that it can be a root.
+fn read_operator_root(certificate: &str, now: Timestamp) -> Result<CertificateInfo, UnfitAuthority> {
+    let info = CertificateInfo::from_pem(certificate)?;
+    check_authority(&info, now)?;
+    if !info.is_self_signed() {
+        return Err(UnfitAuthority::NotSelfSigned);
+    }
+    check_extensions(&info.der)?;
+    Ok(info)
 }
 
 /// Parses the operator's `PrivateKey` from the CA configuration.
@@ -89,7 +118,7 @@ pub fn import(
 /// # Errors
 /// [`CaError::Material`] when the key is not usable.
 pub fn read_operator_key(key: &PrivateKeyPem) -> Result<CaKey, CaError> {
-    CaKey::from_pem(key).map_err(|reason| CaError::Material { field: "PrivateKey", reason })
+    CaKey::from_pem(key).map_err(|reason| CaError::material("PrivateKey", reason))
 }
 
 fn describe(info: &CertificateInfo, key: &CaKey, trust_domain: &TrustDomain) -> CaRoot {
@@ -111,38 +140,38 @@ fn describe(info: &CertificateInfo, key: &CaKey, trust_domain: &TrustDomain) -> 
     }
 }
 
-pub(crate) fn check_authority(info: &CertificateInfo, now: Timestamp) -> Result<(), String> {
+pub(crate) fn check_authority(info: &CertificateInfo, now: Timestamp) -> Result<(), UnfitAuthority> {
     if !info.is_ca {
-        return Err("is not a CA certificate".into());
+        return Err(UnfitAuthority::NotCa);
     }
     if info.key_spec.is_none() {
-        return Err("has a key of an unsupported kind (ec 256, 384, 521 or rsa 2048, 3072, 4096)".into());
+        return Err(UnfitAuthority::KeyType);
     }
     if now > info.not_after {
-        return Err("has expired".into());
+        return Err(UnfitAuthority::Expired);
     }
     if now < info.not_before {
-        return Err("is not valid yet".into());
+        return Err(UnfitAuthority::NotValidYet);
     }
     Ok(())
 }
 
 /// Refuses an operator's root with extensions that would make every leaf below it unusable.
 #[allow(clippy::wildcard_enum_match_arm, reason = "the other extensions do not limit leaves")]
-pub(crate) fn check_extensions(der: &[u8]) -> Result<(), String> {
+pub(crate) fn check_extensions(der: &[u8]) -> Result<(), UnfitAuthority> {
     for extension in cert::parse(der)?.iter_extensions() {
         match extension.parsed_extension() {
             ParsedExtension::KeyUsage(usage) if !usage.key_cert_sign() => {
-                return Err("its KeyUsage does not allow signing certificates".into());
+                return Err(UnfitAuthority::KeyUsage);
             }
             ParsedExtension::ExtendedKeyUsage(usage) if !(usage.any || usage.client_auth && usage.server_auth) => {
-                return Err("its ExtendedKeyUsage leaves out client or server authentication".into());
+                return Err(UnfitAuthority::ExtendedKeyUsage);
             }
             // TLS verifiers written in Rust refuse every URI SAN below a name constraint.
-            ParsedExtension::NameConstraints(_) => return Err("has name constraints".into()),
-            ParsedExtension::ParseError { .. } => return Err("has a malformed extension".into()),
+            ParsedExtension::NameConstraints(_) => return Err(UnfitAuthority::NameConstraints),
+            ParsedExtension::ParseError { .. } => return Err(UnfitAuthority::MalformedExtension),
             ParsedExtension::UnsupportedExtension { oid } if extension.critical => {
-                return Err(format!("has an unknown critical extension {oid}"));
+                return Err(UnfitAuthority::UnknownCriticalExtension { oid: oid.to_string() });
             }
             _ => {}
         }

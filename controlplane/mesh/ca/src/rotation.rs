@@ -415,5 +415,5 @@ fn drop_cross_certs_by(root: &mut CaRoot, issuers: &[CertificateInfo]) -> Result
 }
 
 fn parse_certificate(certificate: &str) -> Result<CertificateInfo, CaError> {
-    CertificateInfo::from_pem(certificate).map_err(CaError::Internal)
+    CertificateInfo::from_pem(certificate).map_err(CaError::internal)
 }

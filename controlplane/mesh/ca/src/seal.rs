@@ -78,6 +78,19 @@ pub enum SealError {
     Failed,
 }
 
+/// Why a file of sealing keys cannot be used. Lines are numbered from 1, and their text is never shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyringError {
+    #[error("holds no key: weft keygen makes one")]
+    Empty,
+    #[error("line {line} is not base64: weft keygen makes a key")]
+    NotBase64 { line: usize },
+    #[error("line {line} holds {bytes} bytes; a key has {KEY_LEN}: weft keygen makes one")]
+    Length { line: usize, bytes: usize },
+    #[error("line {line} cannot be used")]
+    Unusable { line: usize },
+}
+
 /// The keys with which a server encrypts ("seals") stored secrets. The first key encrypts; every key decrypts. With an
 /// empty keyring, secrets stay in clear text. Clones share the same keys, and debug output shows only ids.
 #[derive(Clone, Default)]
@@ -99,15 +112,17 @@ impl Keyring {
     /// are ignored.
     ///
     /// # Errors
-    /// The number of the faulty line and the reason, without the line's text.
-    pub fn read(text: &str) -> Result<Self, String> {
-        let lines = text.lines().map(str::trim).enumerate();
-        let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-        let keys = lines
-            .map(|(at, line)| SealKey::read(line).map(Arc::new).map_err(|fault| format!("line {} {fault}", at + 1)));
-        let keys = keys.collect::<Result<Vec<_>, _>>()?;
+    /// A line is not a key, or there is none.
+    pub fn read(text: &str) -> Result<Self, KeyringError> {
+        let mut keys = Vec::new();
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+            if !line.is_empty() && !line.starts_with('#') {
+                keys.push(Arc::new(SealKey::read(line, number)?));
+            }
+        }
+
         if keys.is_empty() {
-            return Err("holds no key: weft keygen makes one".to_owned());
+            return Err(KeyringError::Empty);
         }
         Ok(Self(keys.into()))
     }
@@ -192,14 +207,14 @@ fn is_id(text: &str) -> bool {
 }
 
 impl SealKey {
-    fn read(line: &str) -> Result<Self, String> {
-        let bytes = Zeroizing::new(STANDARD.decode(line).map_err(|_| "is not base64: weft keygen makes a key")?);
+    fn read(text: &str, line: usize) -> Result<Self, KeyringError> {
+        let bytes = Zeroizing::new(STANDARD.decode(text).map_err(|_| KeyringError::NotBase64 { line })?);
         if bytes.len() != KEY_LEN {
-            return Err(format!("holds {} bytes; a key has {KEY_LEN}: weft keygen makes one", bytes.len()));
+            return Err(KeyringError::Length { line, bytes: bytes.len() });
         }
         let digest = Sha256::digest(bytes.as_slice());
         let id = digest.iter().take(KEY_ID_LEN).map(|byte| format!("{byte:02x}")).collect();
-        let key = UnboundKey::new(&AES_256_GCM, &bytes).map_err(|_| "cannot be used")?;
+        let key = UnboundKey::new(&AES_256_GCM, &bytes).map_err(|_| KeyringError::Unusable { line })?;
         Ok(Self { id, key: LessSafeKey::new(key) })
     }
 

@@ -34,12 +34,12 @@ pub fn signs_until(active: &CaRoot) -> Timestamp {
 /// # Errors
 /// The first certificate is not a copy of the staged root from a trusted root.
 pub fn with_cross_certs(state: &CaState, certificates: Vec<String>) -> Result<CaState, CaError> {
-    let parse = |pem: &String| CertificateInfo::from_pem(pem).map_err(CaError::Internal);
+    let parse = |pem: &String| CertificateInfo::from_pem(pem).map_err(CaError::internal);
     let staged = rotation::staged(state).ok_or_else(|| CaError::internal("no root is staged"))?;
-    let own = parse(&staged.root_cert)?;
+    let staged_info = parse(&staged.root_cert)?;
     let chain = certificates.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
     let mut issuers = state.roots.iter().filter_map(|root| parse(&root.root_cert).ok());
-    let copy = chain.first().filter(|copy| copy.public_key == own.public_key && chain.len() <= CROSS_CERTS_MAX);
+    let copy = chain.first().filter(|copy| copy.public_key == staged_info.public_key && chain.len() <= CROSS_CERTS_MAX);
     if !copy.is_some_and(|copy| issuers.any(|issuer| copy.is_issued_by(&issuer))) {
         return Err(CaError::internal("the certificate is no cross-signed copy of the staged root"));
     }

@@ -36,9 +36,9 @@ pub use settings::{Credentials, Endpoint, VaultSettings};
 pub fn unsigned(trust_domain: String, config: &CaConfig, mut roots: Vec<CaRoot>) -> Result<CaState, CaError> {
     for root in &mut roots {
         // If the root mount is an intermediate, Consul appends the CAs above it. They sign nothing in the mesh.
-        let own = issuer::first_certificate(&root.root_cert).map_err(CaError::Chain)?;
-        root.root_cert = pem::encode(pem::CERTIFICATE, &own.der);
-        root.signing_key_id = own.signing_key_id();
+        let root_info = issuer::first_certificate(&root.root_cert).map_err(CaError::chain)?;
+        root.root_cert = pem::encode(pem::CERTIFICATE, &root_info.der);
+        root.signing_key_id = root_info.signing_key_id();
         root.intermediate_certs.clear();
     }
     Ok(CaState { trust_domain, config: config::check(config)?.config, roots, ..CaState::default() })
@@ -58,7 +58,9 @@ pub fn due_at(state: &CaState) -> Result<Option<Timestamp>, CaError> {
     if !state.config.is_vault() || rotation::staged(state).is_some() {
         return Ok(None);
     }
-    Ok(match state.active_root().filter(|_| can_sign(state)) {
+
+    let signing_root = if can_sign(state) { state.active_root() } else { None };
+    Ok(match signing_root {
         // A promoted secondary generates a root first, so that a promotion does not depend on Vault.
         Some(active) if intermediate::of_root(active).is_some() => None,
         Some(active) if outside::has_signed(active) => {
@@ -119,6 +121,7 @@ pub fn renew(state: &CaState, signed: &Signed, inputs: &PlanInputs) -> Result<Ca
 
 fn install(state: &CaState, checked: CheckedConfig, signed: &Signed, inputs: &PlanInputs) -> Result<CaState, CaError> {
     let root = outside::root_of(&state.trust_domain.parse()?, &signed.chain, &signed.key, inputs)?;
+
     // A shorter life would make renewals so frequent that former roots pile up.
     let life = root.not_after.since(inputs.now);
     let life_min = checked.settings.leaf_cert_ttl.0 * 5 / 2;
@@ -130,16 +133,21 @@ fn install(state: &CaState, checked: CheckedConfig, signed: &Signed, inputs: &Pl
             GoDuration(life_min)
         )));
     }
+
     if can_sign(state) {
         let next = rotation::add_successor(state, checked, root, Activation::Later, inputs)?;
         return Ok(CaState { request_key: None, ..next });
     }
+
     let mut next = unsigned(state.trust_domain.clone(), &checked.config, state.roots.clone())?;
     let retention = rotation::retention(&next)?;
     for former in &mut next.roots {
         // Consul goes on signing below its active root for as long as machines move, so that root lasts until its end.
-        let end = if former.active { former.not_after.minus(retention) } else { inputs.now };
-        former.rotated_out_at = former.rotated_out_at.filter(|_| !former.active).or(Some(end));
+        if former.active {
+            former.rotated_out_at = Some(former.not_after.minus(retention));
+        } else if former.rotated_out_at.is_none() {
+            former.rotated_out_at = Some(inputs.now);
+        }
         former.active = false;
     }
     next.roots.push(CaRoot { active: true, ..root });

@@ -100,7 +100,7 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
         if root.len() > ROOT_SIZE_MAX {
             return Err(fault("root certificate", format!("it has more than {ROOT_SIZE_MAX} bytes")));
         }
-        let parsed = CertificateInfo::from_pem(root).map_err(|why| fault("root certificate", why))?;
+        let parsed = CertificateInfo::from_pem(root).map_err(|why| fault("root certificate", why.to_string()))?;
         let is_alone = root.starts_with("-----BEGIN CERTIFICATE-----") && root.matches("-----").count() == 4;
         if !is_alone || !parsed.is_ca {
             return Err(fault("root certificate", "expected one CA certificate in PEM".to_owned()));

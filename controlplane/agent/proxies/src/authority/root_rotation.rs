@@ -82,7 +82,8 @@ impl LocalAuthority {
         .await?;
         let ca = current_ca(&self.store)?.value;
         let key = seal::state::open_request(&self.keys, &ca).map_err(|error| refused(&error.into()))?;
-        let key = CaKey::from_pem(&key.ok_or_else(contended)?).map_err(AuthorityError::Unavailable)?;
+        let key = CaKey::from_pem(&key.ok_or_else(contended)?)
+            .map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
         let request = || outside::request(&ca.trust_domain.parse()?, &key);
         request().map_err(|error| refused(&error))
     }

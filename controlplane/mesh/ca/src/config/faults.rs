@@ -18,9 +18,9 @@ impl fmt::Display for ConfigFaults {
         if self.unreadable.is_empty() {
             return self.refused.fmt(f);
         }
-        let all: Vec<String> =
+        let messages: Vec<String> =
             self.unreadable.iter().cloned().chain(self.refused.0.iter().map(ToString::to_string)).collect();
-        write!(f, "error decoding config: {} error(s) decoding:\n\n* {}", all.len(), all.join("\n* "))
+        write!(f, "error decoding config: {} error(s) decoding:\n\n* {}", messages.len(), messages.join("\n* "))
     }
 }
 

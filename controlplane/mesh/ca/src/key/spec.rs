@@ -21,21 +21,32 @@ pub enum KeySpec {
     Rsa4096,
 }
 
+/// Why `PrivateKeyType` and `PrivateKeyBits` name no supported key. The messages are Consul's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeySpecError {
+    #[error("EC key length must be one of (256, 384, 521) bits")]
+    EcLength,
+    #[error("RSA key length must be 2048 or 4096 bits")]
+    RsaLength,
+    #[error("private key type must be either 'ec' or 'rsa'")]
+    UnknownType,
+}
+
 impl KeySpec {
     /// The key type for the values of the CA configuration's `PrivateKeyType` and `PrivateKeyBits`.
     ///
     /// # Errors
-    /// Consul's error message, with the key lengths that weft supports.
-    pub fn from_config(key_type: &str, bits: u32) -> Result<Self, String> {
+    /// The type or the length is not supported.
+    pub fn from_config(key_type: &str, bits: u32) -> Result<Self, KeySpecError> {
         match (key_type, bits) {
             ("ec", 256) => Ok(Self::EcP256),
             ("ec", 384) => Ok(Self::EcP384),
             ("ec", 521) => Ok(Self::EcP521),
             ("rsa", 2048) => Ok(Self::Rsa2048),
             ("rsa", 4096) => Ok(Self::Rsa4096),
-            ("ec", _) => Err("EC key length must be one of (256, 384, 521) bits".into()),
-            ("rsa", _) => Err("RSA key length must be 2048 or 4096 bits".into()),
-            _ => Err("private key type must be either 'ec' or 'rsa'".into()),
+            ("ec", _) => Err(KeySpecError::EcLength),
+            ("rsa", _) => Err(KeySpecError::RsaLength),
+            _ => Err(KeySpecError::UnknownType),
         }
     }
 

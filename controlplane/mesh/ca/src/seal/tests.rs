@@ -77,7 +77,7 @@ fn a_key_file_may_hold_comments_and_a_fault_names_its_line_only() {
         ("\nsecret text\n", "line 2 is not base64"),
         ("c2VjcmV0", "line 1 holds 6 bytes"),
     ] {
-        let fault = Keyring::read(text).unwrap_err();
+        let fault = Keyring::read(text).unwrap_err().to_string();
         assert!(fault.contains(words) && fault.contains("weft keygen") && !fault.contains("secret"), "{fault}");
     }
     let shown = format!("{keys:?}");

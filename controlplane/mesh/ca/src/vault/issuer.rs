@@ -5,7 +5,7 @@ use std::time::Duration;
 use weft_model::ca::CaRoot;
 use weft_model::{GoDuration, Timestamp};
 
-use crate::cert::CertificateInfo;
+use crate::cert::{CertificateError, CertificateInfo};
 use crate::error::CaError;
 use crate::key::CaKey;
 use crate::outside::{self, CHAIN_MAX};
@@ -77,14 +77,23 @@ impl Signed {
     }
 }
 
-pub(super) fn first_certificate(text: &str) -> Result<CertificateInfo, String> {
-    certificates(text)?.into_iter().next().ok_or_else(|| "expected a certificate in PEM".to_owned())
+/// Why an answer of Vault has no usable certificate.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoCertificate {
+    #[error("expected a certificate in PEM")]
+    Missing,
+    #[error(transparent)]
+    Unreadable(#[from] CertificateError),
 }
 
-fn certificates(text: &str) -> Result<Vec<CertificateInfo>, String> {
+pub(super) fn first_certificate(text: &str) -> Result<CertificateInfo, NoCertificate> {
+    certificates(text)?.into_iter().next().ok_or(NoCertificate::Missing)
+}
+
+fn certificates(text: &str) -> Result<Vec<CertificateInfo>, CertificateError> {
     pem::decode_all(text)?.iter().map(|(_, der)| CertificateInfo::from_der(der)).collect()
 }
 
-fn unusable(reason: String) -> CaError {
-    CaError::Material { field: "RootPKIPath", reason }
+fn unusable(reason: impl std::fmt::Display) -> CaError {
+    CaError::material("RootPKIPath", reason)
 }

@@ -61,9 +61,11 @@ impl Login {
             let supported = METHODS.map(|(name, _)| name).join(", ");
             return Err(format!("AuthMethod.Type: {kind:?} is not supported: expected one of {supported}"));
         };
+
         let names: Vec<_> = known.iter().flat_map(|field| [Some(field.name), field.file_param]).flatten().collect();
         let params = read_block("AuthMethod.Params", block.get("Params").copied(), &names)?;
         let param = |name: &str| params.get(name).map(|value| text(&format!("AuthMethod.Params.{name}"), value));
+
         let mut fields = BTreeMap::new();
         for Field { name, file_param, absent } in known {
             let source = match (param(name).transpose()?, file_param.and_then(param).transpose()?, absent) {
@@ -75,6 +77,7 @@ impl Login {
             };
             fields.insert(name, source);
         }
+
         let mount_path = block.get("MountPath").map(|value| path("AuthMethod.MountPath", value)).transpose()?;
         Ok(Self { mount_path: mount_path.unwrap_or(kind), fields })
     }
@@ -87,17 +90,17 @@ fn read_block<'a>(
     keys: &[&'static str],
 ) -> Result<BTreeMap<&'static str, &'a Value>, String> {
     let block = block.map(|block| object(block).ok_or_else(|| format!("{place}: expected one block"))).transpose()?;
-    let mut found = BTreeMap::new();
+    let mut values = BTreeMap::new();
     for (key, value) in block.into_iter().flatten().filter(|(_, value)| has_content(value)) {
         let unknown = || format!("{place}: {key:?} is not supported: expected one of {}", keys.join(", "));
-        if found.insert(spelled(keys, key).ok_or_else(unknown)?, value).is_some() {
+        if values.insert(spelled(keys, key).ok_or_else(unknown)?, value).is_some() {
             return Err(format!("{place}: {key:?} is given twice"));
         }
     }
-    Ok(found)
+    Ok(values)
 }
 
 /// HCL writes a block as a list of one.
 fn object(value: &Value) -> Option<&Map<String, Value>> {
-    if let Some([one]) = value.as_array().map(Vec::as_slice) { one.as_object() } else { value.as_object() }
+    if let Some([block]) = value.as_array().map(Vec::as_slice) { block.as_object() } else { value.as_object() }
 }

@@ -60,8 +60,9 @@ pub fn resolve(wanted: &CaConfig, stored: &CaConfig, local: &CaConfig) -> Result
     for (field, secret) in of(&mut checked.config) {
         let refuse = |why: &str| CaError::Material { field, reason: format!("{why}: send the secret itself") };
         if secret == HIDDEN {
-            let found = kept.iter().find(|(name, _)| *name == field);
-            let (_, value) = found.ok_or_else(|| refuse("none is stored for this Address and these TLS settings"))?;
+            let kept_secret = kept.iter().find(|(name, _)| *name == field);
+            let (_, value) =
+                kept_secret.ok_or_else(|| refuse("none is stored for this Address and these TLS settings"))?;
             secret.clone_from(value);
         }
         if is_sealed_text(secret) {

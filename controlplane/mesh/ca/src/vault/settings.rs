@@ -92,7 +92,7 @@ impl Reader<'_> {
     fn address(&mut self) -> String {
         let address = self.text("Address").trim_end_matches('/').to_owned();
         let rest = ["http://", "https://"].iter().find_map(|scheme| address.strip_prefix(scheme));
-        let is_plain = |one: char| one.is_ascii_alphanumeric() || "-._~:/[]".contains(one);
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-._~:/[]".contains(letter);
         if !rest.is_some_and(|rest| !rest.starts_with(['/', ':']) && rest.chars().all(is_plain)) {
             // The value is not repeated, because it may contain a password.
             self.faults.refused.say("Address: expected a URL without user or query, such as https://vault:8200");
@@ -147,7 +147,7 @@ pub(crate) fn has_content(value: &Value) -> bool {
 /// A path in Vault without the slashes at its ends. It becomes part of URLs and headers.
 pub(super) fn path(key: &str, value: &Value) -> Result<String, String> {
     let path = text(key, value)?.trim_matches('/').to_owned();
-    let is_plain = |one: char| one.is_ascii_alphanumeric() || "-._~@:+=".contains(one);
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-._~@:+=".contains(letter);
     let is_segment = |segment: &str| !matches!(segment, "" | "." | "..") && segment.chars().all(is_plain);
     if path.is_empty() || path.split('/').all(is_segment) {
         return Ok(path);
