@@ -8,6 +8,6 @@ pub(crate) const HTTP_1: &[u8] = b"http/1.1";
 /// The ALPN protocols of a listener, in order of preference. A TCP listener accepts the HTTP protocols, too, for
 /// clients that do not know yet that the protocol of the service has changed.
 pub(super) fn accepted(is_http: bool) -> Vec<Vec<u8>> {
-    let all: &[&[u8]] = if is_http { &[HTTP_2, HTTP_1] } else { &[TUNNELS, HTTP_1, HTTP_2] };
-    all.iter().map(|name| name.to_vec()).collect()
+    let protocols: &[&[u8]] = if is_http { &[HTTP_2, HTTP_1] } else { &[TUNNELS, HTTP_1, HTTP_2] };
+    protocols.iter().map(|name| name.to_vec()).collect()
 }

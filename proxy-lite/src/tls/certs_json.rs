@@ -9,8 +9,9 @@ const DAY: i64 = 86_400;
 
 /// Describes a certificate chain and the trusted root certificates in JSON.
 pub(crate) fn certs_json(roots: &[CertificateDer<'static>], chain: &[CertificateDer<'static>]) -> Value {
-    let all = |certificates: &[CertificateDer<'static>]| certificates.iter().filter_map(one).collect::<Vec<_>>();
-    json!({ "ca_cert": all(roots), "cert_chain": all(chain) })
+    let describe_all =
+        |certificates: &[CertificateDer<'static>]| certificates.iter().filter_map(one).collect::<Vec<_>>();
+    json!({ "ca_cert": describe_all(roots), "cert_chain": describe_all(chain) })
 }
 
 fn one(der: &CertificateDer<'static>) -> Option<Value> {

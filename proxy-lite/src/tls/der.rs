@@ -1,4 +1,4 @@
-//! The parts of DER values as they are encoded, and the signatures over them.
+//! Splits DER values into their encoded parts with x509-parser's reader, and verifies the signatures over them.
 
 use rustls::SignatureScheme;
 use rustls::pki_types::SignatureVerificationAlgorithm;
@@ -19,13 +19,13 @@ fn content(der: &[u8]) -> Option<&[u8]> {
 /// The values in a constructed value.
 pub(super) fn children(der: &[u8]) -> Option<Vec<&[u8]>> {
     let mut rest = content(der)?;
-    let mut found = Vec::new();
+    let mut children = Vec::new();
     while !rest.is_empty() {
         let (first, after) = split(rest)?;
-        found.push(first);
+        children.push(first);
         rest = after;
     }
-    Some(found)
+    Some(children)
 }
 
 /// The content of a bit string of whole bytes.
@@ -37,13 +37,14 @@ fn bits(der: &[u8]) -> Option<&[u8]> {
 pub(super) fn has_signed(key: &[u8], signed: &[u8]) -> bool {
     let parts = children(signed).unwrap_or_default();
     let [message, named, signature] = parts[..] else { return false };
-    let algorithms = ALGORITHMS.all.iter().filter(|it| Some(&*it.signature_alg_id()) == content(named));
+    let algorithms = ALGORITHMS.all.iter().filter(|algorithm| Some(&*algorithm.signature_alg_id()) == content(named));
     bits(signature).is_some_and(|signature| verifies(key, algorithms, message, signature))
 }
 
 /// Whether the key in this `SubjectPublicKeyInfo` has signed a message with a scheme of TLS 1.2.
 pub(super) fn has_signed_with(key: &[u8], scheme: SignatureScheme, message: &[u8], signature: &[u8]) -> bool {
-    let algorithms = ALGORITHMS.mapping.iter().filter(|(known, _)| *known == scheme).flat_map(|(_, all)| *all);
+    let algorithms =
+        ALGORITHMS.mapping.iter().filter(|(known, _)| *known == scheme).flat_map(|(_, algorithms)| *algorithms);
     verifies(key, algorithms, message, signature)
 }
 
@@ -55,6 +56,6 @@ fn verifies<'a>(
 ) -> bool {
     let parts = children(key).unwrap_or_default();
     let [kind, key] = parts[..] else { return false };
-    let mut for_key = algorithms.filter(|it| Some(&*it.public_key_alg_id()) == content(kind));
+    let mut for_key = algorithms.filter(|algorithm| Some(&*algorithm.public_key_alg_id()) == content(kind));
     bits(key).is_some_and(|key| for_key.any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok()))
 }

@@ -138,6 +138,8 @@ async fn read(tcp: &mut TcpStream, input: &mut Vec<u8>) -> io::Result<()> {
     }
 }
 
+/// Drives a TLS handshake over the socket until it is complete. Returns the stream, whose records this crate encrypts
+/// from then on, and the peer's certificates.
 async fn shake_hands(mut endpoint: impl Endpoint, opening: Opening) -> io::Result<Established> {
     let Opening { mut tcp, mut input, server_name, hides_name } = opening;
     // rustls gets one record after the other, so that it does not decrypt those that follow the handshake.
@@ -163,6 +165,7 @@ async fn shake_hands(mut endpoint: impl Endpoint, opening: Opening) -> io::Resul
                 return Err(invalid(error));
             }
         };
+
         input.drain(..discard);
         record_end -= discard;
         if !needs_input {
@@ -171,8 +174,11 @@ async fn shake_hands(mut endpoint: impl Endpoint, opening: Opening) -> io::Resul
         if !endpoint.state().is_handshaking() {
             break;
         }
+
+        // Offer rustls the next record if it has the current one. Otherwise send what is pending, and read more.
         let is_record_given = given - discard == record_end;
-        match input.get(record_end..).filter(|_| is_record_given).and_then(record_length) {
+        let next_length = if is_record_given { input.get(record_end..).and_then(record_length) } else { None };
+        match next_length {
             Some(length) => record_end += length,
             None => {
                 tcp.write_all(&std::mem::take(&mut output)).await?;
@@ -180,10 +186,12 @@ async fn shake_hands(mut endpoint: impl Endpoint, opening: Opening) -> io::Resul
             }
         }
     }
+
     if record_end > 0 {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the TLS handshake ends within a message"));
     }
     tcp.write_all(&output).await?;
+
     let state = endpoint.state();
     let certificates = state.peer_certificates().unwrap_or_default().to_vec();
     let session = TlsSession {

@@ -38,7 +38,10 @@ pub(super) fn as_sent(messages: &[u8]) -> Cow<'_, [u8]> {
 
 /// The cryptography for handshakes with a hidden server name.
 pub(super) fn provider(usual: CryptoProvider) -> CryptoProvider {
-    let suites = usual.cipher_suites.iter().filter_map(|suite| SUITES.iter().find(|it| it.suite() == suite.suite()));
+    let suites = usual
+        .cipher_suites
+        .iter()
+        .filter_map(|suite| SUITES.iter().find(|restoring| restoring.suite() == suite.suite()));
     CryptoProvider { cipher_suites: suites.copied().collect(), ..usual }
 }
 

@@ -40,7 +40,7 @@ pub(crate) use fitness::Fitness;
 pub(crate) use handshake::TlsSession;
 pub(crate) use handshake_error::HandshakeError;
 pub(crate) use peer::Peer;
-pub(crate) use pem::normalize as normalize_pem;
+pub(crate) use pem::{normalize as normalize_pem, percent_encoded as percent_encoded_pem};
 pub(crate) use secret::{Leaf, Roots, SecretContent, SecretFiles};
 pub(crate) use stream::TlsStream;
 pub(crate) use transport::{OWN_LEAF, TlsSettings, Transport};
@@ -144,9 +144,11 @@ impl Identity {
     /// the certificate has expired since the handshake.
     pub(crate) fn believes(&self, peer: &Peer) -> bool {
         let Some((certificate, above)) = peer.chain.split_first() else { return false };
-        let Some(roots) = self.roots.of_identity(&peer.id).filter(|_| !self.roots.has_revoked(peer)) else {
+        let Some(roots) = self.roots.of_identity(&peer.id) else { return false };
+        if self.roots.has_revoked(peer) {
             return false;
-        };
+        }
+
         let time = peer.ends.map_or_else(SystemTime::now, |ends| ends.min(SystemTime::now()));
         let time = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         ChainOnly::new(Arc::clone(roots), &provider(&self.suites)).verify(
@@ -219,8 +221,9 @@ impl Identity {
 
 /// The cryptography for TLS with only these cipher suites, in this order of preference.
 fn provider(suites: &[CipherSuite]) -> CryptoProvider {
-    let all = aws_lc_rs::default_provider();
-    let supported = |wanted: &CipherSuite| all.cipher_suites.iter().find(|suite| suite.suite() == *wanted).copied();
+    let defaults = aws_lc_rs::default_provider();
+    let supported =
+        |wanted: &CipherSuite| defaults.cipher_suites.iter().find(|suite| suite.suite() == *wanted).copied();
     let cipher_suites = suites.iter().filter_map(supported).collect();
-    CryptoProvider { cipher_suites, ..all }
+    CryptoProvider { cipher_suites, ..defaults }
 }

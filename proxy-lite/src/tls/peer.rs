@@ -7,7 +7,6 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::rc::{Rc, Weak};
 use std::time::{Duration, SystemTime};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
@@ -62,6 +61,7 @@ impl Peer {
         if !id.starts_with(weft_names::spiffe::SCHEME) || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(format!("the URI {id:?} of the certificate is not a SPIFFE id"));
         }
+
         let mut description = String::from("Hash=");
         for byte in Sha256::digest(certificate) {
             // Writing to a string cannot fail.
@@ -71,6 +71,7 @@ impl Peer {
         for name in names.iter().filter_map(dns) {
             let _ = write!(description, ";DNS={}", value(name));
         }
+
         let ends = u64::try_from(parsed.validity().not_after.timestamp()).ok();
         let ends = ends.map(|ends| SystemTime::UNIX_EPOCH + Duration::from_secs(ends));
         let chain = chain.iter().map(|certificate| certificate.clone().into_owned()).collect();
@@ -86,19 +87,12 @@ impl Peer {
 
     /// Like [`Self::header`], with the certificate and its chain as percent-encoded PEM, in the place where Envoy has them.
     pub(crate) fn header_with_chain(&self, called: &Self) -> String {
-        let all: Vec<_> = self.chain.iter().map(encoded_pem).collect();
+        let certificates: Vec<_> = self.chain.iter().map(|der| super::pem::percent_encoded(der)).collect();
         let (hash, rest) = self.description.split_once(';').unwrap_or_default();
-        let own = all.first().map_or("", String::as_str);
-        let chain = all.concat();
-        format!("By={};{hash};Cert=\"{own}\";Chain=\"{chain}\";{rest}", value(&called.id))
+        let leaf = certificates.first().map_or("", String::as_str);
+        let chain = certificates.concat();
+        format!("By={};{hash};Cert=\"{leaf}\";Chain=\"{chain}\";{rest}", value(&called.id))
     }
-}
-
-fn encoded_pem(certificate: &CertificateDer<'_>) -> String {
-    // 48 bytes are a line of 64 characters.
-    let lines = Vec::from_iter(certificate.chunks(48).map(|line| BASE64_STANDARD.encode(line))).join("%0A");
-    let lines = lines.replace('+', "%2B").replace('/', "%2F").replace('=', "%3D");
-    format!("-----BEGIN%20CERTIFICATE-----%0A{lines}%0A-----END%20CERTIFICATE-----%0A")
 }
 
 fn uri<'a>(name: &GeneralName<'a>) -> Option<&'a str> {

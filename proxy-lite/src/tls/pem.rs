@@ -1,7 +1,12 @@
 //! Reads certificates and CRLs from PEM, with all labels that OpenSSL writes for them.
+//!
+//! No library fits. The reader of rustls skips `TRUSTED CERTIFICATE` and `X509 CERTIFICATE`. The `pem` crate
+//! silently drops an incomplete last block, which may be a CRL in a file that is still being written.
 
+use ::pem::{EncodeConfig, LineEnding, Pem};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::CertificateDer;
 
 use super::der;
@@ -20,21 +25,23 @@ pub(crate) struct Bundle {
 impl Bundle {
     pub(super) fn read(pem: &[u8]) -> Result<Self, Fault> {
         let text = String::from_utf8_lossy(pem);
-        let mut found = Self::default();
+        let mut bundle = Self::default();
         let mut lines = text.split(['\n', '\r']).map(str::trim);
+
         while let Some(label) = lines.find_map(|line| line.strip_prefix("-----BEGIN ")?.strip_suffix("-----")) {
             let mut content = || decode(label, &mut lines);
             match label {
-                "CERTIFICATE" | "X509 CERTIFICATE" => found.certificates.push(content()?.into()),
-                "TRUSTED CERTIFICATE" => found.add_with_trust(&content()?)?,
-                "X509 CRL" => found.crls.push(content()?),
+                "CERTIFICATE" | "X509 CERTIFICATE" => bundle.certificates.push(content()?.into()),
+                "TRUSTED CERTIFICATE" => bundle.add_with_trust(&content()?)?,
+                "X509 CRL" => bundle.crls.push(content()?),
                 _ => {}
             }
         }
-        if found.certificates.is_empty() {
+
+        if bundle.certificates.is_empty() {
             return Err("expected a certificate in PEM, found none".to_owned());
         }
-        Ok(found)
+        Ok(bundle)
     }
 
     pub(super) fn to_pem(&self) -> String {
@@ -54,11 +61,12 @@ impl Bundle {
         const REJECTED_USES: u8 = 0xa0;
         /// The encoded OIDs of `serverAuth` and `anyExtendedKeyUsage`.
         const OF_SERVERS: [&[u8]; 2] = [&[6, 8, 43, 6, 1, 5, 5, 7, 3, 1], &[6, 4, 85, 29, 37, 0]];
+
         let damaged = "a TRUSTED CERTIFICATE is damaged";
         let (certificate, settings) = der::split(block).ok_or(damaged)?;
         let settings = if settings.is_empty() { Vec::new() } else { der::children(settings).ok_or(damaged)? };
-        for uses in settings.into_iter().filter(|it| it.starts_with(&[REJECTED_USES])) {
-            if der::children(uses).ok_or(damaged)?.iter().any(|one| OF_SERVERS.contains(one)) {
+        for uses in settings.into_iter().filter(|setting| setting.starts_with(&[REJECTED_USES])) {
+            if der::children(uses).ok_or(damaged)?.iter().any(|oid| OF_SERVERS.contains(oid)) {
                 self.distrusted.push(block.to_vec());
             }
         }
@@ -82,8 +90,13 @@ fn decode<'a>(label: &str, lines: &mut impl Iterator<Item = &'a str>) -> Result<
 
 /// A block of PEM.
 pub(super) fn encode(label: &str, der: &[u8]) -> String {
-    let lines: String = der.chunks(48).map(|chunk| STANDARD.encode(chunk) + "\n").collect();
-    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+    ::pem::encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
+}
+
+/// A certificate in PEM with percent-encoding, as Envoy passes it in headers and to authorization services.
+pub(crate) fn percent_encoded(certificate: &[u8]) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+    utf8_percent_encode(&encode("CERTIFICATE", certificate), ESCAPED).to_string()
 }
 
 /// The text of a file in which each block begins a line, because readers skip any other. Such a block follows a byte order

@@ -122,6 +122,7 @@ fn associated(sequence: [u8; 8], kind: u8, length: usize) -> [u8; 8 + HEADER] {
 }
 
 impl Records {
+    /// Takes over the keys of a finished handshake. Only TLS 1.3 keeps the key schedule, for key updates.
     pub(super) fn new<Data: 'static>(
         side: Side,
         (secrets, schedule): (ExtractedSecrets, KernelConnection<Data>),
@@ -135,6 +136,7 @@ impl Records {
                 (suite.common.confidentiality_limit, if is_gcm { EXPLICIT_NONCE } else { 0 }, None)
             }
         };
+
         Ok(Self {
             side,
             schedule,
@@ -190,7 +192,9 @@ impl Records {
         let worn = || Error::General("the key of TLS 1.2 has encrypted as much as is safe".to_owned());
         let next = Key::new(self.schedule.as_mut().ok_or_else(worn)?.next_sending()?)?;
         self.seal_record(HANDSHAKE, &[KEY_UPDATE, 0, 0, 1, 0], output)?;
-        (self.sending, self.encrypted, self.owes_update) = (next, 0, false);
+        self.sending = next;
+        self.encrypted = 0;
+        self.owes_update = false;
         Ok(())
     }
 
@@ -240,11 +244,13 @@ impl Records {
     /// Decrypts the record from `begin` to the end of `space` to its beginning, and returns the type and the content.
     fn open_record<'a>(&mut self, space: &'a mut [u8], begin: usize) -> Result<(u8, &'a [u8]), Error> {
         let (header, payload) = space[begin..].split_first_chunk::<HEADER>().ok_or(Error::DecryptError)?;
-        let (header, outer) = (*header, header[0]);
+        let header = *header;
+        let outer = header[0];
         let length = payload.len().checked_sub(self.explicit + TAG).ok_or(Error::DecryptError)?;
         if header[1..3] != [3, 3] {
             return Err(InvalidMessage::UnknownProtocolVersion.into());
         }
+
         let is_newest = self.schedule.is_some();
         if length > CONTENT_MAX + usize::from(is_newest) {
             return Err(Error::PeerSentOversizedRecord);
@@ -259,9 +265,12 @@ impl Records {
         if !is_newest {
             return Ok((outer, plain));
         }
+
         // The type is the last byte before the padding.
-        let end = plain.iter().rposition(|byte| *byte != 0).filter(|_| outer == DATA);
-        end.map(|end| (plain[end], &plain[..end])).ok_or_else(|| PeerMisbehaved::IllegalTlsInnerPlaintext.into())
+        match plain.iter().rposition(|byte| *byte != 0) {
+            Some(end) if outer == DATA => Ok((plain[end], &plain[..end])),
+            _ => Err(PeerMisbehaved::IllegalTlsInnerPlaintext.into()),
+        }
     }
 
     /// Handles the content of a record, and returns its length if it is data.
@@ -285,16 +294,21 @@ impl Records {
         if self.useless > USELESS_MAX { Err(PeerMisbehaved::TooManyEmptyFragments.into()) } else { Ok(0) }
     }
 
+    /// Handles the handshake messages that follow the handshake: session tickets and key updates. An incomplete
+    /// message is kept for the next record.
     fn take_messages(&mut self, content: &[u8]) -> Result<(), Error> {
         let mut messages = std::mem::take(&mut self.message);
         messages.extend_from_slice(content);
         let mut rest = messages.as_slice();
+
         while let Some(([kind, length @ ..], after)) = rest.split_first_chunk::<4>() {
+            // A message has a type, and a length of three bytes.
             let length = length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
             if length > MESSAGE_MAX {
                 return Err(InvalidMessage::HandshakePayloadTooLarge.into());
             }
             let Some((body, after)) = after.split_at_checked(length) else { break };
+
             match (*kind, body, &mut self.schedule) {
                 // This proxy resumes no sessions.
                 (NEW_SESSION_TICKET, ..) if self.side == Side::Client => {}
@@ -307,6 +321,7 @@ impl Records {
             }
             rest = after;
         }
+
         self.message = rest.to_vec();
         Ok(())
     }

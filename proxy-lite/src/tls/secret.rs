@@ -222,7 +222,7 @@ fn leaf(certificate: &TlsCertificate) -> Result<Leaf, Fault> {
 /// decides if the bytes differ.
 fn belongs_to(key: &dyn SigningKey, public: &[u8]) -> bool {
     const MESSAGE: &[u8] = b"a private key belongs to a certificate";
-    key.public_key().is_some_and(|own| *own == *public)
+    key.public_key().is_some_and(|derived| *derived == *public)
         || key.choose_scheme(&ALGORITHMS.supported_schemes()).is_some_and(|signer| {
             signer
                 .sign(MESSAGE)

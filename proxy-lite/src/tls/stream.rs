@@ -82,6 +82,8 @@ impl TlsStream {
                 }
                 return Poll::Ready(end.map(|()| 0).map_err(invalid));
             }
+
+            // Append encrypted bytes to `input`: those left from the handshake, or an incomplete record and a new read.
             if std::mem::take(&mut self.is_from_handshake) {
                 input.extend_from_slice(&self.encrypted);
             } else {
@@ -96,6 +98,8 @@ impl TlsStream {
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::UnexpectedEof, why)));
                 }
             }
+
+            // Decrypt the complete records in place, and keep the rest for the next read.
             let (data, taken) = self.records.open(&mut input[begin..]);
             self.encrypted = if self.records.end.is_none() { input[begin + taken..].to_vec() } else { Vec::new() };
             input.truncate(begin + data);

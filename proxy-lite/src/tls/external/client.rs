@@ -64,7 +64,8 @@ fn config(TlsInputs { settings, leaves, roots }: &TlsInputs) -> anyhow::Result<C
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         None => builder.with_no_client_auth(),
     };
-    (config.resumption, config.enable_secret_extraction) = (Resumption::disabled(), true);
+    config.resumption = Resumption::disabled();
+    config.enable_secret_extraction = true;
     Ok(config)
 }
 
@@ -80,9 +81,9 @@ impl ServerCertVerifier for Verifier {
         let (_, parsed) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
         self.authorities.verify(end_entity, intermediates, Role::Server, now)?;
         let wanted = &self.settings.names;
-        let found = parsed.subject_alternative_name().ok().flatten();
-        let mut found = found.iter().flat_map(|names| &names.value.general_names);
-        if wanted.is_empty() || found.any(|found| wanted.iter().any(|name| name.is(found))) {
+        let presented = parsed.subject_alternative_name().ok().flatten();
+        let mut presented = presented.iter().flat_map(|names| &names.value.general_names);
+        if wanted.is_empty() || presented.any(|presented| wanted.iter().any(|name| name.is(presented))) {
             return Ok(ServerCertVerified::assertion());
         }
         Err(CertificateError::NotValidForName.into())

@@ -73,7 +73,7 @@ impl PartialEq for TlsInputs {
         self.settings.encoded == other.settings.encoded
             && self.settings.server_name == other.settings.server_name
             && self.leaves.iter().map(Arc::as_ptr).eq(other.leaves.iter().map(Arc::as_ptr))
-            && self.roots.as_ref().map(|it| &it.bundle) == other.roots.as_ref().map(|it| &it.bundle)
+            && self.roots.as_ref().map(|roots| &roots.bundle) == other.roots.as_ref().map(|roots| &roots.bundle)
     }
 }
 
@@ -98,6 +98,7 @@ impl ExternalTls {
     fn read(common: CommonTlsContext, server_name: Option<String>) -> Result<Self, Fault> {
         only!(common, reads [tls_params, tls_certificate_sds_secret_configs, validation_context_type, alpn_protocols]);
         let encoded = common.encode_to_vec();
+
         let (trust, names) = match common.validation_context_type {
             None => (Trust::Anybody, Vec::new()),
             Some(ValidationContextType::ValidationContext(mut context)) => {
@@ -114,6 +115,7 @@ impl ExternalTls {
             }
             Some(_) => return Err("this type of validation context is not supported".to_owned()),
         };
+
         Ok(Self {
             encoded,
             certificates: common.tls_certificate_sds_secret_configs.iter().map(secret).collect::<Result<_, _>>()?,
@@ -162,7 +164,10 @@ fn verify_tls12_signature(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
     let is_valid = der::has_signed_with(&public_key(leaf)?, signed.scheme, message, signed.signature());
-    is_valid.then(HandshakeSignatureValid::assertion).ok_or_else(|| CertificateError::BadSignature.into())
+    if !is_valid {
+        return Err(CertificateError::BadSignature.into());
+    }
+    Ok(HandshakeSignatureValid::assertion())
 }
 
 fn verify_tls13_signature(

@@ -58,7 +58,8 @@ impl ExternalServer {
                 .with_cert_resolver(certificates.clone());
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.alpn_protocols.clone_from(&inputs.settings.alpn);
-            (config.enable_secret_extraction, config.ignore_client_order) = (true, true);
+            config.enable_secret_extraction = true;
+            config.ignore_client_order = true;
             anyhow::Ok(config)
         };
         let mut config = build(provider(&inputs.settings.suites))?;
@@ -120,6 +121,9 @@ impl ResolvesServerCert for Certificates {
         let exact = hello.server_name();
         let general = hello.server_name().and_then(wildcard);
         let named = [exact, general.as_deref()].into_iter().filter_map(|name| self.by_name.get(name?)).flatten();
-        named.chain(&self.all).find(|one| one.key.choose_scheme(hello.signature_schemes()).is_some()).cloned()
+        named
+            .chain(&self.all)
+            .find(|certified| certified.key.choose_scheme(hello.signature_schemes()).is_some())
+            .cloned()
     }
 }

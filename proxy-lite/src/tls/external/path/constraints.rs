@@ -21,7 +21,9 @@ struct Constraints<'a> {
 /// Checks the names in a path, which begins with the leaf, against the constraints of all CAs above them.
 pub(super) fn check(path: &[Certificate<'_>]) -> Result<(), &'static str> {
     for (at, ca) in path.iter().enumerate().skip(1) {
-        let Some(extension) = ca.x509.extensions().iter().find(|it| it.oid == OID_X509_EXT_NAME_CONSTRAINTS) else {
+        let Some(extension) =
+            ca.x509.extensions().iter().find(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS)
+        else {
             continue;
         };
         let constraints = Constraints::parse(extension.value).ok_or(UNREADABLE)?;
@@ -50,7 +52,8 @@ fn has_host_only_in_subject(leaf: &Certificate<'_>) -> bool {
 fn names<'a>(certificate: &'a Certificate<'_>) -> Option<Vec<GeneralName<'a>>> {
     let subject = certificate.x509.subject();
     let alternative = certificate.x509.subject_alternative_name().ok()?;
-    let mut names: Vec<GeneralName<'a>> = alternative.map(|it| it.value.general_names.clone()).unwrap_or_default();
+    let mut names: Vec<GeneralName<'a>> =
+        alternative.map(|extension| extension.value.general_names.clone()).unwrap_or_default();
     if !certificate.subject.is_empty() {
         names.push(GeneralName::DirectoryName(subject.clone()));
     }
@@ -67,11 +70,11 @@ const fn is_readable(name: &GeneralName<'_>) -> bool {
 impl<'a> Constraints<'a> {
     /// x509-parser would drop the subtrees that it cannot read.
     fn parse(extension: &'a [u8]) -> Option<Self> {
-        let mut found = Self::default();
+        let mut constraints = Self::default();
         for subtrees in der::children(extension)? {
             let list = match subtrees.first()? {
-                0xa0 => &mut found.permitted,
-                0xa1 => &mut found.excluded,
+                0xa0 => &mut constraints.permitted,
+                0xa1 => &mut constraints.excluded,
                 _ => return None,
             };
             for subtree in der::children(subtrees)? {
@@ -80,7 +83,7 @@ impl<'a> Constraints<'a> {
                 list.push(Some(GeneralName::from_der(base).ok()?.1).filter(is_readable)?);
             }
         }
-        Some(found)
+        Some(constraints)
     }
 
     fn check(&self, names: &[GeneralName<'_>]) -> Result<(), &'static str> {
@@ -107,7 +110,7 @@ fn compare(name: &GeneralName<'_>, bases: &[GeneralName<'_>]) -> Result<Vec<bool
     of_type.map(|base| is_within(name, base).ok_or(UNREADABLE)).collect()
 }
 
-/// `None`: the names cannot be compared.
+/// Whether a name is within the subtree `base` of a name constraint. Returns `None` if they cannot be compared.
 fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
     match (name, base) {
         (GeneralName::DirectoryName(name), GeneralName::DirectoryName(base)) => {
@@ -118,6 +121,8 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
             let base = base.trim_end_matches('.');
             Some(base.is_empty() || is_host_within(name, base) || is_host_within(name, &format!(".{base}")))
         }
+
+        // The base is one mailbox, or the host of mailboxes.
         (GeneralName::RFC822Name(name), GeneralName::RFC822Name(base)) => {
             let (user, host) = name.split_once('@').filter(|(_, host)| !host.contains('@'))?;
             Some(match base.split_once('@') {
@@ -125,11 +130,15 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
                 None => is_host_within(host, base),
             })
         }
+
+        // Only the host counts. An authority that is more than a host name and a port is not interpreted.
         (GeneralName::URI(uri), GeneralName::URI(base)) => {
             let authority = uri.split_once("://")?.1.split('/').next()?;
             let host = authority.split(':').next().filter(|host| !host.is_empty())?;
             (!authority.contains(['@', '[', '%', '?', '#'])).then(|| is_host_within(host, base))
         }
+
+        // The base is a network address followed by its mask.
         (GeneralName::IPAddress(ip), GeneralName::IPAddress(base)) => {
             let (network, mask) = base.split_at(base.len() / 2);
             let mut bytes = ip.iter().zip(network).zip(mask);

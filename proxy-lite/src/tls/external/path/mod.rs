@@ -2,7 +2,8 @@
 //!
 //! The verifier of rustls is made for the public web. It refuses what the PKIs of companies have: constraints on directory
 //! names, critical policies, `CA:TRUE` in a leaf, version 1. It also ignores whether a trusted CA has expired, and
-//! the key usages. A trusted certificate need not be a root.
+//! the key usages. A trusted certificate need not be a root. `docs/decisions/0036-gateways-validate-chains-as-envoy.md`
+//! has the trade-off.
 
 mod constraints;
 mod name;
@@ -87,47 +88,53 @@ impl Authorities {
     }
 
     fn named(&self, subject: &Name) -> Vec<Certificate<'_>> {
-        let all = self.subjects.iter().zip(&self.roots.bundle.certificates);
-        all.filter(|(known, _)| known.as_ref() == Some(subject))
+        let trusted = self.subjects.iter().zip(&self.roots.bundle.certificates);
+        trusted
+            .filter(|(known, _)| known.as_ref() == Some(subject))
             .filter_map(|(_, der)| Certificate::parse(der))
             .collect()
     }
 }
 
 impl<'a> Search<'a> {
-    /// Extends a path, which begins with the leaf, until it is valid.
+    /// Extends a path, which begins with the leaf, by a depth-first search until it ends at a trusted certificate and
+    /// passes all checks.
     fn complete(&mut self, path: &mut Vec<Certificate<'a>>) -> Result<(), CertificateError> {
         let authorities = self.authorities;
         let last = path.last().ok_or(UnknownIssuer)?.clone();
         let is_trusted = authorities.has(&last);
+
+        // The possible issuers are the trusted certificates and, above an untrusted one, those that the peer has sent.
         let mut issuers = authorities.named(&last.issuer);
         issuers.extend(self.sent.iter().filter(|sent| !is_trusted && sent.subject == last.issuer).cloned());
         issuers.retain(|issuer| last.names_key_of(issuer) && path.iter().all(|below| below.der != issuer.der));
+
         // The constraints of a trusted root also hold for a trusted certificate below it.
         if is_trusted && (issuers.is_empty() || last.is_self_issued()) {
             return self.check(path);
         }
-        let mut outcome = Err(UnknownIssuer);
+
+        let mut result = Err(UnknownIssuer);
         for issuer in issuers {
             self.attempts += 1;
             if self.attempts > ATTEMPTS_MAX || path.len() >= CHAIN_MAX {
                 return Err(refusal("the certificates have too many possible paths"));
             }
             if !is_trusted && !last.is_signed_by(&issuer) {
-                if outcome == Err(UnknownIssuer) {
-                    outcome =
-                        Err(refusal("a certificate has a wrong signature, or one with SHA-1, MD5 or a short key"));
+                if result == Err(UnknownIssuer) {
+                    result = Err(refusal("a certificate has a wrong signature, or one with SHA-1, MD5 or a short key"));
                 }
                 continue;
             }
+
             path.push(issuer);
-            outcome = self.complete(path);
+            result = self.complete(path);
             path.pop();
-            if outcome.is_ok() {
+            if result.is_ok() {
                 break;
             }
         }
-        outcome
+        result
     }
 
     /// Checks a path whose signatures are valid.
@@ -141,9 +148,12 @@ impl<'a> Search<'a> {
             // The operator has vouched for a trusted certificate, whatever its purpose.
             if !self.authorities.has(certificate) {
                 certificate.check_purpose(self.role)?;
-                path[..at].split_first().map_or(Ok(()), |(_, between)| certificate.check_as_issuer(between))?;
+                if at > 0 {
+                    certificate.check_as_issuer(&path[1..at])?;
+                }
             }
         }
+
         constraints::check(path).map_err(refusal)?;
         policies::check(path).map_err(refusal)?;
         revocation::check(path, crls, self.now)
@@ -163,10 +173,10 @@ impl<'a> Certificate<'a> {
     /// Whether the authority key identifier, if there is one, allows this issuer.
     fn names_key_of(&self, issuer: &Certificate<'_>) -> bool {
         // Found once, because a stranger can send certificates with thousands of extensions.
-        let own = issuer.extensions().find_map(|extension| {
-            if let ParsedExtension::SubjectKeyIdentifier(own) = extension { Some(own.0) } else { None }
+        let key_id = issuer.extensions().find_map(|extension| {
+            if let ParsedExtension::SubjectKeyIdentifier(key_id) = extension { Some(key_id.0) } else { None }
         });
-        let is_other = |id: &[u8]| own.is_some_and(|own| own != id);
+        let is_other = |id: &[u8]| key_id.is_some_and(|key_id| key_id != id);
         !self.extensions().any(|extension| {
             matches!(extension, ParsedExtension::AuthorityKeyIdentifier(named)
                 if named.key_identifier.as_ref().is_some_and(|id| is_other(id.0))
@@ -186,7 +196,8 @@ impl<'a> Certificate<'a> {
     /// The checks for each certificate of a path.
     fn check(&self, is_issuer: bool, now: i64) -> Result<(), CertificateError> {
         let x509 = &self.x509;
-        let is_damaged = |it: &X509Extension<'_>| is_obeyed(it) && it.parsed_extension().error().is_some();
+        let is_damaged =
+            |extension: &X509Extension<'_>| is_obeyed(extension) && extension.parsed_extension().error().is_some();
         if x509.extensions_map().is_err() || x509.extensions().iter().any(is_damaged) {
             return Err(BadEncoding);
         }
@@ -197,8 +208,9 @@ impl<'a> Certificate<'a> {
             return Err(Expired);
         }
         let usage = x509.key_usage().map_err(|_| BadEncoding)?;
-        let fits =
-            usage.is_none_or(|it| if is_issuer { it.value.key_cert_sign() } else { it.value.digital_signature() });
+        let fits = usage.is_none_or(|extension| {
+            if is_issuer { extension.value.key_cert_sign() } else { extension.value.digital_signature() }
+        });
         if fits { Ok(()) } else { Err(InvalidPurpose) }
     }
 
@@ -218,12 +230,13 @@ impl<'a> Certificate<'a> {
 
     /// `between` are the CAs between this one and the leaf.
     fn check_as_issuer(&self, between: &[Certificate<'_>]) -> Result<(), CertificateError> {
-        let constraints = self.x509.basic_constraints().map_err(|_| BadEncoding)?.map(|it| it.value);
-        if !constraints.is_some_and(|it| it.ca) {
+        let constraints = self.x509.basic_constraints().map_err(|_| BadEncoding)?.map(|extension| extension.value);
+        if !constraints.is_some_and(|constraints| constraints.ca) {
             return Err(refusal("the issuer of a certificate is not a CA"));
         }
         let length = between.iter().filter(|ca| !ca.is_self_issued()).count();
-        if constraints.and_then(|it| it.path_len_constraint).is_some_and(|max| length > max as usize) {
+        if constraints.and_then(|constraints| constraints.path_len_constraint).is_some_and(|max| length > max as usize)
+        {
             return Err(refusal("the path is longer than a CA allows"));
         }
         Ok(())

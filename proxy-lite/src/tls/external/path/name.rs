@@ -17,10 +17,12 @@ enum Value {
 impl Name {
     pub(super) fn of(name: &X509Name<'_>) -> Self {
         let attributes = |relative: &RelativeDistinguishedName<'_>| {
-            let all = relative.iter().map(|it| (it.attr_type().as_bytes().to_vec(), Value::of(it.attr_value())));
-            let mut all = Vec::from_iter(all);
-            all.sort();
-            all
+            let attributes = relative
+                .iter()
+                .map(|attribute| (attribute.attr_type().as_bytes().to_vec(), Value::of(attribute.attr_value())));
+            let mut attributes = Vec::from_iter(attributes);
+            attributes.sort();
+            attributes
         };
         Self(name.iter_rdn().map(attributes).collect())
     }

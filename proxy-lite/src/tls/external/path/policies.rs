@@ -48,21 +48,22 @@ pub(super) fn check(path: &[Certificate<'_>]) -> Result<(), &'static str> {
 
 impl<'a> Policies<'a> {
     fn of(certificate: &'a Certificate<'_>) -> Self {
-        let mut found = Self::default();
+        let mut policies = Self::default();
         for extension in certificate.extensions() {
-            if let ParsedExtension::CertificatePolicies(all) = extension {
-                found.own.extend(all.iter().map(|it| it.policy_id.as_bytes()));
-            } else if let ParsedExtension::PolicyMappings(all) = extension {
-                let pairs = all.mappings.iter().map(|it| (&it.issuer_domain_policy, &it.subject_domain_policy));
-                found.mappings.extend(pairs.map(|(from, to)| (from.as_bytes(), to.as_bytes())));
+            if let ParsedExtension::CertificatePolicies(list) = extension {
+                policies.own.extend(list.iter().map(|entry| entry.policy_id.as_bytes()));
+            } else if let ParsedExtension::PolicyMappings(list) = extension {
+                let pairs =
+                    list.mappings.iter().map(|entry| (&entry.issuer_domain_policy, &entry.subject_domain_policy));
+                policies.mappings.extend(pairs.map(|(from, to)| (from.as_bytes(), to.as_bytes())));
             } else if let ParsedExtension::PolicyConstraints(limits) = extension {
-                found.require_explicit = limits.require_explicit_policy;
-                found.inhibit_mapping = limits.inhibit_policy_mapping;
+                policies.require_explicit = limits.require_explicit_policy;
+                policies.inhibit_mapping = limits.inhibit_policy_mapping;
             } else if let ParsedExtension::InhibitAnyPolicy(limit) = extension {
-                found.inhibit_any = Some(limit.skip_certs);
+                policies.inhibit_any = Some(limit.skip_certs);
             }
         }
-        found
+        policies
     }
 
     /// The policies that the next certificate may have.

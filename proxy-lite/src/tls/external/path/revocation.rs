@@ -41,6 +41,7 @@ impl Crl {
                 return None;
             }
         }
+
         let entries = || list.iter_revoked_certificates();
         entries().flat_map(|entry| entry.extensions()).all(|extension| !extension.critical).then(|| Self {
             der: der.to_vec(),
@@ -55,8 +56,12 @@ impl Crl {
     fn covers(&self, certificate: &Certificate<'_>, issuer: &Certificate<'_>) -> bool {
         let is_named = |wanted: &Vec<String>| {
             certificate.extensions().any(|extension| {
-                matches!(extension, ParsedExtension::CRLDistributionPoints(points)
-                    if points.iter().flat_map(|it| &it.distribution_point).flat_map(uris).any(|uri| wanted.contains(&uri)))
+                let ParsedExtension::CRLDistributionPoints(points) = extension else { return false };
+                points
+                    .iter()
+                    .flat_map(|point| &point.distribution_point)
+                    .flat_map(uris)
+                    .any(|uri| wanted.contains(&uri))
             })
         };
         self.issuer == certificate.issuer
@@ -77,7 +82,11 @@ fn uris(point: &DistributionPointName<'_>) -> Vec<String> {
 
 /// Checks that no certificate of a path, which begins with the leaf, is revoked.
 pub(super) fn check(path: &[Certificate<'_>], crls: &[Option<Crl>], now: i64) -> Result<(), CertificateError> {
-    for (at, certificate) in path.iter().enumerate().filter(|_| !crls.is_empty()) {
+    if crls.is_empty() {
+        return Ok(());
+    }
+
+    for (at, certificate) in path.iter().enumerate() {
         let issuer = path.get(at + 1).unwrap_or(certificate);
         let current = crls.iter().flatten().filter(|crl| crl.period.contains(&now) && crl.covers(certificate, issuer));
         let serial = certificate.x509.serial.to_bytes_be();
