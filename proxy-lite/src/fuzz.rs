@@ -7,7 +7,7 @@ use weft_names::path::PathRules;
 
 use crate::config::{ClientCert, HttpSettings, Underscores};
 use crate::inspect::{self, Unparsed};
-use crate::{http1, http2};
+use crate::{http1, http2, tls};
 
 /// Parses the head of a request, and checks that the forwarded head is parsed as the same request.
 pub fn request(bytes: &[u8]) {
@@ -50,7 +50,7 @@ pub fn headers(bytes: &[u8]) {
 
 /// Parses the first message of a TLS client, and checks that rustls finds no other server name in it.
 pub fn client_hello(bytes: &[u8]) {
-    let Ok(own) = stable(inspect::client_hello::server_name, bytes) else { return };
+    let Ok(parsed) = stable(inspect::client_hello::server_name, bytes) else { return };
     let mut acceptor = Acceptor::default();
     let mut rest = bytes;
     while !rest.is_empty() && acceptor.read_tls(&mut rest).is_ok() {}
@@ -58,7 +58,7 @@ pub fn client_hello(bytes: &[u8]) {
         && let Some(name) = accepted.client_hello().server_name()
     {
         // rustls drops a final dot. The proxy keeps it, so such a name matches no filter chain of the name without it.
-        assert_eq!(own.as_deref().map(|own| own.strip_suffix('.').unwrap_or(own)), Some(name));
+        assert_eq!(parsed.as_deref().map(|parsed| parsed.strip_suffix('.').unwrap_or(parsed)), Some(name));
     }
 }
 
@@ -67,6 +67,17 @@ pub fn proxy_header(bytes: &[u8]) {
     let Ok(header) = stable(inspect::proxy_header::read, bytes) else { return };
     assert_eq!(inspect::proxy_header::read(&bytes[..header.length]), Ok(header));
     assert_eq!(inspect::proxy_header::read(&bytes[..header.length - 1]), Err(Unparsed::Incomplete));
+}
+
+/// Signs and validates a chain of certificates, and checks that only a chain that the trusted root vouches for passes.
+pub fn certificate_path(bytes: &[u8]) {
+    tls::fuzz::is_accepted(bytes);
+}
+
+/// The inputs from which the fuzzing of [`certificate_path`] starts.
+#[must_use]
+pub fn certificate_path_seeds() -> Vec<Vec<u8>> {
+    [tls::fuzz::valid_chains(), tls::fuzz::invalid_chains()].concat()
 }
 
 /// Parses the first bytes of a connection, and checks that fewer of them give no other result.
@@ -138,6 +149,33 @@ mod tests {
     #[test]
     fn an_added_header_may_exceed_the_limit_of_the_next_proxy() {
         answer(format!("HTTP/1.1 200 OK\r\n{}\r\n", "a: b\r\n".repeat(100)).as_bytes());
+    }
+
+    #[test]
+    fn generated_certificate_chains_are_accepted_unless_they_have_a_defect() {
+        for (number, chain) in tls::fuzz::valid_chains().iter().enumerate() {
+            assert!(tls::fuzz::is_accepted(chain), "valid chain {number}");
+        }
+        for (number, chain) in tls::fuzz::invalid_chains().iter().enumerate() {
+            assert!(!tls::fuzz::is_accepted(chain), "invalid chain {number}");
+        }
+    }
+
+    #[test]
+    fn damaged_certificate_chains_are_refused_or_lead_to_the_root() {
+        let mut rng = weft_testkit::seeded();
+        let mut accepted = 0;
+        for (round, seed) in certificate_path_seeds().iter().cycle().take(3000).enumerate() {
+            // Most changes of a length make DER unreadable, so most rounds only flip a bit.
+            let mut bytes = if round % 4 == 0 { damage(seed, &mut rng) } else { seed.clone() };
+            let index = rng.random_range(0..bytes.len());
+            bytes[index] ^= 1_u8 << rng.random_range(0..8_u32);
+
+            let result = std::panic::catch_unwind(|| tls::fuzz::is_accepted(&bytes));
+            assert!(result.is_ok(), "{:?}", bytes.escape_ascii().to_string());
+            accepted += usize::from(matches!(result, Ok(true)));
+        }
+        assert!(accepted > 100, "only {accepted} mutations have reached the invariants");
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 mod client;
 mod client_verifier;
+#[cfg(any(test, feature = "fuzz"))]
+pub(crate) mod fuzz;
 mod path;
 mod server;
 
