@@ -72,15 +72,17 @@ impl Body {
         out: &mut Vec<u8>,
         unpacks: bool,
     ) -> Result<(usize, usize), ParseError> {
-        let mut taken = 0;
-        let mut carried = 0;
+        let mut consumed = 0;
+        let mut content_bytes = 0;
         loop {
-            let rest = &input[taken..];
+            let rest = &input[consumed..];
             if rest.is_empty() {
-                return Ok((taken, carried));
+                return Ok((consumed, content_bytes));
             }
-            let is_carried = !matches!(self, Self::Chunked(Chunk::Size | Chunk::DataEnd | Chunk::Trailers(_)));
-            let goes_on = match self {
+
+            // The state says what the next part is: content, chunk framing or a trailer.
+            let is_content = !matches!(self, Self::Chunked(Chunk::Size | Chunk::DataEnd | Chunk::Trailers(_)));
+            let is_forwarded = match self {
                 Self::Chunked(Chunk::Size | Chunk::DataEnd) => !unpacks,
                 // Trailers are not forwarded: they could hold headers that clients must not set.
                 Self::Chunked(Chunk::Trailers(_)) => false,
@@ -88,15 +90,18 @@ impl Body {
             };
             let bytes = self.skip(rest)?;
             if bytes == 0 {
-                return Ok((taken, carried));
+                return Ok((consumed, content_bytes));
             }
-            if goes_on {
+
+            if is_forwarded {
                 out.extend_from_slice(&rest[..bytes]);
             } else if !unpacks && self.is_done() {
+                // The empty line after the dropped trailers still has to end the body.
                 out.extend_from_slice(b"\r\n");
             }
-            taken += bytes;
-            carried += if is_carried { bytes } else { 0 };
+
+            consumed += bytes;
+            content_bytes += if is_content { bytes } else { 0 };
         }
     }
 
@@ -154,39 +159,45 @@ impl Chunk {
     /// Reads the next part of a chunked body. Returns its length, and the new state if that changes; `None`: more input
     /// is needed.
     fn take(&mut self, rest: &[u8]) -> Result<Option<(usize, Option<Body>)>, ParseError> {
-        let next = |chunk| Some(Body::Chunked(chunk));
+        let then_expect = |chunk| Some(Body::Chunked(chunk));
         match self {
             Self::Size => {
                 let Some(line) = line(rest, SIZE_LINE_MAX, "the size of a chunk has too many characters")? else {
                     return Ok(None);
                 };
+                // A chunk of size 0 is the last one.
                 let after = match size(line)? {
                     0 => Self::Trailers(0),
                     size => Self::Data(size),
                 };
-                Ok(Some((line.len() + 2, next(after))))
+                Ok(Some((line.len() + 2, then_expect(after))))
             }
+
             Self::Data(left) => {
                 let bytes = within(rest, *left);
                 *left -= bytes as u64;
                 Ok(Some((bytes, (*left == 0).then_some(Body::Chunked(Self::DataEnd)))))
             }
+
             Self::DataEnd => match rest {
-                [b'\r', b'\n', ..] => Ok(Some((2, next(Self::Size)))),
+                [b'\r', b'\n', ..] => Ok(Some((2, then_expect(Self::Size)))),
                 [b'\r'] => Ok(None),
                 _ => Err("a chunk is longer than its size"),
             },
+
             Self::Trailers(before) => {
                 let left = TRAILERS_MAX.saturating_sub(*before);
                 let Some(line) = line(rest, left, "the trailers are too long")? else { return Ok(None) };
                 if line.is_empty() {
                     return Ok(Some((2, Some(Body::Done))));
                 }
+
+                // A trailer needs a valid name and a colon.
                 let name = line.split(|byte| *byte == b':').next().unwrap_or_default();
                 if name.len() == line.len() || name.is_empty() || !name.iter().all(|byte| is_token(*byte)) {
                     return Err("a trailer is not a valid header");
                 }
-                Ok(Some((line.len() + 2, next(Self::Trailers(*before + line.len() + 2)))))
+                Ok(Some((line.len() + 2, then_expect(Self::Trailers(*before + line.len() + 2)))))
             }
         }
     }

@@ -65,8 +65,11 @@ impl<T> Exchanges<T> {
 
     /// Reads bytes of the server. `ends` gets each request whose response is complete, with its status.
     pub(crate) fn of_server(&mut self, bytes: &[u8], mut ends: impl FnMut(T, u16)) -> Result<(), ParseError> {
-        let mut end =
-            |waiting: &mut Waiting<T>| waiting.answered().into_iter().for_each(|(one, status)| ends(one, status));
+        let mut end = |waiting: &mut Waiting<T>| {
+            if let Some((request, status)) = waiting.answered() {
+                ends(request, status);
+            }
+        };
         self.responses
             .read(bytes, &mut self.waiting, Waiting::response, &mut end)
             .inspect_err(|_| end(&mut self.waiting))
@@ -90,6 +93,7 @@ impl<T> Waiting<T> {
         let Status::Complete(length) = parsed.parse_with_uninit_headers(input, &mut slots).map_err(|_| NO_HTTP)? else {
             return Ok(None);
         };
+
         if self.all.len() == PIPELINED_MAX {
             return Err("too many requests wait for their responses");
         }
@@ -109,11 +113,13 @@ impl<T> Waiting<T> {
         let mut parsed = httparse::Response::new(&mut []);
         let head = httparse::ParserConfig::default().parse_response_with_uninit_headers(&mut parsed, input, &mut slots);
         let Status::Complete(length) = head.map_err(|_| NO_HTTP)? else { return Ok(None) };
+
         let status = parsed.code.filter(|status| *status >= 100).ok_or(NO_HTTP)?;
         self.status = Some(status).filter(|status| *status == 101 || *status >= 200);
         if status == 101 || (*method == Method::Connect && status / 100 == 2) {
             return Err("another protocol follows");
         }
+
         let has_none = *method == Method::Head || status < 200 || matches!(status, 204 | 304);
         Ok(Some((
             length,
@@ -132,7 +138,8 @@ impl Messages {
         Self { rest: Vec::new(), body: Body::Done }
     }
 
-    /// Calls `head` at the beginning of each message, and `end` at its end.
+    /// Follows the messages in the next bytes of this direction. `head` parses the head at the beginning of each
+    /// message, and `end` is called after its body. An incomplete head or chunk line is kept for the next call.
     fn read<C>(
         &mut self,
         bytes: &[u8],
@@ -140,6 +147,7 @@ impl Messages {
         mut head: impl FnMut(&mut C, &[u8]) -> Head,
         mut end: impl FnMut(&mut C),
     ) -> Result<(), ParseError> {
+        // Continue what the last call has left incomplete. Only a line end can complete it.
         let mut joined = std::mem::take(&mut self.rest);
         if !joined.is_empty() {
             joined.extend_from_slice(bytes);
@@ -147,15 +155,22 @@ impl Messages {
                 return self.keep(joined);
             }
         }
+
         let mut input = if joined.is_empty() { bytes } else { &joined };
         while !input.is_empty() {
+            // Skip a part of the current body, or parse the next head. A length of 0 means that more input is needed.
             let mut length = self.body.skip(input)?;
-            if length == 0 && self.body.is_done() {
-                (length, self.body) = head(context, input)?.unwrap_or((0, Body::Done));
+            if length == 0
+                && self.body.is_done()
+                && let Some((head_length, body)) = head(context, input)?
+            {
+                length = head_length;
+                self.body = body;
             }
             if length == 0 {
                 return self.keep(input.to_vec());
             }
+
             input = &input[length..];
             if self.body.is_done() {
                 end(context);
@@ -165,7 +180,11 @@ impl Messages {
     }
 
     fn keep(&mut self, rest: Vec<u8>) -> Result<(), ParseError> {
-        (rest.len() <= HEAD_MAX).then(|| self.rest = rest).ok_or("a head is too long")
+        if rest.len() > HEAD_MAX {
+            return Err("a head is too long");
+        }
+        self.rest = rest;
+        Ok(())
     }
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
+    /// Collects what the headers of a message say about its framing, its host and its connection.
+    ///
     /// # Errors
     /// The headers contradict each other, or parsers could interpret them differently.
     pub(crate) fn of(headers: &[Header<'a>]) -> Result<Self, ParseError> {
@@ -41,12 +43,12 @@ impl<'a> Fields<'a> {
         };
         let mut upgrades = false;
         let mut several_hosts = false;
+
         for Header { name, value } in headers {
             // Comparing the length of the name first is faster: it rules most headers out.
             match name.len() {
                 2 if name.eq_ignore_ascii_case("te") => {
-                    let mut tokens = value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
-                    fields.takes_trailers |= tokens.any(|token| token.eq_ignore_ascii_case(b"trailers"));
+                    fields.takes_trailers |= tokens(value).any(|token| token.eq_ignore_ascii_case(b"trailers"));
                 }
                 6 if name.eq_ignore_ascii_case("expect") => {
                     fields.expects_continue |= value.eq_ignore_ascii_case(b"100-continue");
@@ -54,58 +56,76 @@ impl<'a> Fields<'a> {
                 4 if name.eq_ignore_ascii_case("host") => several_hosts |= fields.host.replace(value).is_some(),
                 7 if name.eq_ignore_ascii_case("upgrade") => fields.upgrade = Some(value),
                 10 if name.eq_ignore_ascii_case("connection") => {
-                    for token in value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii) {
-                        match token {
-                            _ if token.eq_ignore_ascii_case(b"close") => fields.closes = true,
-                            _ if token.eq_ignore_ascii_case(b"keep-alive") => fields.keeps_alive = true,
-                            _ if token.eq_ignore_ascii_case(b"upgrade") => upgrades = true,
-                            _ => fields.names_headers |= !token.is_empty(),
+                    for token in tokens(value) {
+                        if token.eq_ignore_ascii_case(b"close") {
+                            fields.closes = true;
+                        } else if token.eq_ignore_ascii_case(b"keep-alive") {
+                            fields.keeps_alive = true;
+                        } else if token.eq_ignore_ascii_case(b"upgrade") {
+                            upgrades = true;
+                        } else if !token.is_empty() {
+                            fields.names_headers = true;
                         }
                     }
                 }
                 14 if name.eq_ignore_ascii_case("content-length") => {
                     let length = length(value)?;
-                    if fields.body.replace(if length == 0 { Body::Done } else { Body::Length(length) }).is_some() {
-                        return Err("the length of the body is given twice");
-                    }
+                    fields.set_body(if length == 0 { Body::Done } else { Body::Length(length) })?;
                 }
                 17 if name.eq_ignore_ascii_case("transfer-encoding") => {
                     if !value.eq_ignore_ascii_case(b"chunked") {
                         return Err("the transfer encoding has to be chunked");
                     }
-                    if fields.body.replace(Body::Chunked(Chunk::Size)).is_some() {
-                        return Err("the length of the body is given twice");
-                    }
+                    fields.set_body(Body::Chunked(Chunk::Size))?;
                 }
                 _ => {}
             }
         }
+
         if several_hosts {
             return Err("there are several Host headers");
         }
-        fields.upgrade = fields.upgrade.filter(|_| upgrades);
+        // `Upgrade` only counts if `Connection` names it.
+        if !upgrades {
+            fields.upgrade = None;
+        }
         Ok(fields)
     }
 
+    /// Sets the framing of the body. A second one would allow request smuggling.
+    #[inline]
+    fn set_body(&mut self, body: Body) -> Result<(), ParseError> {
+        if self.body.is_some() {
+            return Err("the length of the body is given twice");
+        }
+        self.body = Some(body);
+        Ok(())
+    }
+
     /// Whether a header is forwarded to the endpoint or the client. Hop-by-hop headers are not.
-    pub(crate) fn passes(&self, header: &Header<'_>, all: &[Header<'_>]) -> bool {
+    pub(crate) fn passes(&self, header: &Header<'_>, headers: &[Header<'_>]) -> bool {
         // Comparing the length of the name first is faster: it rules most headers out.
-        let ends = matches!(header.name.len(), 2 | 7 | 10 | 16 | 17)
+        let is_hop_by_hop = matches!(header.name.len(), 2 | 7 | 10 | 16 | 17)
             && OF_CONNECTION.iter().any(|name| header.name.eq_ignore_ascii_case(name));
-        let ends = ends || (self.names_headers && is_named(header.name, all));
-        !ends
+        let is_hop_by_hop = is_hop_by_hop || (self.names_headers && is_named(header.name, headers));
+        !is_hop_by_hop
     }
 }
 
 /// Whether the header `Connection` names this header as hop-by-hop. It cannot remove the headers that determine the
 /// destination and the body.
-fn is_named(name: &str, all: &[Header<'_>]) -> bool {
+fn is_named(name: &str, headers: &[Header<'_>]) -> bool {
     if ["host", "content-length"].iter().any(|kept| kept.eq_ignore_ascii_case(name)) {
         return false;
     }
-    let lines = all.iter().filter(|header| header.name.eq_ignore_ascii_case("connection"));
-    let mut tokens = lines.flat_map(|line| line.value.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
-    tokens.any(|token| token.eq_ignore_ascii_case(name.as_bytes()))
+    let lines = headers.iter().filter(|header| header.name.eq_ignore_ascii_case("connection"));
+    lines.flat_map(|line| tokens(line.value)).any(|token| token.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// The elements of a comma-separated header value.
+#[inline]
+fn tokens(value: &[u8]) -> impl Iterator<Item = &[u8]> {
+    value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii)
 }
 
 fn length(value: &[u8]) -> Result<u64, ParseError> {

@@ -27,8 +27,8 @@ impl<'r> Forwarded<'r> {
 
 /// Whether a gateway with this number of trusted proxies drops or replaces a header of its clients.
 pub(super) fn is_replaced(name: &str, trusted_hops: u32) -> bool {
-    let all = [FOR, EXTERNAL_ADDRESS, "x-request-id", "x-envoy-expected-rq-timeout-ms", "x-envoy-original-url"];
-    all.iter().any(|own| name.eq_ignore_ascii_case(own))
+    let replaced = [FOR, EXTERNAL_ADDRESS, "x-request-id", "x-envoy-expected-rq-timeout-ms", "x-envoy-original-url"];
+    replaced.iter().any(|header| name.eq_ignore_ascii_case(header))
         || (trusted_hops == 0 && name.eq_ignore_ascii_case("x-forwarded-proto"))
 }
 

@@ -63,10 +63,11 @@ impl From<ParseError> for Refusal {
     }
 }
 
-/// Parses the head of a request; `None`: the head is incomplete.
+/// Parses and checks the head of a request, normalizes its path, and determines how its body is framed. Returns `None`
+/// if the head is incomplete.
 ///
 /// # Errors
-/// The head is invalid or ambiguous.
+/// The head is too large, invalid or ambiguous, or the client has to be redirected to the normalized path.
 pub(crate) fn read<'h, 'a>(
     buffer: &'a [u8],
     slots: &'h mut Slots<'a>,
@@ -83,6 +84,7 @@ pub(crate) fn read<'h, 'a>(
     if !has_clean_lines(&buffer[..length]) {
         return Err(Refusal::ParseError("a line does not end with CR LF"));
     }
+
     let method = parsed.method.unwrap_or_default();
     let target = parsed.path.unwrap_or_default();
     let headers: &'h [Header<'a>] = parsed.headers;
@@ -94,6 +96,7 @@ pub(crate) fn read<'h, 'a>(
     if is_old && matches!(fields.body, Some(Body::Chunked(_))) {
         return Err(Refusal::ParseError("HTTP/1.0 has no chunked encoding"));
     }
+
     let (authority, target) = split_target(target, fields.host, is_old)?;
     // An application that builds a URL from `a.test/.shop.test` would link to another host than the one that was routed.
     if rules.trusted_hops.is_some() && authority.iter().any(|byte| b" \t/\\?#".contains(byte)) {
@@ -106,15 +109,19 @@ pub(crate) fn read<'h, 'a>(
     if rules.underscores == Underscores::Reject && headers.iter().any(|header| header.name.contains('_')) {
         return Err(Refusal::ParseError("the name of a header has an underscore"));
     }
+
     let (body, framing) = match (source, &fields.body) {
         (Source::Connection, body) => (body.clone().unwrap_or(Body::Done), Framing::Same),
         // After an upgrade, the stream carries the other protocol.
         (Source::Stream { .. }, None | Some(Body::Done)) if fields.upgrade.is_some() => (Body::Done, Framing::Same),
-        (Source::Stream { has_ended }, known) => {
-            let framing = if known.is_some() { Framing::Same } else { Framing::Chunks };
+        // An HTTP/2 body without a length needs chunks for an HTTP/1.1 endpoint.
+        (Source::Stream { has_ended }, declared) => {
+            let framing = if declared.is_some() { Framing::Same } else { Framing::Chunks };
             (Body::on_stream(has_ended, length, buffer), framing)
         }
     };
+
+    // HTTP/1.1 keeps the connection open by default, and HTTP/1.0 only on request.
     let keeps_alive = !fields.closes && (!is_old || fields.keeps_alive);
     Ok(Some(Request { method, path, authority, headers, fields, body, framing, source, keeps_alive, is_old, length }))
 }
@@ -133,6 +140,7 @@ fn split_target<'a>(target: &'a str, host: Option<&'a [u8]>, is_old: bool) -> Re
             None => Err("the Host header is missing"),
         };
     };
+
     let rest = &target[scheme.len()..];
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     // The host of the URL replaces the header (RFC 9112, 3.2.2).
@@ -232,27 +240,47 @@ impl<'r> ForwardedRequest<'r> {
         named.filter(goes_on).map(|header| header.value)
     }
 
-    /// Appends the head of the request for the application to `out`.
+    /// Appends the head of the request for the endpoint to `out`, as HTTP/1.1. `upgrades` asks for a WebSocket.
+    /// The value of a header that the proxy adds if no such header of the client is forwarded.
+    #[inline]
+    fn added_header(&self, name: &str) -> Option<Cow<'_, [u8]>> {
+        match name {
+            "x-forwarded-proto" => Some(self.scheme().into()),
+            forwarded::FOR => Some(Cow::Borrowed(&*self.forwarded.as_ref()?.addresses)),
+            forwarded::EXTERNAL_ADDRESS => Some(self.forwarded.as_ref()?.client.into()),
+            "x-request-id" => Some(self.id.as_ref()?.as_slice().into()),
+            _ => {
+                let claims = self.claim_headers().filter(|(header, _)| header.eq_ignore_ascii_case(name));
+                let values: Vec<_> = claims.map(|(_, value)| value.as_str()).collect();
+                (!values.is_empty()).then(|| values.join(",").into_bytes().into())
+            }
+        }
+    }
+
     pub(crate) fn write(&self, upgrades: bool, out: &mut Vec<u8>) {
         let Request { method, authority, headers, fields, length, .. } = self.request;
         out.reserve(length + 256);
         for part in [method.as_bytes(), b" ", self.target().as_bytes(), b" HTTP/1.1\r\nhost: ", authority, b"\r\n"] {
             out.extend_from_slice(part);
         }
+
+        // The client's headers, except for hop-by-hop headers and those that the proxy drops or replaces.
         let mut has_proto = false;
         for header in headers.iter().filter(|header| self.passes(header)) {
             has_proto |= header.name.eq_ignore_ascii_case("x-forwarded-proto");
             line(out, header.name, header.value);
         }
+
+        // The headers that the proxy adds.
         for (name, value) in self.claim_headers() {
             line(out, name, value.as_bytes());
         }
         if let Some(id) = &self.id {
             line(out, "x-request-id", id);
         }
-        if let Some(own) = &self.forwarded {
-            line(out, forwarded::FOR, &own.addresses);
-            line(out, forwarded::EXTERNAL_ADDRESS, own.client);
+        if let Some(forwarded_for) = &self.forwarded {
+            line(out, forwarded::FOR, &forwarded_for.addresses);
+            line(out, forwarded::EXTERNAL_ADDRESS, forwarded_for.client);
         }
         if !has_proto && self.rules.adds_headers() {
             line(out, "x-forwarded-proto", self.scheme());
@@ -264,6 +292,8 @@ impl<'r> ForwardedRequest<'r> {
         if self.request.is_grpc() || fields.takes_trailers {
             line(out, "te", b"trailers");
         }
+
+        // The framing is always written anew, from what was parsed.
         match fields.body {
             Some(Body::Chunked(_)) => line(out, "transfer-encoding", b"chunked"),
             Some(Body::Length(length)) => line(out, "content-length", length.to_string().as_bytes()),
@@ -275,6 +305,7 @@ impl<'r> ForwardedRequest<'r> {
             None if !upgrades && !WITHOUT_CONTENT.contains(method) => line(out, "content-length", b"0"),
             None => {}
         }
+
         if upgrades {
             line(out, "connection", b"upgrade");
             line(out, "upgrade", fields.upgrade.unwrap_or_default());
@@ -288,6 +319,7 @@ impl RequestAttributes for ForwardedRequest<'_> {
         self.request.path.split('?').next().unwrap_or_default().as_bytes()
     }
 
+    /// The value of a header or pseudo-header as the endpoint will see it. Several values are joined with commas.
     fn header(&self, name: &str) -> Option<Cow<'_, [u8]>> {
         let request = self.request;
         match name {
@@ -298,33 +330,29 @@ impl RequestAttributes for ForwardedRequest<'_> {
             "x-forwarded-client-cert" => return self.caller.map(|caller| caller.as_bytes().into()),
             _ => {}
         }
+
         let mut lines = self.lines(name);
         let Some(first) = lines.next() else {
-            return match name {
-                "x-forwarded-proto" => Some(self.scheme().into()),
-                forwarded::FOR => self.forwarded.as_ref().map(|own| Cow::Borrowed(&*own.addresses)),
-                forwarded::EXTERNAL_ADDRESS => self.forwarded.as_ref().map(|own| own.client.into()),
-                "x-request-id" => self.id.as_ref().map(|id| id.as_slice().into()),
-                _ => {
-                    let own = self.claim_headers().filter(|(own, _)| own.eq_ignore_ascii_case(name));
-                    let values: Vec<_> = own.map(|(_, value)| value.as_str()).collect();
-                    (!values.is_empty()).then(|| values.join(",").into_bytes().into())
-                }
-            };
+            return self.added_header(name);
         };
-        let mut all = Cow::Borrowed(first);
+        let mut joined = Cow::Borrowed(first);
         for line in lines {
-            let all = all.to_mut();
-            all.push(b',');
-            all.extend_from_slice(line);
+            let joined = joined.to_mut();
+            joined.push(b',');
+            joined.extend_from_slice(line);
         }
-        Some(all)
+        Some(joined)
     }
 
     fn each_value(&self, name: &str, see: &mut dyn FnMut(&[u8])) {
         // A header that the proxy writes itself has one value.
-        let is_own = name.starts_with(':') || name == "x-forwarded-client-cert" || self.lines(name).next().is_none();
-        if is_own { self.header(name).iter().for_each(|value| see(value)) } else { self.lines(name).for_each(see) }
+        let is_from_proxy =
+            name.starts_with(':') || name == "x-forwarded-client-cert" || self.lines(name).next().is_none();
+        if !is_from_proxy {
+            self.lines(name).for_each(see);
+        } else if let Some(value) = self.header(name) {
+            see(&value);
+        }
     }
 
     fn claim(&self, path: &[String]) -> Option<&Value> {
@@ -373,21 +401,23 @@ impl Request<'_, '_> {
         let name = header.name;
         // The proxy writes these request headers itself, and does not forward those of the client.
         // `x-forwarded-client-cert` comes from the client's certificate only.
-        let is_own = match name.len() {
+        let is_from_proxy = match name.len() {
             4 => name.eq_ignore_ascii_case("host"),
             14 => name.eq_ignore_ascii_case("content-length"),
             23 => name.eq_ignore_ascii_case("x-forwarded-client-cert") && rules.adds_headers(),
             _ => false,
         };
+
         let is_dropped = |name: &str| {
-            let small = || name.bytes().map(|byte| byte.to_ascii_lowercase());
-            let starts_so = name.len() > 2 && name.as_bytes()[..2].eq_ignore_ascii_case(b"x-");
-            starts_so && rules.dropped.binary_search_by(|known| known.bytes().cmp(small())).is_ok()
+            let lowercase = || name.bytes().map(|byte| byte.to_ascii_lowercase());
+            let has_x_prefix = name.len() > 2 && name.as_bytes()[..2].eq_ignore_ascii_case(b"x-");
+            has_x_prefix && rules.dropped.binary_search_by(|known| known.bytes().cmp(lowercase())).is_ok()
         };
         let is_underscored = rules.underscores == Underscores::Drop && name.contains('_');
         let is_replaced = rules.trusted_hops.is_some_and(|hops| forwarded::is_replaced(name, hops));
-        let ends = is_own || is_replaced || is_underscored || is_dropped(name);
-        !ends && self.fields.passes(header, self.headers)
+
+        let is_removed = is_from_proxy || is_replaced || is_underscored || is_dropped(name);
+        !is_removed && self.fields.passes(header, self.headers)
     }
 }
 

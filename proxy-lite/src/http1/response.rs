@@ -72,7 +72,8 @@ pub(crate) struct Response {
     pub(crate) length: usize,
 }
 
-/// Parses the head of a response and writes it for the client; `None`: the head is incomplete.
+/// Parses the head of an endpoint's response, decides how its body is framed for the client and which connections stay
+/// open, and writes the head for the client to `out`. Returns `None` if the head is incomplete.
 ///
 /// # Errors
 /// The head is invalid or ambiguous.
@@ -94,6 +95,7 @@ pub(crate) fn read(
         Ok(Status::Partial) => return Err("the head of the response is too long"),
         Err(_) => return Err("the response is not valid HTTP"),
     };
+
     let status = parsed.code.unwrap_or_default();
     let fields = Fields::of(parsed.headers)?;
     if status < 100 {
@@ -102,47 +104,55 @@ pub(crate) fn read(
     if status == 101 && info.websocket.is_none() {
         return Err("the response changes the protocol without a request for it");
     }
-    let has_none = info.is_head || status < 200 || matches!(status, 204 | 304);
+
+    // How the body arrives from the endpoint.
+    let has_no_body = info.is_head || status < 200 || matches!(status, 204 | 304);
     let body = match (&fields.body, source) {
-        _ if has_none => Body::Done,
+        _ if has_no_body => Body::Done,
         (_, Source::Stream { has_ended }) => Body::on_stream(has_ended, length, buffer),
         (Some(body), Source::Connection) => body.clone(),
         (None, Source::Connection) => Body::UntilEnd,
     };
+
+    // How the body leaves for the client. Without a length or chunks, only closing the connection shows its end.
     let is_chunked = matches!(body, Body::Chunked(_));
-    let is_endless = body == Body::UntilEnd && fields.body.is_none();
+    let has_unknown_length = body == Body::UntilEnd && fields.body.is_none();
     let framing = match source {
         // An HTTP/1.0 client would take the chunk sizes for content.
         _ if info.is_on_stream || info.is_bridged || (info.is_old && is_chunked) => Framing::Plain,
-        Source::Stream { .. } if is_endless && !info.is_old => Framing::Chunks,
+        Source::Stream { .. } if has_unknown_length && !info.is_old => Framing::Chunks,
         Source::Stream { .. } | Source::Connection => Framing::Same,
     };
     let has_chunks = framing == Framing::Chunks || (framing == Framing::Same && is_chunked);
-    let ends_by_closing = !info.is_on_stream && !info.is_bridged && !has_chunks && (is_endless || is_chunked);
-    // These responses have no length (RFC 9110, 8.6). A server that names one may send as much before its next response.
-    let has_no_length = status < 200 || status == 204;
-    let is_in_step = body != Body::UntilEnd && !(has_no_length && fields.body.as_ref().is_some_and(|it| !it.is_done()));
-    let keeps_alive =
-        !fields.closes && is_in_step && (parsed.version == Some(1) || fields.keeps_alive) && status != 101;
+    let ends_by_closing = !info.is_on_stream && !info.is_bridged && !has_chunks && (has_unknown_length || is_chunked);
 
+    // Whether the endpoint's connection can be reused. Some statuses allow no length (RFC 9110, 8.6), and a server
+    // that names one anyway may send that many bytes before its next response.
+    let allows_no_length = status < 200 || status == 204;
+    let may_send_stray_body = allows_no_length && fields.body.as_ref().is_some_and(|declared| !declared.is_done());
+    let is_persistent = !fields.closes && (parsed.version == Some(1) || fields.keeps_alive);
+    let keeps_alive = is_persistent && body != Body::UntilEnd && !may_send_stray_body && status != 101;
+
+    // Write the status line and the end-to-end headers.
     out.reserve(length + 64);
     let digits = [100, 10, 1].map(|place| b'0' + (status / place % 10) as u8);
     let reason = parsed.reason.unwrap_or_default().as_bytes();
     for part in [b"HTTP/1.1 ", digits.as_slice(), b" ", reason, b"\r\n"] {
         out.extend_from_slice(part);
     }
-    let is_dropped = |name: &str| {
-        (info.is_inbound && name.eq_ignore_ascii_case(RULE_HEADER))
-            || (has_no_length && name.eq_ignore_ascii_case("content-length"))
-    };
-    for header in
-        parsed.headers.iter().filter(|header| fields.passes(header, parsed.headers) && !is_dropped(header.name))
-    {
-        line(out, header.name, &unfolded(header.value));
+    for header in &*parsed.headers {
+        let is_dropped = (info.is_inbound && header.name.eq_ignore_ascii_case(RULE_HEADER))
+            || (allows_no_length && header.name.eq_ignore_ascii_case("content-length"));
+        if !is_dropped && fields.passes(header, parsed.headers) {
+            line(out, header.name, &unfolded(header.value));
+        }
     }
-    if has_chunks || (has_none && !has_no_length && !info.is_old && matches!(fields.body, Some(Body::Chunked(_)))) {
+
+    // Write the hop-by-hop headers. A response to HEAD and a 304 tell the framing that the body would have had.
+    let describes_chunks = has_no_body && !allows_no_length && matches!(fields.body, Some(Body::Chunked(_)));
+    if has_chunks || (describes_chunks && !info.is_old) {
         line(out, "transfer-encoding", b"chunked");
-    } else if source != Source::Connection && !has_none && body == Body::Done && fields.body.is_none() {
+    } else if source != Source::Connection && !has_no_body && body == Body::Done && fields.body.is_none() {
         line(out, "content-length", b"0");
     }
     if status == 101 {
@@ -154,7 +164,10 @@ pub(crate) fn read(
         line(out, "connection", b"keep-alive");
     }
     out.extend_from_slice(b"\r\n");
-    if let Some(handshake) = info.websocket.filter(|_| status == 101) {
+
+    if status == 101
+        && let Some(handshake) = info.websocket
+    {
         handshake.complete(out);
     }
     Ok(Some(Response { status, body, keeps_alive, ends_by_closing, framing, length }))

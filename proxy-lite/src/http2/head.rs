@@ -45,7 +45,10 @@ impl Fields {
             &mut self.status,
         ];
         texts.into_iter().chain([&mut self.lines, &mut self.cookie, &mut self.host]).for_each(buffer::clear);
-        (self.length, self.size, self.wrong, self.has_host) = (None, 0, None, false);
+        self.length = None;
+        self.size = 0;
+        self.wrong = None;
+        self.has_host = false;
     }
 
     /// The memory of the buffers.
@@ -64,33 +67,52 @@ impl Fields {
         }
     }
 
+    /// Fails if one of the added headers was invalid.
+    #[inline]
+    fn check(&self) -> Result<(), ParseError> {
+        match self.wrong {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
+    }
+
+    /// Stores a pseudo-header, whose `name` is given without its colon.
+    #[inline]
+    fn take_pseudo(&mut self, name: &[u8], value: &[u8]) -> Result<(), ParseError> {
+        let field = match name {
+            b"method" => &mut self.method,
+            b"protocol" => &mut self.protocol,
+            b"scheme" => &mut self.scheme,
+            b"authority" => &mut self.authority,
+            b"path" => &mut self.path,
+            b"status" => &mut self.status,
+            _ => return Err("there is an unknown pseudo-header"),
+        };
+
+        // Each pseudo-header comes once and before all other headers, and has no characters that would end it in the
+        // text of an HTTP/1.1 head.
+        let is_clean = !value.is_empty() && value.iter().all(u8::is_ascii_graphic);
+        let is_late = self.has_host || !self.lines.is_empty() || !self.cookie.is_empty();
+        if !field.is_empty() || !is_clean || is_late {
+            return Err("a pseudo-header is repeated, too late or invalid");
+        }
+        field.extend_from_slice(value);
+        Ok(())
+    }
+
+    /// Validates one decoded header and stores it. Pseudo-headers, cookies and the first `host` have fields of their
+    /// own, and all other headers become lines of HTTP/1.1 text.
     fn take(&mut self, name: &[u8], value: &[u8]) -> Result<(), ParseError> {
         if memchr3(b'\r', b'\n', 0, value).is_some() {
             return Err("the value of a header has a line end");
         }
         if let [b':', pseudo @ ..] = name {
-            let part = match pseudo {
-                b"method" => &mut self.method,
-                b"protocol" => &mut self.protocol,
-                b"scheme" => &mut self.scheme,
-                b"authority" => &mut self.authority,
-                b"path" => &mut self.path,
-                b"status" => &mut self.status,
-                _ => return Err("there is an unknown pseudo-header"),
-            };
-            // Each pseudo-header comes once and before all other headers, and has no characters that would end it in
-            // the text of an HTTP/1.1 head.
-            let is_clean = !value.is_empty() && value.iter().all(u8::is_ascii_graphic);
-            let is_late = self.has_host || !self.lines.is_empty() || !self.cookie.is_empty();
-            if !part.is_empty() || !is_clean || is_late {
-                return Err("a pseudo-header is repeated, too late or invalid");
-            }
-            part.extend_from_slice(value);
-            return Ok(());
+            return self.take_pseudo(pseudo, value);
         }
         if name.is_empty() || !name.iter().all(|byte| is_token(*byte) && !byte.is_ascii_uppercase()) {
             return Err("the name of a header has an invalid character");
         }
+
         match name {
             b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => {
                 return Err("HTTP/2 does not allow hop-by-hop headers");
@@ -116,6 +138,7 @@ impl Fields {
             }
             _ => {}
         }
+
         line(&mut self.lines, name, value);
         Ok(())
     }
@@ -125,7 +148,8 @@ impl Fields {
     /// # Errors
     /// The headers are not those of a request.
     pub(super) fn request(&mut self, text: &mut Vec<u8>) -> Result<(), ParseError> {
-        self.wrong.map_or(Ok(()), Err)?;
+        self.check()?;
+
         let upgrades = !self.protocol.is_empty();
         if upgrades && (self.method != b"CONNECT" || !self.protocol.eq_ignore_ascii_case(b"websocket")) {
             return Err("only an extended CONNECT with the protocol websocket is supported");
@@ -134,6 +158,7 @@ impl Fields {
         if self.method.is_empty() || !self.status.is_empty() || !self.method.iter().all(|byte| is_token(*byte)) {
             return Err("the request has no method");
         }
+        // A plain CONNECT has neither a path nor a scheme, and every other request has both.
         if self.path.is_empty() != is_connect || self.scheme.is_empty() != is_connect {
             return Err("the request has missing or superfluous pseudo-headers");
         }
@@ -141,11 +166,14 @@ impl Fields {
             // Some clients give an upgrade the length 0, which does not apply to the WebSocket.
             self.length = None;
         }
+
+        // `host` stands in for a missing `:authority`. If there are both, they must agree.
         if self.authority.is_empty() && !is_connect {
             std::mem::swap(&mut self.authority, &mut self.host);
         } else if !self.host.is_empty() && !self.host.eq_ignore_ascii_case(&self.authority) {
             return Err("the host header differs from :authority");
         }
+
         let target = if is_connect { &self.authority } else { &self.path };
         text.reserve(self.size);
         let method = if upgrades { b"GET".as_slice() } else { &self.method };
@@ -168,16 +196,18 @@ impl Fields {
     /// # Errors
     /// The headers are not those of a response.
     pub(super) fn response(&mut self, upgrades: bool, text: &mut Vec<u8>) -> Result<u16, ParseError> {
-        self.wrong.map_or(Ok(()), Err)?;
+        self.check()?;
         let status = std::str::from_utf8(&self.status).ok().filter(|text| text.len() == 3);
         let status = status.and_then(|text| text.parse().ok()).filter(|status: &u16| *status >= 100);
         let status = status.ok_or("the response has no valid status")?;
+
         if upgrades && (200..300).contains(&status) {
             text.extend_from_slice(b"HTTP/1.1 101 Switching Protocols\r\n");
             text.extend_from_slice(UPGRADE);
             self.end(text);
             return Ok(status);
         }
+
         let reason = http::StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
         text.reserve(self.size);
         for part in [b"HTTP/1.1 ", self.status.as_slice(), b" ", reason.unwrap_or("").as_bytes(), b"\r\n"] {
@@ -192,7 +222,7 @@ impl Fields {
     /// # Errors
     /// The headers are not trailers.
     pub(super) fn trailers(&mut self) -> Result<Vec<u8>, ParseError> {
-        self.wrong.map_or(Ok(()), Err)?;
+        self.check()?;
         let has_pseudo = [&self.method, &self.protocol, &self.scheme, &self.authority, &self.path, &self.status];
         if has_pseudo.iter().any(|part| !part.is_empty()) {
             return Err("there is a pseudo-header among the trailers");
@@ -223,14 +253,16 @@ fn line(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
 /// so it is valid. `upgrades`: the request asks for a WebSocket.
 pub(super) fn encode(text: &[u8], upgrades: bool, encoder: &mut Encoder, out: &mut Vec<u8>) {
     encoder.begin(out);
-    let (first, lines) = split(text, b'\n');
-    let first = first.trim_ascii_end();
-    if let Some(status) = first.strip_prefix(b"HTTP/1.1 ") {
+
+    // The status line or request line becomes pseudo-headers.
+    let (first_line, lines) = split(text, b'\n');
+    let first_line = first_line.trim_ascii_end();
+    if let Some(status) = first_line.strip_prefix(b"HTTP/1.1 ") {
         // An upgrade is a success in HTTP/2, which has no status 101.
         let status = if status.starts_with(b"101") { b"200" } else { &status[..status.len().min(3)] };
         encoder.encode(b":status", status, out);
     } else {
-        let (method, rest) = split(first, b' ');
+        let (method, rest) = split(first_line, b' ');
         let (target, _) = split(rest, b' ');
         encoder.encode(b":method", if upgrades { b"CONNECT" } else { method }, out);
         if upgrades {
@@ -241,11 +273,13 @@ pub(super) fn encode(text: &[u8], upgrades: bool, encoder: &mut Encoder, out: &m
             encoder.encode(b":scheme", if is_secured { b"https" } else { b"http" }, out);
             encoder.encode(b":path", target, out);
         }
+
         let host = named(lines, b"host: ").unwrap_or(target);
         // HTTP/1.1 allows hosts that are no authority, such as an empty one.
         let is_authority = !host.is_empty() && host.iter().all(u8::is_ascii_graphic);
         encoder.encode(if is_authority { b":authority" } else { b"host" }, host, out);
     }
+
     encode_lines(lines, encoder, out);
 }
 
@@ -256,15 +290,15 @@ pub(super) fn encode_trailers(lines: &[u8], encoder: &mut Encoder, out: &mut Vec
 }
 
 fn encode_lines(mut lines: &[u8], encoder: &mut Encoder, out: &mut Vec<u8>) {
-    let mut small = Vec::new();
+    let mut lowercase = Vec::new();
     while !lines.is_empty() {
         let (line, rest) = split(lines, b'\n');
         lines = rest;
         let (mut name, value) = split(line, b':');
         if name.iter().any(u8::is_ascii_uppercase) {
-            small.clear();
-            small.extend(name.iter().map(u8::to_ascii_lowercase));
-            name = &small;
+            lowercase.clear();
+            lowercase.extend(name.iter().map(u8::to_ascii_lowercase));
+            name = &lowercase;
         }
         match name {
             b"host" | b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => {}

@@ -7,6 +7,13 @@ use crate::buffer;
 
 const WRONG: ParseError = "a header block is invalid";
 
+/// The first bits of each kind of entry in a header block (RFC 7541, 6).
+const INDEXED: u8 = 0x80;
+const LITERAL_WITH_INDEXING: u8 = 0x40;
+const TABLE_SIZE_UPDATE: u8 = 0x20;
+const LITERAL_NEVER_INDEXED: u8 = 0x10;
+const LITERAL_WITHOUT_INDEXING: u8 = 0;
+
 /// The maximum length of an encoded header block. A longer one ends the connection, and not only its stream, because a
 /// block that is not decoded leaves the tables of both sides different.
 pub(super) const BLOCK_MAX: usize = 1 << 20;
@@ -43,19 +50,21 @@ impl Decoder {
     pub(super) fn decode(&mut self, mut block: &[u8], mut each: impl FnMut(&[u8], &[u8])) -> Result<(), ParseError> {
         let mut may_resize = true;
         while let Some(first) = block.first().copied() {
-            if first & 0x80 != 0 {
+            if first & INDEXED != 0 {
+                // The whole header is in the static or the dynamic table.
                 let (name, value) = self.table.get(integer(&mut block, 7)?).ok_or(WRONG)?;
                 each(name, value);
-            } else if first & 0xe0 == 0x20 {
+            } else if first & 0xe0 == TABLE_SIZE_UPDATE {
                 let size = integer(&mut block, 5)?;
-                // The peer may not exceed the default size of the dynamic table, which is all that this side allows.
+                // An update must precede all headers, and this side allows no more than the default size.
                 if !may_resize || size > SIZE {
                     return Err(WRONG);
                 }
                 self.table.resize(size);
                 continue;
             } else {
-                let is_kept = first & 0x40 != 0;
+                // A literal value, whose name is an index, or a literal too if the index is 0.
+                let is_kept = first & LITERAL_WITH_INDEXING != 0;
                 let index = integer(&mut block, if is_kept { 6 } else { 4 })?;
                 buffer::clear(&mut self.name);
                 buffer::clear(&mut self.value);
@@ -64,6 +73,7 @@ impl Decoder {
                     index => self.name.extend_from_slice(self.table.get(index).ok_or(WRONG)?.0),
                 }
                 string(&mut block, &mut self.value)?;
+
                 if is_kept {
                     self.table.insert(0, &self.name, &self.value);
                 }
@@ -125,36 +135,41 @@ impl Encoder {
     /// size.
     pub(super) fn begin(&mut self, out: &mut Vec<u8>) {
         if std::mem::take(&mut self.resized) {
-            write_integer(out, 0x20, 5, self.table.size_max);
+            write_integer(out, TABLE_SIZE_UPDATE, 5, self.table.size_max);
         }
     }
 
-    /// Appends a header to an HPACK header block. The header's name is in lower case.
+    /// Appends a header to an HPACK header block: as an index if a table has it, and as a literal otherwise. The name
+    /// must be in lower case.
     pub(super) fn encode(&mut self, name: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        let named = static_index(name);
-        let whole = named.filter(|first| *first <= VALUES_TO).and_then(|first| {
-            let same = STATIC[first - 1..].iter().take_while(|(known, _)| known.as_bytes() == name);
-            same.zip(first..).find(|((_, known), _)| known.as_bytes() == value).map(|(_, index)| index)
-        });
-        if let Some(index) = whole {
-            return write_integer(out, 0x80, 7, index);
+        let name_index = static_index(name);
+        if let Some(first) = name_index
+            && let Some(index) = static_index_with_value(first, name, value)
+        {
+            return write_integer(out, INDEXED, 7, index);
         }
+
         // Secrets are not added to HPACK's dynamic table, because the size of a header block would help to guess them.
         let is_secret = matches!(name, b"authorization" | b"proxy-authorization" | b"cookie" | b"set-cookie");
         let hash = hash(name, value);
         if !is_secret && let Some(index) = self.table.find(hash, name, value) {
-            return write_integer(out, 0x80, 7, index);
+            return write_integer(out, INDEXED, 7, index);
         }
+
+        // A header enters the dynamic table when it is seen for the second time.
         let seen = &mut self.seen[hash as usize % SEEN];
         let is_kept = !is_secret && *seen == hash;
         *seen = hash;
-        let (mark, prefix) = match (is_kept, is_secret) {
-            (true, _) => (0x40, 6),
-            (false, true) => (0x10, 4),
-            (false, false) => (0, 4),
+        let (mark, prefix) = if is_kept {
+            (LITERAL_WITH_INDEXING, 6)
+        } else if is_secret {
+            (LITERAL_NEVER_INDEXED, 4)
+        } else {
+            (LITERAL_WITHOUT_INDEXING, 4)
         };
-        write_integer(out, mark, prefix, named.unwrap_or(0));
-        if named.is_none() {
+
+        write_integer(out, mark, prefix, name_index.unwrap_or(0));
+        if name_index.is_none() {
             write_integer(out, 0, 7, name.len());
             out.extend_from_slice(name);
         }
@@ -192,7 +207,18 @@ fn hash(name: &[u8], value: &[u8]) -> u32 {
     (hash >> 32) as u32 | 1 << 31
 }
 
-/// The first index of a header's name in HPACK's static table.
+/// The index of a whole header in HPACK's static table. `first` is the first index with its name.
+#[inline]
+fn static_index_with_value(first: usize, name: &[u8], value: &[u8]) -> Option<usize> {
+    if first > VALUES_TO {
+        return None;
+    }
+    let mut same_name = STATIC[first - 1..].iter().take_while(|(known, _)| known.as_bytes() == name);
+    let offset = same_name.position(|(_, known)| known.as_bytes() == value)?;
+    Some(first + offset)
+}
+
+/// The first index of a header's name in HPACK's static table. Rare names are left out, and are sent as literals.
 fn static_index(name: &[u8]) -> Option<usize> {
     Some(match name {
         b":authority" => 1,
@@ -200,6 +226,7 @@ fn static_index(name: &[u8]) -> Option<usize> {
         b":path" => 4,
         b":scheme" => 6,
         b":status" => 8,
+
         b"accept-encoding" => 16,
         b"accept-language" => 17,
         b"accept" => 19,

@@ -35,6 +35,7 @@ struct Code {
 
 static CODE: Code = code();
 
+/// Builds the decoding tables at compile time, where `for` loops are not available.
 const fn code() -> Code {
     let mut code = Code {
         symbols: [0; 257],
@@ -43,25 +44,31 @@ const fn code() -> Code {
         start: [0; LENGTH_MAX + 1],
         short: [(0, 0); 256],
     };
-    let mut next = 0_u32;
+
+    // A canonical code numbers the symbols consecutively, ordered by code length and then by value. For each further
+    // bit of length, the next code is doubled.
+    let mut next_code = 0_u32;
     let mut index = 0;
     let mut length = 1;
     while length <= LENGTH_MAX {
-        next <<= 1;
-        code.first[length] = next;
+        next_code <<= 1;
+        code.first[length] = next_code;
         code.start[length] = index;
+
         let mut symbol = 0_u16;
         while symbol <= END {
             if LENGTHS[symbol as usize] as usize == length {
                 code.symbols[index as usize] = symbol;
+                // A short code fills the entries of all bytes that begin with it.
                 if length <= 8 {
-                    let mut rest = 0;
-                    while rest < 1 << (8 - length) {
-                        code.short[(next as usize) << (8 - length) | rest] = (symbol as u8, length as u8);
-                        rest += 1;
+                    let mut suffix = 0;
+                    while suffix < 1 << (8 - length) {
+                        code.short[(next_code as usize) << (8 - length) | suffix] = (symbol as u8, length as u8);
+                        suffix += 1;
                     }
                 }
-                next += 1;
+
+                next_code += 1;
                 index += 1;
                 code.count[length] += 1;
             }
@@ -80,29 +87,34 @@ pub(super) fn decode(string: &[u8], out: &mut Vec<u8>) -> Result<(), ParseError>
     const WRONG: ParseError = "the Huffman coding of a string is invalid";
     // The next bits to decode are the highest ones of `bits`.
     let mut bits = 0_u64;
-    let mut known = 0_u32;
+    let mut bit_count = 0_u32;
     let mut rest = string.iter();
     loop {
-        while known <= 56 {
+        // Refill `bits` while another byte fits.
+        while bit_count <= 56 {
             let Some(byte) = rest.next() else { break };
-            bits |= u64::from(*byte) << (56 - known);
-            known += 8;
+            bits |= u64::from(*byte) << (56 - bit_count);
+            bit_count += 8;
         }
+
         // The last byte of a Huffman-coded string is padded with ones.
-        if known < 8 && (known == 0 || bits >> (64 - known) == (1 << known) - 1) {
+        if bit_count < 8 && (bit_count == 0 || bits >> (64 - bit_count) == (1 << bit_count) - 1) {
             return Ok(());
         }
+
+        // One lookup decodes the codes of up to eight bits.
         let (symbol, length) = CODE.short[(bits >> 56) as usize];
         let (symbol, length) = match length {
             0 => long(bits).ok_or(WRONG)?,
             length => (symbol, u32::from(length)),
         };
-        if length > known {
+        if length > bit_count {
             return Err(WRONG);
         }
+
         out.push(symbol);
         bits <<= length;
-        known -= length;
+        bit_count -= length;
     }
 }
 

@@ -237,7 +237,8 @@ impl World {
 
     /// The bytes that the client has received on each open stream in this number of steps.
     fn downloads(&mut self, steps: u64) -> Vec<usize> {
-        let received = |world: &Self| Vec::from_iter(world.sides[0].applications.values().map(|one| one.received));
+        let received =
+            |world: &Self| Vec::from_iter(world.sides[0].applications.values().map(|application| application.received));
         let before = received(self);
         (0..steps).for_each(|_| self.advance());
         received(self).iter().zip(before).map(|(after, before)| after - before).collect()
@@ -263,8 +264,12 @@ fn each_call_succeeds_whatever_the_others_do() {
         while is_open(&world) || wanted.iter().any(|id| !world.done.contains_key(id)) {
             for _ in 0..rng.random_range(0..at_once) {
                 let scripts = [Script::drawn(&mut rng), Script::drawn(&mut rng)];
-                let id = is_open(&world).then(|| world.call(scripts)).flatten();
-                wanted.extend(id.filter(|_| !scripts.iter().any(Script::is_faulty)));
+                if is_open(&world)
+                    && let Some(id) = world.call(scripts)
+                    && !scripts.iter().any(Script::is_faulty)
+                {
+                    wanted.push(id);
+                }
             }
             world.advance();
             assert!(world.step < 30_000, "some calls make no progress");

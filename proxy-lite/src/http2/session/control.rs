@@ -10,9 +10,9 @@ const THREADS_MAX: u32 = 256;
 
 impl Session {
     /// Sends the settings of this role with those of both roles, and opens the window of the connection.
-    pub(super) fn send_settings(&mut self, own: &[(u16, u32)]) {
+    pub(super) fn send_settings(&mut self, of_role: &[(u16, u32)]) {
         let of_both = [(setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW), (setting::MAX_HEADER_LIST_SIZE, HEAD_MAX as u32)];
-        let settings = [own, &of_both].concat();
+        let settings = [of_role, &of_both].concat();
         frame::head(&mut self.output, settings.len() * 6, Kind::Settings, 0, 0);
         for (name, value) in settings {
             self.output.extend_from_slice(&name.to_be_bytes());
@@ -27,21 +27,27 @@ impl Session {
         self.wake();
     }
 
+    /// Handles a SETTINGS frame: applies the peer's settings and acknowledges them. An acknowledgement of this side's
+    /// settings ends the first measurement of the round trip time.
     pub(super) fn settings(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
         let payload = frame.payload;
         if frame.stream != 0 {
             return Err(Fault::Connection(Code::Protocol));
         }
-        let is_answer = frame.has(flag::ACK);
-        if !payload.len().is_multiple_of(6) || (is_answer && !payload.is_empty()) {
+        let is_ack = frame.has(flag::ACK);
+        if !payload.len().is_multiple_of(6) || (is_ack && !payload.is_empty()) {
             return Err(Fault::Connection(Code::FrameSize));
         }
+
+        // Large frames count more for the protection against floods.
         self.has_settings = true;
         self.guard.useless(1 + (payload.len() / 60) as u16);
-        if is_answer {
+        if is_ack {
             self.growth.answered(self.now);
             return Ok(());
         }
+
+        // Each setting has a 16-bit identifier and a 32-bit value. Unknown ones are ignored.
         let former_window = self.stream_window;
         for entry in payload.chunks_exact(6) {
             let name = u16::from_be_bytes([entry[0], entry[1]]);
@@ -64,14 +70,19 @@ impl Session {
                 _ => {}
             }
         }
-        let more = i64::from(self.stream_window) - i64::from(former_window);
-        if more != 0 {
-            if !self.streams.values_mut().all(|stream| stream.widen(more)) {
+
+        // A new initial window size also changes the send windows of the open streams (RFC 9113, 6.9.2).
+        let delta = i64::from(self.stream_window) - i64::from(former_window);
+        if delta != 0 {
+            if !self.streams.values_mut().all(|stream| stream.widen(delta)) {
                 return Err(Fault::Connection(Code::FlowControl));
             }
-            let all: Vec<u32> = self.streams.keys().copied().collect();
-            all.into_iter().for_each(|id| self.offer_turn(id));
+            let ids: Vec<u32> = self.streams.keys().copied().collect();
+            for id in ids {
+                self.offer_turn(id);
+            }
         }
+
         frame::head(&mut self.output, 0, Kind::Settings, flag::ACK, 0);
         Ok(())
     }
@@ -83,6 +94,7 @@ impl Session {
         if frame.payload.len() != 8 {
             return Err(Fault::Connection(Code::FrameSize));
         }
+
         self.guard.useless(1);
         if !frame.has(flag::ACK) {
             frame::head(&mut self.output, 8, Kind::Ping, flag::ACK, 0);
@@ -95,30 +107,38 @@ impl Session {
         Ok(())
     }
 
+    /// Handles a WINDOW_UPDATE frame, which lets this side send more on the connection (stream 0) or on one stream.
     pub(super) fn window_update(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
         let id = frame.stream;
-        let more = frame::first(frame.payload).filter(|_| frame.payload.len() == 4);
-        let more = i64::from(more.ok_or(Fault::Connection(Code::FrameSize))? & 0x7fff_ffff);
-        self.guard.useless(more < 16);
+        let Ok(payload) = frame.payload.try_into() else { return Err(Fault::Connection(Code::FrameSize)) };
+        let increment = i64::from(u32::from_be_bytes(payload) & 0x7fff_ffff);
+        // Tiny increments count as a flood.
+        self.guard.useless(increment < 16);
+
         if id == 0 {
-            self.sends += more;
-            let is_wrong = more == 0 || self.sends > WINDOW_MAX;
-            if is_wrong {
-                return Err(Fault::Connection(if more == 0 { Code::Protocol } else { Code::FlowControl }));
+            if increment == 0 {
+                return Err(Fault::Connection(Code::Protocol));
+            }
+            self.sends += increment;
+            if self.sends > WINDOW_MAX {
+                return Err(Fault::Connection(Code::FlowControl));
             }
             return Ok(());
         }
+
+        // An update for a stream that was never opened is an error, but one for a closed stream is only late.
         if self.is_idle(id) {
             return Err(Fault::Connection(Code::Protocol));
         }
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
-        match more {
-            0 => Err(Fault::Stream(id, Code::Protocol)),
-            more if !stream.widen(more) => Err(Fault::Stream(id, Code::FlowControl)),
-            _ => {
-                self.offer_turn(id);
-                Ok(())
-            }
+
+        if increment == 0 {
+            return Err(Fault::Stream(id, Code::Protocol));
         }
+        if !stream.widen(increment) {
+            return Err(Fault::Stream(id, Code::FlowControl));
+        }
+        self.offer_turn(id);
+        Ok(())
     }
 }

@@ -36,10 +36,23 @@ pub(in crate::http2) struct Input {
     pub(in crate::http2) left: i64,
     /// The number of bytes that the reader has taken since the last WINDOW_UPDATE for the stream.
     pub(super) taken: u32,
-    /// When the reader has begun to take the current window, how much of it, and whether it had to wait for input.
-    round: Option<(Instant, u32, bool)>,
+    round: Option<Round>,
     /// The rate in bytes per second that has made the window grow last.
     rate: f64,
+}
+
+/// The time in which the reader of a stream takes one window of bytes.
+struct Round {
+    begun: Instant,
+    bytes: u32,
+    /// The reader has emptied the input at least once, so it is not the bottleneck.
+    keeps_up: bool,
+}
+
+impl Round {
+    const fn begin(now: Instant) -> Self {
+        Self { begun: now, bytes: 0, keeps_up: false }
+    }
 }
 
 /// What the windows of a connection's streams have in common.
@@ -85,34 +98,37 @@ impl Input {
         }
     }
 
-    /// Doubles the window if the reader has just taken a whole one quickly, and returns by how much it has grown.
-    /// `None`: the reader has not taken a whole one yet.
+    /// Notes that the reader has taken `body` bytes. Each time it has taken a whole window, the window grows up to
+    /// twice its size if it limits the throughput. Returns the increase, or `None` in the middle of a round.
     fn grow(&mut self, body: u32, growth: &mut Growth, now: Instant) -> Option<u32> {
         let is_empty = self.is_empty();
-        let (begun, read, keeps_up) = self.round.get_or_insert((now, 0, false));
-        (*read, *keeps_up) = (*read + body, *keeps_up || is_empty);
-        if *read < self.window {
+        let round = self.round.get_or_insert(Round::begin(now));
+        round.bytes += body;
+        round.keeps_up |= is_empty;
+        if round.bytes < self.window {
             return None;
         }
-        let took = now.saturating_duration_since(*begun);
-        let keeps_up = *keeps_up;
-        let rate = f64::from(*read) / took.as_secs_f64();
-        self.round = Some((now, 0, false));
+
+        let Round { begun, bytes, keeps_up } = std::mem::replace(round, Round::begin(now));
+        let took = now.saturating_duration_since(begun);
+        let rate = f64::from(bytes) / took.as_secs_f64();
         let is_limiting = took < growth.round_trip * ROUND_TRIPS;
-        let more = match self.window {
+
+        let increase = match self.window {
             _ if !keeps_up => 0,
             ..STREAM_WINDOW_FREE if is_limiting || took < BUSY => self.window,
-            // A window that only fills a queue makes the round trips longer, too, but not the rate higher.
+            // Large windows draw on the connection's budget, and only while the rate still rises: a window that only
+            // fills a queue makes the round trips longer, but not the rate higher.
             STREAM_WINDOW_FREE.. if is_limiting && rate > self.rate * 1.25 => {
-                let more = self.window.min(STREAM_WINDOW_MAX - self.window).min(growth.left / 2);
-                growth.left -= more;
+                let increase = self.window.min(STREAM_WINDOW_MAX - self.window).min(growth.left / 2);
+                growth.left -= increase;
                 self.rate = if took.is_zero() { self.rate } else { rate };
-                more
+                increase
             }
             _ => 0,
         };
-        self.window += more;
-        Some(more)
+        self.window += increase;
+        Some(increase)
     }
 }
 
@@ -140,18 +156,22 @@ impl Session {
         self.growth.round_trip
     }
 
-    /// Takes the next piece of a stream's input, and lets the peer send as much again. Empty: there is none.
+    /// Takes the next piece of a stream's input, which is empty if there is none, and reopens the stream's window.
     pub(in crate::http2) fn read(&mut self, id: u32, now: Instant) -> Vec<u8> {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.input.is_empty()) else {
             return Vec::new();
         };
         let input = &mut stream.input;
         let piece = input.pieces.pop_front().unwrap_or_else(|| std::mem::take(&mut input.last));
+
+        // Heads do not count for flow control, and a stream that has ended needs no window.
         let heads = input.heads.min(piece.len());
         input.heads -= heads;
         if stream.has_ended || stream.reset_cause.is_some() || heads == piece.len() {
             return piece;
         }
+
+        // To save frames, a WINDOW_UPDATE is only sent for more than a quarter of the window.
         let body = (piece.len() - heads) as u32;
         let grown = input.grow(body, &mut self.growth, now);
         input.taken += body + grown.unwrap_or(0);
@@ -161,17 +181,27 @@ impl Session {
             frame::number(&mut self.output, Kind::WindowUpdate, id, &[more]);
             self.wake();
         }
-        // Streams keep their windows while they are idle, so new streams get a connection on which theirs can grow.
-        if grown.is_some() && self.growth.left < GROWTH_MAX / 16 {
-            self.drain();
-        }
-        if grown.is_some() && !self.growth.is_measuring && now >= self.growth.asked + MEASURE_EVERY {
-            // A gRPC server allows the PING if it has sent data since the last one.
-            if self.silence.pings == 0 {
-                (self.growth.asked, self.growth.is_measuring, self.silence.pings) = (now, true, 1);
-                self.send_ping(MEASURING_PING);
-            }
+        if grown.is_some() {
+            self.after_round(now);
         }
         piece
+    }
+
+    /// Checks the connection's budget for windows and its round trip time, after a stream has read a whole window.
+    #[inline]
+    fn after_round(&mut self, now: Instant) {
+        // Idle streams keep their windows. Once the budget is nearly spent, new streams need a new connection.
+        if self.growth.left < GROWTH_MAX / 16 {
+            self.drain();
+        }
+
+        // A gRPC server only allows the PING if it has sent data since the last one.
+        let is_measurement_due = !self.growth.is_measuring && now >= self.growth.asked + MEASURE_EVERY;
+        if is_measurement_due && self.silence.pings == 0 {
+            self.growth.asked = now;
+            self.growth.is_measuring = true;
+            self.silence.pings = 1;
+            self.send_ping(MEASURING_PING);
+        }
     }
 }

@@ -53,7 +53,10 @@ impl Silence {
     }
 
     pub(super) const fn hear(&mut self, now: Instant) {
-        (self.heard, self.asked, self.pinged, self.is_reported) = (now, None, None, false);
+        self.heard = now;
+        self.asked = None;
+        self.pinged = None;
+        self.is_reported = false;
     }
 
     pub(super) fn expect_answer(&mut self, now: Instant) {
@@ -67,6 +70,8 @@ impl Session {
         let Silence { keepalive: Some(keepalive), heard, asked, pinged, is_reported, pings } = self.silence else {
             return Liveness::Until(None);
         };
+
+        // A PING is unanswered. At the first limit the connection is drained, and at the second one it is given up.
         if let Some(pinged) = pinged {
             let limit = if is_reported { keepalive.close_after } else { keepalive.drain_after };
             if now < pinged + limit {
@@ -76,12 +81,19 @@ impl Session {
             self.drain();
             return if is_reported { Liveness::Gone } else { Liveness::Silent };
         }
+
+        // The next PING is due shortly after a request that got no reaction, or after an interval of silence. Only
+        // another built-in proxy tolerates any number of them.
         let is_proxy = self.peer_threads.is_some();
-        let asked = asked.filter(|_| is_proxy || pings < WITHOUT_RESPONSE_MAX).map(|asked| asked + AFTER_REQUEST);
+        let may_ping_again = is_proxy || pings < WITHOUT_RESPONSE_MAX;
+        let after_request = if may_ping_again { asked.map(|asked| asked + AFTER_REQUEST) } else { None };
         let interval = keepalive.interval.or(is_proxy.then_some(BETWEEN_PROXIES));
-        match asked.into_iter().chain(interval.map(|interval| heard + interval)).min() {
+        let after_silence = interval.map(|interval| heard + interval);
+
+        match [after_request, after_silence].into_iter().flatten().min() {
             Some(due) if due <= now => {
-                (self.silence.pinged, self.silence.pings) = (Some(now), pings.saturating_add(1));
+                self.silence.pinged = Some(now);
+                self.silence.pings = pings.saturating_add(1);
                 self.send_ping(PING);
                 Liveness::Until(Some(now + keepalive.drain_after))
             }

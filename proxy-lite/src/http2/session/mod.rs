@@ -138,12 +138,13 @@ impl Session {
     /// The number of this proxy's worker `threads` lets the client choose how many connections it opens.
     pub(crate) fn server(threads: Option<usize>, now: Instant) -> Self {
         let mut session = Self::new(Role::Server, None, now);
-        let mut own = vec![(setting::MAX_CONCURRENT_STREAMS, STREAMS_MAX), (setting::ENABLE_CONNECT_PROTOCOL, 1)];
-        own.extend(threads.map(|threads| (setting::WORKER_THREADS, threads as u32)));
-        session.send_settings(&own);
+        let mut settings = vec![(setting::MAX_CONCURRENT_STREAMS, STREAMS_MAX), (setting::ENABLE_CONNECT_PROTOCOL, 1)];
+        settings.extend(threads.map(|threads| (setting::WORKER_THREADS, threads as u32)));
+        session.send_settings(&settings);
         session
     }
 
+    /// A session before its first frame. The peer's settings have their defaults until they arrive.
     fn new(role: Role, keepalive: Option<Keepalive>, now: Instant) -> Self {
         Self {
             role,
@@ -151,31 +152,37 @@ impl Session {
             output: Vec::new(),
             replies: 0,
             turns: Turns::default(),
+
             streams: IdMap::default(),
             opened: VecDeque::new(),
             closed: VecDeque::new(),
             forgotten: 0,
             cancelled: 0,
             completed: 0,
+
             decoder: Decoder::new(),
             encoder: Encoder::new(),
             fields: Fields::default(),
             written: Vec::new(),
             block: None,
+
             preface: if role == Role::Server { PREFACE.len() } else { 0 },
             has_settings: false,
             last_closed: now,
             next: 1,
             last: 0,
+
             streams_max: STREAMS_FIRST,
             stream_window: WINDOW_FIRST,
             head_max: None,
             peer_threads: None,
+
             sends: WINDOW_FIRST.into(),
             taken: 0,
             growth: Growth::new(now),
             guard: FloodGuard::new(now),
             silence: Silence::new(keepalive, now),
+
             is_draining: false,
             goaways: 0,
             last_served: u32::MAX,
@@ -224,11 +231,13 @@ impl Session {
         if !self.has_room() {
             return None;
         }
+
         let id = self.next;
         self.next += 2;
         self.now = now;
         self.streams.insert(id, Stream::new(self.stream_window, now));
         self.silence.expect_answer(now);
+
         let is_suspect = self.cancelled > 0 && self.cancelled + self.streams.len() >= OPEN_MAX.max(self.completed);
         self.is_draining |= is_suspect || self.cancelled >= CANCELLED_MAX || self.next > i32::MAX as u32;
         Some(id)
@@ -344,11 +353,15 @@ impl Session {
     pub(crate) fn break_all(&mut self) {
         self.is_over = true;
         self.is_draining = true;
-        let all: Vec<u32> = self.streams.keys().copied().collect();
-        all.into_iter().for_each(|id| self.break_off(id, ResetCause::ByPeer));
+        let ids: Vec<u32> = self.streams.keys().copied().collect();
+        for id in ids {
+            self.break_off(id, ResetCause::ByPeer);
+        }
     }
 
     fn wake(&mut self) {
-        self.writer.take().into_iter().for_each(Waker::wake);
+        if let Some(writer) = self.writer.take() {
+            writer.wake();
+        }
     }
 }

@@ -34,7 +34,8 @@ pub(super) struct Turns {
 
 impl Turns {
     fn push(&mut self, id: u32, length: usize) {
-        if length <= SMALL { &mut self.small } else { &mut self.large }.push_back(id);
+        let queue = if length <= SMALL { &mut self.small } else { &mut self.large };
+        queue.push_back(id);
     }
 
     fn pop(&mut self) -> Option<u32> {
@@ -46,7 +47,8 @@ impl Turns {
     }
 
     pub(super) fn remove(&mut self, id: u32) {
-        [&mut self.small, &mut self.large].into_iter().for_each(|queue| queue.retain(|other| *other != id));
+        self.small.retain(|queued| *queued != id);
+        self.large.retain(|queued| *queued != id);
     }
 
     fn is_empty(&self) -> bool {
@@ -64,7 +66,8 @@ impl Session {
         if self.output.len() >= self.batch() {
             self.turns.batch = self.batch() * 2;
         }
-        (self.replies, self.turns.is_writing) = (0, !self.output.is_empty());
+        self.replies = 0;
+        self.turns.is_writing = !self.output.is_empty();
         std::mem::take(&mut self.output)
     }
 
@@ -103,6 +106,8 @@ impl Session {
         self.write_block(id, lines, true, |encoder, block| head::encode_trailers(lines, encoder, block));
     }
 
+    /// Sends a head or trailers on a stream. `encode` makes the header block from `text`, and `has_ended` ends the
+    /// stream with it. If `text` is too large for the peer, the stream fails instead.
     fn write_block(
         &mut self,
         id: u32,
@@ -110,28 +115,38 @@ impl Session {
         has_ended: bool,
         encode: impl FnOnce(&mut super::Encoder, &mut Vec<u8>),
     ) {
+        // All checks come first: once a block is encoded it has to be sent, because encoding changes HPACK's table.
         let fits = self.accepts_head(text);
-        // A block that is encoded has to be sent, because it changes the tables of HPACK.
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.may_send()) else { return };
         if !fits {
-            return if self.role == Role::Server || stream.has_sent_head {
-                self.reset(id, Code::Internal, ResetCause::Locally)
+            // RST_STREAM is only allowed for a stream that the peer knows.
+            if self.role == Role::Server || stream.has_sent_head {
+                self.reset(id, Code::Internal, ResetCause::Locally);
             } else {
-                self.break_off(id, ResetCause::Locally)
-            };
+                self.break_off(id, ResetCause::Locally);
+            }
+            return;
         }
-        (stream.has_sent_head, stream.is_finished) = (true, has_ended);
+
+        stream.has_sent_head = true;
+        stream.is_finished = has_ended;
         encode(&mut self.encoder, &mut self.written);
+
+        // The block goes into one HEADERS frame, and as many CONTINUATION frames as it needs.
         buffer::prepare(&mut self.output);
         let mut kind = Kind::Headers;
         let mut flags = if has_ended { flag::END_STREAM } else { 0 };
         let mut parts = self.written.chunks(frame::SIZE_MAX).peekable();
         while let Some(part) = parts.next() {
-            flags |= if parts.peek().is_none() { flag::END_HEADERS } else { 0 };
+            if parts.peek().is_none() {
+                flags |= flag::END_HEADERS;
+            }
             frame::head(&mut self.output, part.len(), kind, flags, id);
             self.output.extend_from_slice(part);
-            (kind, flags) = (Kind::Continuation, 0);
+            kind = Kind::Continuation;
+            flags = 0;
         }
+
         buffer::clear(&mut self.written);
         self.count_sent(has_ended);
         self.wake();
@@ -147,6 +162,7 @@ impl Session {
             self.count_sent(true);
             return self.wake();
         }
+
         stream.unsent = Some((part, 0, is_last));
         // The stream that runs first must not fill the whole batch before the others have run.
         let is_free = self.streams.len() == 1 || self.output.len() < *BATCHES.start();
@@ -161,29 +177,36 @@ impl Session {
     /// Queues a stream for its turn, if it has something to send and a window for it.
     pub(super) fn offer_turn(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.has_turn) else { return };
-        if let Some((part, ..)) = stream.unsent.as_ref().filter(|_| stream.sends > 0) {
+        if stream.sends > 0
+            && let Some((part, ..)) = &stream.unsent
+        {
             stream.has_turn = true;
             self.turns.push(id, part.len());
         }
     }
 
-    /// Moves frames of the waiting streams into the output, until that has the size of a batch.
+    /// Lets the waiting streams take turns with one DATA frame each, until the output has the size of a batch or the
+    /// connection's window is used up.
     fn give_turns(&mut self) {
         let batch = self.batch();
         while self.output.len() < batch && self.sends > 0 {
             let Some(id) = self.turns.pop() else { return };
             let Some(stream) = self.streams.get_mut(&id) else { continue };
             stream.has_turn = false;
-            let Some((part, done, is_last)) = stream.unsent.as_mut().filter(|_| stream.reset_cause.is_none()) else {
+            if stream.reset_cause.is_some() {
                 continue;
-            };
+            }
+            let Some((part, offset, is_last)) = &mut stream.unsent else { continue };
+
+            // The frame is limited by the windows of the stream and of the connection.
             let window = usize::try_from(stream.sends.min(self.sends)).unwrap_or(0);
-            let rest = &part[*done..];
+            let rest = &part[*offset..];
             let data = &rest[..rest.len().min(window).min(frame::SIZE_MAX)];
             let length = data.len();
-            let is_all = data.len() == rest.len();
-            let has_ended = is_all && *is_last;
+            let is_part_complete = data.len() == rest.len();
+            let has_ended = is_part_complete && *is_last;
             if length > 0 {
+                // For a large body, make room for the whole batch at once.
                 if rest.len() > SMALL && self.output.capacity() - self.output.len() < frame::HEAD + length {
                     let free = batch + frame::HEAD + frame::SIZE_MAX - self.output.len();
                     buffer::reserve(&mut self.output, free);
@@ -192,20 +215,28 @@ impl Session {
                 frame::head(&mut self.output, length, Kind::Data, if has_ended { flag::END_STREAM } else { 0 }, id);
                 buffer::append(&mut self.output, data);
             }
-            self.turns.overtaken += if part.len() <= SMALL { frame::HEAD + length } else { 0 };
-            *done += length;
+
+            // Small parts go first, so they are counted to keep them from starving the large ones.
+            if part.len() <= SMALL {
+                self.turns.overtaken += frame::HEAD + length;
+            }
+            *offset += length;
             stream.sends -= length as i64;
             self.sends -= length as i64;
-            // A peer that opens its window by single bytes earns nothing with the frames that fill it.
-            let is_progress = is_all || length >= 16;
-            if is_all {
+
+            // The stream's writer may hand over its next part, or the stream queues again for the rest of this one.
+            if is_part_complete {
                 stream.is_finished = has_ended;
-                stream.unsent.take().into_iter().for_each(|(part, ..)| buffer::put_back(part));
+                if let Some((part, ..)) = stream.unsent.take() {
+                    buffer::put_back(part);
+                }
                 stream.wake_writer();
             } else {
                 self.offer_turn(id);
             }
-            if is_progress {
+
+            // A peer that opens its window by single bytes earns no credit against the flood limits.
+            if is_part_complete || length >= 16 {
                 self.count_sent(has_ended);
             }
         }
