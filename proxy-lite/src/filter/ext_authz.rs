@@ -53,17 +53,18 @@ pub(crate) struct HeaderNames(Vec<TextMatcher>);
 
 impl HeaderNames {
     fn read(wire: Option<&ListStringMatcher>) -> Result<Self, Fault> {
-        wire.iter().flat_map(|list| &list.patterns).map(TextMatcher::read).collect::<Result<_, _>>().map(Self)
+        let Some(list) = wire else { return Ok(Self::default()) };
+        list.patterns.iter().map(TextMatcher::read).collect::<Result<_, _>>().map(Self)
     }
 
     pub(crate) fn contains(&self, name: &str) -> bool {
         let name = name.to_ascii_lowercase();
-        self.0.iter().any(|one| one.matches(name.as_bytes()))
+        self.0.iter().any(|matcher| matcher.matches(name.as_bytes()))
     }
 }
 
 impl AuthorizationService {
-    /// Reads the HTTP filter.
+    /// Converts Envoy's HTTP filter `ext_authz`, whose service speaks either gRPC or HTTP.
     pub(crate) fn read(wire: &ExtAuthz) -> Result<Self, Fault> {
         refuse!(
             wire,
@@ -81,6 +82,7 @@ impl AuthorizationService {
             disallowed_headers,
             failure_mode_allow_header_add,
         );
+
         let service = match &wire.services {
             Some(Services::GrpcService(service)) => {
                 refuse!(wire, allowed_headers);
@@ -89,6 +91,7 @@ impl AuthorizationService {
             Some(Services::HttpService(service)) => Self::of_http(service)?,
             None => return Err("the filter has no authorization service".to_owned()),
         };
+
         Ok(Self {
             fails_open: wire.failure_mode_allow,
             error_status: wire.status_on_error.and_then(|status| u16::try_from(status.code).ok()).unwrap_or(403),
@@ -127,11 +130,13 @@ impl AuthorizationService {
         let Some(HttpUpstreamType::Cluster(cluster)) = &uri.http_upstream_type else {
             return Err("the authorization service has no cluster".to_owned());
         };
+
         let request = service.authorization_request.clone().unwrap_or_default();
         refuse!(request, allowed_headers);
         // Nothing in this proxy reads the metadata of `dynamic_metadata_from_headers`.
         let response = service.authorization_response.clone().unwrap_or_default();
         let of_refusal = response.allowed_client_headers.as_ref().map(|names| HeaderNames::read(Some(names)));
+
         Ok(Self {
             cluster: cluster.clone(),
             timeout: uri.timeout.map_or(TIMEOUT, duration),

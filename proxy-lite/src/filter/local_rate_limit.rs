@@ -112,11 +112,13 @@ fn bucket_time(now: Duration) -> u64 {
 }
 
 impl RateLimits {
-    /// `None`: the filter is switched off.
+    /// Converts Envoy's HTTP filter `local_ratelimit`. Returns `None` if the filter is switched off.
     pub(crate) fn read(wire: &LocalRateLimit) -> Result<Option<Self>, Fault> {
         refuse!(wire, status, request_headers_to_add_when_not_enforced, local_rate_limit_per_downstream_connection);
         refuse!(wire, local_cluster_rate_limit, enable_x_ratelimit_headers, rate_limited_as_resource_exhausted);
         refuse!(wire, enable_retry_after_header);
+
+        // Envoy can apply the filter to a share of the requests. This proxy supports only all or none.
         for share in [&wire.filter_enabled, &wire.filter_enforced] {
             let share = share.as_ref().map(Fraction::read_default).transpose()?;
             match share {
@@ -125,7 +127,7 @@ impl RateLimits {
                 _ => return Err("filter_enabled and filter_enforced have to be 0 % or 100 %".to_owned()),
             }
         }
-        let max = wire.max_dynamic_descriptors.map_or(BUCKETS_MAX, |max| max.value).max(1) as usize;
+
         let mut reply_headers = Vec::new();
         for header in wire.response_headers_to_add.iter().filter_map(|header| header.header.as_ref()) {
             if header.value.contains(['%', '\r', '\n']) {
@@ -133,12 +135,15 @@ impl RateLimits {
             }
             reply_headers.extend_from_slice(format!("{}: {}\r\n", header.key, header.value).as_bytes());
         }
+
+        let buckets_max = wire.max_dynamic_descriptors.map_or(BUCKETS_MAX, |max| max.value).max(1) as usize;
+        let mut limits = Vec::new();
+        for limit in &wire.rate_limits {
+            limits.push(Limit::read(limit, &wire.descriptors, buckets_max)?);
+        }
+
         Ok(Some(Self {
-            limits: wire
-                .rate_limits
-                .iter()
-                .map(|one| Limit::read(one, &wire.descriptors, max))
-                .collect::<Result<_, _>>()?,
+            limits,
             default: Bucket::read(wire.token_bucket.as_ref())?,
             is_default_for_all: wire.always_consume_default_token_bucket.is_none_or(|always| always.value),
             reply_headers,
@@ -163,12 +168,15 @@ impl RateLimits {
 }
 
 impl Limit {
+    /// Reads one rate limit: the part of a request that it looks at, and the buckets of the `descriptors` with its key.
+    /// A descriptor without a value gives every other value its own bucket, up to `max` of them.
     fn read(wire: &RateLimit, descriptors: &[LocalRateLimitDescriptor], max: usize) -> Result<Self, Fault> {
         refuse!(wire, disable_key, limit, hits_addend);
         let [action] = wire.actions.as_slice() else {
             return Err("expected one action for each rate limit".to_owned());
         };
         let (key, part) = Part::read(action.action_specifier.as_ref())?;
+
         let mut named = Vec::new();
         let mut each = None;
         for descriptor in descriptors {
@@ -177,8 +185,11 @@ impl Limit {
                 return Err("expected one entry for each descriptor".to_owned());
             };
             let bucket = Bucket::read(descriptor.token_bucket.as_ref())?;
+            if entry.key != key {
+                continue;
+            }
+
             match entry.value.as_str() {
-                _ if entry.key != key => {}
                 "" => {
                     each = Some(Each { rate: bucket.rate, max, buckets: Mutex::default(), hasher: RandomState::new() })
                 }
@@ -201,22 +212,24 @@ impl Limit {
 impl Part {
     /// Reads the part of a request that an action describes, and the key of its buckets.
     fn read(wire: Option<&ActionSpecifier>) -> Result<(String, Self), Fault> {
-        let or = |key: &str, default: &str| if key.is_empty() { default.to_owned() } else { key.to_owned() };
+        let key_or = |key: &str, default: &str| if key.is_empty() { default.to_owned() } else { key.to_owned() };
+
         match wire {
             Some(ActionSpecifier::GenericKey(wire)) => {
                 refuse!(wire, default_value);
-                Ok((or(&wire.descriptor_key, "generic_key"), Self::Constant(wire.descriptor_value.clone())))
+                Ok((key_or(&wire.descriptor_key, "generic_key"), Self::Constant(wire.descriptor_value.clone())))
             }
             Some(ActionSpecifier::HeaderValueMatch(wire)) => {
                 refuse!(wire, default_value);
                 let headers = wire.headers.iter().map(HeaderMatcher::read).collect::<Result<_, _>>()?;
                 let is_expected = wire.expect_match.is_none_or(|wanted| wanted.value);
                 let part = Self::Match { text: wire.descriptor_value.clone(), headers, is_expected };
-                Ok((or(&wire.descriptor_key, "header_match"), part))
+                Ok((key_or(&wire.descriptor_key, "header_match"), part))
             }
             Some(ActionSpecifier::RequestHeaders(wire)) => {
                 Ok((wire.descriptor_key.clone(), Self::Header(wire.header_name.to_ascii_lowercase())))
             }
+            // A CEL expression. Only the one for the caller's identity is understood.
             Some(ActionSpecifier::Extension(wire)) => {
                 let expression: Descriptor =
                     unpack(wire.typed_config.as_ref().ok_or("an action has no typed_config")?)?;
@@ -257,6 +270,7 @@ impl Each {
         if let Some(bucket) = buckets.get(&value) {
             return bucket.take(now);
         }
+
         if buckets.len() >= self.max {
             // A full bucket is the same as a new one.
             buckets.retain(|_, bucket| !bucket.is_full(now));
@@ -318,8 +332,9 @@ mod tests {
     fn a_bucket_allows_its_burst_and_then_its_rate() {
         const START: u64 = u64::MAX / 2;
         let bucket = Bucket::new(rate(10, 20));
-        let take =
-            |milliseconds: u64, tries| (0..tries).filter(|_| bucket.take(START + milliseconds * 1_000_000)).count();
+        let take = |milliseconds: u64, tries| {
+            (0..tries).map(|_| usize::from(bucket.take(START + milliseconds * 1_000_000))).sum::<usize>()
+        };
         assert_eq!(take(0, 100), 20);
         assert_eq!([take(99, 5), take(100, 5), take(350, 5)], [0, 1, 2]);
         assert_eq!(take(1_000_000, 100), 20);

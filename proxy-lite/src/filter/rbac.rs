@@ -91,7 +91,7 @@ impl Rules {
             Ok(Action::Log) | Err(_) => return Err("the RBAC action LOG is not supported".to_owned()),
         };
         let mut policies = wire.policies.iter().map(Policy::read).collect::<Result<Vec<_>, _>>()?;
-        policies.sort_by(|one, other| one.name.cmp(&other.name));
+        policies.sort_by(|left, right| left.name.cmp(&right.name));
         Ok(Self { allows, policies })
     }
 
@@ -130,8 +130,9 @@ impl Rules {
 
     /// The name of the first policy that matches a request, in lexicographic order.
     pub(crate) fn first_match(&self, caller: &str, request: &dyn RequestAttributes) -> Option<&str> {
-        let matches =
-            |policy: &&Policy| policy.applies_to(caller) && policy.requests.iter().any(|one| one.holds(request));
+        let matches = |policy: &&Policy| {
+            policy.applies_to(caller) && policy.requests.iter().any(|condition| condition.holds(request))
+        };
         self.policies.iter().find(matches).map(|policy| policy.name.as_str())
     }
 
@@ -146,8 +147,9 @@ impl Rules {
 
     /// The time until the first policy for this client ends.
     pub(crate) fn next_end(&self, caller: &str) -> Option<Duration> {
-        let ends = self.policies.iter().filter_map(|policy| policy.end.filter(|_| policy.applies_to(caller)));
-        ends.min().map(|end| end.saturating_sub(clock::since_1970()))
+        let expiring = self.policies.iter().filter(|policy| policy.end.is_some() && policy.applies_to(caller));
+        let first_end = expiring.filter_map(|policy| policy.end).min()?;
+        Some(first_end.saturating_sub(clock::since_1970()))
     }
 }
 
@@ -157,24 +159,29 @@ impl Policy {
     }
 
     fn applies_to(&self, caller: &str) -> bool {
-        self.callers.iter().any(|one| one.is(caller)) && !self.has_ended()
+        self.callers.iter().any(|condition| condition.is(caller)) && !self.has_ended()
     }
 
     fn has_all_requests(&self) -> bool {
-        self.requests.iter().any(|one| matches!(one, Condition::Always(true)))
+        self.requests.iter().any(|condition| matches!(condition, Condition::Always(true)))
     }
 
     fn read((name, wire): (&String, &rbac::Policy)) -> Result<Self, Fault> {
         if wire.condition.is_some() || wire.checked_condition.is_some() {
             return Err("RBAC policies with CEL conditions are not supported".to_owned());
         }
-        let end = name.strip_prefix(POLICY_UNTIL).map(|rest| rest.split(':').next().unwrap_or_default().parse());
+
+        // A temporary policy has its end in its name, as seconds since 1970.
+        let mut end = None;
+        if let Some(rest) = name.strip_prefix(POLICY_UNTIL) {
+            let seconds = rest.split(':').next().unwrap_or_default();
+            let seconds = seconds.parse().map_err(|_| format!("the RBAC policy {name:?} has no valid end"))?;
+            end = Some(Duration::from_secs(seconds));
+        }
+
         Ok(Self {
             name: name.clone(),
-            end: end
-                .transpose()
-                .map_err(|_| format!("the RBAC policy {name:?} has no valid end"))?
-                .map(Duration::from_secs),
+            end,
             callers: wire.principals.iter().map(caller).collect::<Result<_, _>>()?,
             requests: wire.permissions.iter().map(condition).collect::<Result<_, _>>()?,
         })
@@ -183,11 +190,11 @@ impl Policy {
 
 fn caller(wire: &rbac::Principal) -> Result<Caller, Fault> {
     use principal::Identifier;
-    let all = |set: &principal::Set| set.ids.iter().map(caller).collect::<Result<Vec<_>, _>>();
+    let read_set = |set: &principal::Set| set.ids.iter().map(caller).collect::<Result<Vec<_>, _>>();
     Ok(match &wire.identifier {
         Some(Identifier::Any(any)) => Caller::Always(*any),
-        Some(Identifier::AndIds(set)) => Caller::All(all(set)?),
-        Some(Identifier::OrIds(set)) => Caller::Any(all(set)?),
+        Some(Identifier::AndIds(set)) => Caller::All(read_set(set)?),
+        Some(Identifier::OrIds(set)) => Caller::Any(read_set(set)?),
         Some(Identifier::NotId(not)) => Caller::Not(Box::new(caller(not)?)),
         Some(Identifier::Authenticated(id)) => match &id.principal_name {
             Some(name) => Caller::Id(TextMatcher::read(name)?),
@@ -201,11 +208,11 @@ fn caller(wire: &rbac::Principal) -> Result<Caller, Fault> {
 
 fn condition(wire: &rbac::Permission) -> Result<Condition, Fault> {
     use permission::Rule;
-    let all = |set: &permission::Set| set.rules.iter().map(condition).collect::<Result<Vec<_>, _>>();
+    let read_set = |set: &permission::Set| set.rules.iter().map(condition).collect::<Result<Vec<_>, _>>();
     Ok(match &wire.rule {
         Some(Rule::Any(any)) => Condition::Always(*any),
-        Some(Rule::AndRules(set)) => Condition::All(all(set)?),
-        Some(Rule::OrRules(set)) => Condition::Any(all(set)?),
+        Some(Rule::AndRules(set)) => Condition::All(read_set(set)?),
+        Some(Rule::OrRules(set)) => Condition::Any(read_set(set)?),
         Some(Rule::NotRule(not)) => Condition::Not(Box::new(condition(not)?)),
         Some(Rule::Header(matcher)) => header(matcher)?,
         Some(Rule::UrlPath(path)) => match &path.rule {
@@ -234,11 +241,11 @@ impl ClaimTest {
         Ok(match &wire.match_pattern {
             Some(MatchPattern::PresentMatch(true)) => Self::Present,
             Some(MatchPattern::StringMatch(text)) => Self::Text(TextMatcher::read(text)?),
-            Some(MatchPattern::OrMatch(all)) => {
-                Self::Any(all.value_matchers.iter().map(Self::read).collect::<Result<_, _>>()?)
+            Some(MatchPattern::OrMatch(alternatives)) => {
+                Self::Any(alternatives.value_matchers.iter().map(Self::read).collect::<Result<_, _>>()?)
             }
             Some(MatchPattern::ListMatch(list)) => match &list.match_pattern {
-                Some(list_matcher::MatchPattern::OneOf(one)) => Self::OneOf(Box::new(Self::read(one)?)),
+                Some(list_matcher::MatchPattern::OneOf(test)) => Self::OneOf(Box::new(Self::read(test)?)),
                 None => return Err("a list_match has no pattern".to_owned()),
             },
             _ => return Err("a type of value matcher is not supported".to_owned()),
@@ -249,8 +256,8 @@ impl ClaimTest {
         match self {
             Self::Present => true,
             Self::Text(text) => value.as_str().is_some_and(|value| text.matches(value.as_bytes())),
-            Self::OneOf(one) => value.as_array().is_some_and(|values| values.iter().any(|value| one.holds(value))),
-            Self::Any(all) => all.iter().any(|one| one.holds(value)),
+            Self::OneOf(test) => value.as_array().is_some_and(|values| values.iter().any(|value| test.holds(value))),
+            Self::Any(alternatives) => alternatives.iter().any(|test| test.holds(value)),
         }
     }
 }

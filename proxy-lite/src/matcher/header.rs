@@ -54,7 +54,8 @@ impl HeaderMatcher {
         };
         request.each_value(&self.name, &mut see);
         if !is_present && self.treats_missing_as_empty {
-            (is_present, fits) = (true, self.test.fits(b""));
+            is_present = true;
+            fits = self.test.fits(b"");
         }
         match self.test {
             Test::Present(wanted) => (is_present == wanted) != self.is_inverted,

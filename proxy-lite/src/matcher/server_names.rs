@@ -26,7 +26,10 @@ impl ServerNames {
     /// What identifies a filter chain in the versions of its listener. The name of a chain with TLS changes with each cut.
     pub(crate) fn key(chain: &FilterChain) -> &str {
         let first = chain.filter_chain_match.as_ref().and_then(|criteria| criteria.server_names.first());
-        first.filter(|_| chain.name.is_empty() || chain.transport_socket.is_some()).unwrap_or(&chain.name)
+        match first {
+            Some(server_name) if chain.name.is_empty() || chain.transport_socket.is_some() => server_name,
+            _ => &chain.name,
+        }
     }
 
     /// The filter chain of the longest name that fits.

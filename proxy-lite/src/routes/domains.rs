@@ -31,13 +31,17 @@ impl Domains {
             (None, Some(prefix)) => self.prefixes.insert(prefix, position),
             (None, None) => self.exact.insert(Arc::clone(domain), position),
         };
-        former.map_or(Ok(()), |_| Err(format!("the domain {domain} appears twice")))
+        if former.is_some() {
+            return Err(format!("the domain {domain} appears twice"));
+        }
+        Ok(())
     }
 
     /// The virtual host of all requests, if no domain but `*` exists.
     pub(super) fn only(&self) -> Option<usize> {
-        self.any
-            .filter(|_| self.exact.is_empty() && self.suffixes.lengths.is_empty() && self.prefixes.lengths.is_empty())
+        let has_no_other =
+            self.exact.is_empty() && self.suffixes.lengths.is_empty() && self.prefixes.lengths.is_empty();
+        if has_no_other { self.any } else { None }
     }
 
     pub(super) fn find(&self, host: &str) -> Option<usize> {

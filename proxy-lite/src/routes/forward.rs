@@ -99,7 +99,8 @@ impl ClusterNames {
 }
 
 impl Forward {
-    /// `prefix` is the length of the prefix that the route matches.
+    /// Converts Envoy's `RouteAction` message, and registers its clusters in `names`. `prefix` is the length of the
+    /// path prefix that the route matches.
     pub(super) fn read(wire: &RouteAction, prefix: Option<usize>, names: &mut ClusterNames) -> Result<Self, Fault> {
         only!(
             wire,
@@ -112,37 +113,21 @@ impl Forward {
         for upgrade in &wire.upgrade_configs {
             refuse!(upgrade, connect_config);
         }
+
         let upgrades = wire.upgrade_configs.iter().map(|upgrade| (upgrade.upgrade_type.as_str(), upgrade.enabled));
+        let auto_host_rewrite = HostRewriteSpecifier::AutoHostRewrite(BoolValue { value: true });
+        let mirrors = &wire.request_mirror_policies;
+
         Ok(Self {
             clusters: WeightedClusters::read(wire.cluster_specifier.as_ref(), names)?,
             timeouts: Timeouts::read(wire)?,
             takes_websockets: takes_websockets(upgrades)?,
             path: PathRewrite::read(prefix, &wire.prefix_rewrite, wire.regex_rewrite.as_ref())?,
-            host: match &wire.host_rewrite_specifier {
-                None | Some(HostRewriteSpecifier::AutoHostRewrite(_)) => None,
-                Some(HostRewriteSpecifier::HostRewriteLiteral(host)) => visible("host_rewrite_literal", host)
-                    .map(|host| HostRewrite { host, tells_former: wire.append_x_forwarded_host }),
-                Some(_) => {
-                    return Err(
-                        "the host can only be rewritten by host_rewrite_literal or auto_host_rewrite".to_owned()
-                    );
-                }
-            },
-            takes_endpoint_host: wire.host_rewrite_specifier
-                == Some(HostRewriteSpecifier::AutoHostRewrite(BoolValue { value: true })),
+            host: host_rewrite(wire)?,
+            takes_endpoint_host: wire.host_rewrite_specifier == Some(auto_host_rewrite),
             hash_policies: wire.hash_policy.iter().map(HashPolicy::read).collect::<Result<_, _>>()?,
-            mirrors: wire
-                .request_mirror_policies
-                .iter()
-                .map(|mirror| Mirror::read(mirror, names))
-                .collect::<Result<_, _>>()?,
-            retries: wire
-                .retry_policy
-                .as_ref()
-                .map(|retries| RetryPolicy::read(retries, wire.hedge_policy.as_ref()))
-                .transpose()?
-                .filter(|policy| !policy.is_idle())
-                .map(Arc::new),
+            mirrors: mirrors.iter().map(|mirror| Mirror::read(mirror, names)).collect::<Result<_, _>>()?,
+            retries: retry_policy(wire)?,
         })
     }
 
@@ -156,6 +141,25 @@ impl Forward {
             && self.mirrors.is_empty()
             && self.clusters.are_plain()
     }
+}
+
+/// The fixed host that a route gives its requests, if any.
+fn host_rewrite(wire: &RouteAction) -> Result<Option<HostRewrite>, Fault> {
+    match &wire.host_rewrite_specifier {
+        None | Some(HostRewriteSpecifier::AutoHostRewrite(_)) => Ok(None),
+        Some(HostRewriteSpecifier::HostRewriteLiteral(host)) => {
+            let host = visible("host_rewrite_literal", host);
+            Ok(host.map(|host| HostRewrite { host, tells_former: wire.append_x_forwarded_host }))
+        }
+        Some(_) => Err("the host can only be rewritten by host_rewrite_literal or auto_host_rewrite".to_owned()),
+    }
+}
+
+/// The retry policy of a route, unless it has no effect.
+fn retry_policy(wire: &RouteAction) -> Result<Option<Arc<RetryPolicy>>, Fault> {
+    let Some(retries) = &wire.retry_policy else { return Ok(None) };
+    let policy = RetryPolicy::read(retries, wire.hedge_policy.as_ref())?;
+    Ok(if policy.is_idle() { None } else { Some(Arc::new(policy)) })
 }
 
 impl WeightedClusters {
@@ -207,12 +211,19 @@ impl WeightedClusters {
         if let [only] = self.list.as_slice() {
             return Some(only);
         }
-        let mut rest = hash.filter(|_| self.is_by_hash).unwrap_or_else(|| **random) % self.total;
-        self.list.iter().find(|cluster| {
-            let is_it = rest < cluster.weight.into();
-            rest = rest.saturating_sub(cluster.weight.into());
-            is_it
-        })
+
+        let mut point = match hash {
+            Some(hash) if self.is_by_hash => hash % self.total,
+            _ => **random % self.total,
+        };
+        for cluster in &self.list {
+            let weight = u64::from(cluster.weight);
+            if point < weight {
+                return Some(cluster);
+            }
+            point -= weight;
+        }
+        None
     }
 }
 

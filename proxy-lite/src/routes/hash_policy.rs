@@ -65,41 +65,34 @@ impl HashPolicy {
         Ok(Self { hashed, is_terminal: wire.terminal })
     }
 
-    /// Hashes a request of the client with this address. `new_value` is the value for a cookie that the client does not
-    /// have yet.
+    /// Combines the hashes of the parts of a request that the policies name, skipping parts that it lacks. `source` is
+    /// the client's address, and `new_value` makes the value of a cookie that the client does not have yet.
     pub(crate) fn hash(
         policies: &[Self],
         request: &dyn RequestAttributes,
         source: Option<IpAddr>,
         new_value: impl Fn() -> u64,
     ) -> RequestHash {
-        let mut all = RequestHash::default();
+        let mut combined = None;
+        let mut cookies = Vec::new();
         for policy in policies {
             let hash = match &policy.hashed {
-                Hashed::Header(name) => {
-                    let mut values = Vec::new();
-                    request.each_value(name, &mut |value| values.push(value.to_vec()));
-                    values.sort_unstable();
-                    values.iter().fold(None, |seed, value| Some(XxHash64::oneshot(seed.unwrap_or(0), value)))
-                }
+                Hashed::Header(name) => hash_of_header(request, name),
                 Hashed::QueryParameter(name) => query_parameter(request, name).map(digest),
                 Hashed::Constant(hash) => Some(*hash),
                 Hashed::SourceIp => source.map(hash_of_source),
-                Hashed::Cookie(wanted) => {
-                    cookie(request, &wanted.name).filter(|value| !value.is_empty()).map(digest).or_else(|| {
-                        let attributes = wanted.attributes.as_ref()?;
-                        let value = format!("{:016x}", new_value());
-                        all.cookies.push(format!("{}=\"{value}\"{attributes}", wanted.name));
-                        Some(digest(value))
-                    })
-                }
+                Hashed::Cookie(cookie) => cookie.hash(request, &new_value, &mut cookies),
             };
-            all.hash = hash.map(|hash| all.hash.unwrap_or(0).rotate_left(1) ^ hash).or(all.hash);
-            if policy.is_terminal && all.hash.is_some() {
+
+            // As in Envoy, the rotation keeps two equal hashes from cancelling each other.
+            if let Some(hash) = hash {
+                combined = Some(combined.unwrap_or(0_u64).rotate_left(1) ^ hash);
+            }
+            if policy.is_terminal && combined.is_some() {
                 break;
             }
         }
-        all
+        RequestHash { hash: combined, cookies }
     }
 }
 
@@ -108,26 +101,55 @@ fn digest(value: impl AsRef<[u8]>) -> u64 {
     XxHash64::oneshot(0, value.as_ref())
 }
 
+/// Hashes all values of a header, regardless of their order. Each hash is the seed of the next one.
+fn hash_of_header(request: &dyn RequestAttributes, name: &str) -> Option<u64> {
+    let mut values = Vec::new();
+    request.each_value(name, &mut |value| values.push(value.to_vec()));
+    values.sort_unstable();
+    values.iter().fold(None, |seed, value| Some(XxHash64::oneshot(seed.unwrap_or(0), value)))
+}
+
 pub(crate) fn hash_of_source(source: IpAddr) -> u64 {
     digest(source.to_canonical().to_string())
 }
 
 impl Cookie {
+    /// Hashes this cookie. If the request lacks it and the proxy may set it, a new one is hashed and added to `to_set`.
+    fn hash(
+        &self,
+        request: &dyn RequestAttributes,
+        new_value: impl Fn() -> u64,
+        to_set: &mut Vec<String>,
+    ) -> Option<u64> {
+        if let Some(value) = cookie(request, &self.name)
+            && !value.is_empty()
+        {
+            return Some(digest(value));
+        }
+
+        let attributes = self.attributes.as_ref()?;
+        let value = format!("{:016x}", new_value());
+        to_set.push(format!("{}=\"{value}\"{attributes}", self.name));
+        Some(digest(value))
+    }
+
     fn read(wire: &WireCookie) -> Self {
         let mut attributes = String::new();
         // Writing to a string cannot fail.
         if let Some(seconds) = wire.ttl.map(|ttl| duration(ttl).as_secs()).filter(|seconds| *seconds > 0) {
             let _ = write!(attributes, "; Max-Age={seconds}");
         }
+
         let path = encoded(&wire.path);
-        let own = Some(("Path", path.as_str())).filter(|(_, path)| !path.is_empty());
+        let path_attribute = Some(("Path", path.as_str())).filter(|(_, path)| !path.is_empty());
         let others = wire.attributes.iter().map(|attribute| (attribute.name.as_str(), attribute.value.as_str()));
-        for (name, value) in own.into_iter().chain(others) {
+        for (name, value) in path_attribute.into_iter().chain(others) {
             let both = visible("a cookie attribute", name).zip(visible("a cookie attribute", value));
             let Some((name, value)) = both else { continue };
             let _ = write!(attributes, "; {name}{}{value}", if value.is_empty() { "" } else { "=" });
         }
         attributes.push_str("; HttpOnly");
+
         // The proxy can read a cookie with an invalid name, but not set it.
         let is_set = wire.ttl.is_some() && visible("the lifetime of a cookie", &wire.name).is_some();
         Self { name: wire.name.clone(), attributes: is_set.then_some(attributes) }

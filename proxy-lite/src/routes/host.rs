@@ -24,6 +24,8 @@ pub(crate) struct Host {
 }
 
 impl Host {
+    /// Converts Envoy's `VirtualHost` message with its routes, and registers their clusters in `names`.
+    ///
     /// The caller reads `typed_per_filter_config`. A listener with a shared rate limit counts all its requests, whatever
     /// `rate_limits` says.
     pub(super) fn read(
@@ -39,15 +41,20 @@ impl Host {
             ],
             ignores [virtual_clusters, metadata]
         );
+
         let shared = Shared::read(table, wire)?;
-        let routes = wire.routes.iter().enumerate().map(|(index, route)| {
-            let read = Route::read(route, &shared, names).map(Arc::new);
-            read.map_err(|fault| format!("route {} ({:?}): {fault}", index + 1, route.name))
-        });
+        let mut routes = Vec::with_capacity(wire.routes.len());
+        for (number, route) in (1..).zip(&wire.routes) {
+            match Route::read(route, &shared, names) {
+                Ok(route) => routes.push(Arc::new(route)),
+                Err(fault) => return Err(format!("route {number} ({:?}): {fault}", route.name)),
+            }
+        }
+
         Ok(Self {
             name: wire.name.clone(),
             domains: wire.domains.iter().map(|domain| domain.to_ascii_lowercase().into()).collect(),
-            list: routes.collect::<Result<_, _>>()?,
+            list: routes,
             clusters: names.take_used(),
             encoded: Box::default(),
         })

@@ -33,8 +33,10 @@ pub(crate) enum MirrorHost {
 }
 
 impl Mirror {
+    /// Converts Envoy's `RequestMirrorPolicy` message, and registers its cluster in `names`.
     pub(super) fn read(wire: &RequestMirrorPolicy, names: &mut ClusterNames) -> Result<Self, Fault> {
         refuse!(wire, cluster_header);
+
         let mut added = Vec::new();
         let mut removed = Vec::new();
         for mutation in &wire.request_headers_mutations {
@@ -46,15 +48,17 @@ impl Mirror {
                 }
             }
         }
-        let host = visible("host_rewrite_literal", &wire.host_rewrite_literal).unwrap_or_default();
+
+        let host = match visible("host_rewrite_literal", &wire.host_rewrite_literal) {
+            Some(host) if !host.is_empty() => MirrorHost::Fixed(host),
+            _ if wire.disable_shadow_host_suffix_append => MirrorHost::Same,
+            _ => MirrorHost::Suffixed,
+        };
+
         Ok(Self {
             cluster: names.index(&wire.cluster),
             share: wire.runtime_fraction.as_ref().map(Fraction::read_default).transpose()?,
-            host: match (host.as_str(), wire.disable_shadow_host_suffix_append) {
-                ("", false) => MirrorHost::Suffixed,
-                ("", true) => MirrorHost::Same,
-                (_, _) => MirrorHost::Fixed(host),
-            },
+            host,
             changes: HeaderChanges::read(&added, &removed)?,
         })
     }

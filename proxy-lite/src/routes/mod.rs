@@ -81,6 +81,7 @@ impl Routes {
     /// Reads an encoded route configuration. It shares its unchanged virtual hosts with `former`, its last version.
     pub(crate) fn read(bytes: &[u8], former: Option<&Self>) -> Result<Self, Fault> {
         let damaged = |error| format!("the message cannot be decoded: {error}");
+        // The virtual hosts stay encoded for now, so that unchanged ones need not be decoded.
         let (mut table, hosts) = encoded::split(bytes).map_err(damaged)?;
         only!(
             table,
@@ -91,7 +92,10 @@ impl Routes {
             ],
             ignores [validate_clusters, metadata]
         );
+
+        // Removing this header becomes a flag, because a header change would take every route off the fast path.
         let hides_rules = table.response_headers_to_remove.extract_if(.., |name| name == RULE_HEADER).count() > 0;
+
         let (kept, mut names) = former.unwrap_or(&Self::default()).unchanged(&table, &hosts);
         let mut routes = Self { hides_rules, ..Self::default() };
         let mut domains = Domains::default();
@@ -101,6 +105,7 @@ impl Routes {
             } else {
                 let wire = VirtualHost::decode(*encoded).map_err(damaged)?;
                 let mut host = Host::read(&wire, &table, &mut names)?;
+                // Only a single virtual host may have RBAC rules, and only one of several is kept for reuse.
                 if hosts.len() == 1 {
                     routes.read_rules(&wire.typed_per_filter_config)?;
                 } else if wire.typed_per_filter_config.is_empty() {
@@ -110,10 +115,16 @@ impl Routes {
                 }
                 Arc::new(host)
             };
-            host.domains.iter().try_for_each(|domain| domains.insert(domain, position))?;
+
+            for domain in &host.domains {
+                domains.insert(domain, position)?;
+            }
             routes.hosts.push(host);
         }
-        let index = (domains.only() != Some(0)).then(|| Box::new(Index { domains, table }));
+
+        // If the first virtual host takes all requests, no lookup by host name is needed.
+        let needs_index = domains.only() != Some(0);
+        let index = needs_index.then(|| Box::new(Index { domains, table }));
         Ok(Self { clusters: names.list, index, ..routes })
     }
 
@@ -133,8 +144,13 @@ impl Routes {
         if let Some(filter) = filters.keys().find(|name| ![RBAC, RULE_NAMES].contains(&name.as_str())) {
             return Err(format!("typed_per_filter_config of {filter} is not supported for a virtual host"));
         }
-        (self.rules, self.audit, self.audit_prefix) = rules(filters.get(RBAC))?;
-        let (None, denials, _) = rules(filters.get(RULE_NAMES))? else {
+
+        let rbac = rules(filters.get(RBAC))?;
+        self.rules = rbac.enforced;
+        self.audit = rbac.shadow;
+        self.audit_prefix = rbac.shadow_prefix;
+
+        let FilterRules { enforced: None, shadow: denials, .. } = rules(filters.get(RULE_NAMES))? else {
             return Err(format!("the filter {RULE_NAMES} can only have shadow rules"));
         };
         self.denials = denials;
@@ -152,22 +168,36 @@ impl Index {
     fn find(&self, request: &dyn RequestAttributes) -> Option<usize> {
         let host = request.header(":authority")?;
         let host = std::str::from_utf8(&host).ok()?;
-        let without_port = split_port(host).filter(|_| self.table.ignore_port_in_host_matching);
-        self.domains.find(without_port.map_or(host, |(name, _)| name))
+        if self.table.ignore_port_in_host_matching
+            && let Some((name, _)) = split_port(host)
+        {
+            return self.domains.find(name);
+        }
+        self.domains.find(host)
     }
 }
 
-/// The rules of an RBAC filter, its shadow rules, and their prefix.
-type FilterRules = (Option<Rules>, Option<Rules>, Option<Arc<str>>);
+/// The rules of an RBAC filter.
+#[derive(Default)]
+struct FilterRules {
+    enforced: Option<Rules>,
+    /// Rules whose result is only reported.
+    shadow: Option<Rules>,
+    shadow_prefix: Option<Arc<str>>,
+}
 
 /// The configuration of a virtual host or a route for an RBAC filter.
 fn rules(config: Option<&Any>) -> Result<FilterRules, Fault> {
-    let Some(config) = config else { return Ok((None, None, None)) };
-    let own = unpack::<RbacPerRoute>(config)?.rbac.ok_or("RBAC cannot be disabled for a virtual host or a route")?;
-    if own.matcher.is_some() || own.shadow_matcher.is_some() {
+    let Some(config) = config else { return Ok(FilterRules::default()) };
+    let rbac = unpack::<RbacPerRoute>(config)?.rbac.ok_or("RBAC cannot be disabled for a virtual host or a route")?;
+    if rbac.matcher.is_some() || rbac.shadow_matcher.is_some() {
         return Err("RBAC matchers are not supported".to_owned());
     }
     let read = |rules: &Option<Rbac>| rules.as_ref().map(Rules::read).transpose();
-    let prefix = Some(own.shadow_rules_stat_prefix.as_str()).filter(|prefix| !prefix.is_empty());
-    Ok((read(&own.rules)?, read(&own.shadow_rules)?, prefix.map(Arc::from)))
+    let prefix = Some(rbac.shadow_rules_stat_prefix.as_str()).filter(|prefix| !prefix.is_empty());
+    Ok(FilterRules {
+        enforced: read(&rbac.rules)?,
+        shadow: read(&rbac.shadow_rules)?,
+        shadow_prefix: prefix.map(Arc::from),
+    })
 }

@@ -34,67 +34,64 @@ pub(crate) struct DirectResponse {
 }
 
 impl Redirect {
-    /// `prefix` is the length of the prefix that the route matches.
+    /// Converts Envoy's `RedirectAction` message. A part of the URL that it leaves empty stays as in the request.
+    /// `prefix` is the length of the path prefix that the route matches.
     pub(super) fn read(wire: &RedirectAction, prefix: Option<usize>) -> Result<Self, Fault> {
-        let given = |field, text: &str| visible(field, text).filter(|text| !text.is_empty());
-        Ok(Self {
-            status: match RedirectResponseCode::try_from(wire.response_code) {
-                Ok(RedirectResponseCode::MovedPermanently) => 301,
-                Ok(RedirectResponseCode::Found) => 302,
-                Ok(RedirectResponseCode::SeeOther) => 303,
-                Ok(RedirectResponseCode::TemporaryRedirect) => 307,
-                Ok(RedirectResponseCode::PermanentRedirect) => 308,
-                Err(_) => return Err("the response_code of a redirect is unknown".to_owned()),
-            },
-            scheme: match &wire.scheme_rewrite_specifier {
-                Some(SchemeRewriteSpecifier::HttpsRedirect(true)) => Some("https".to_owned()),
-                Some(SchemeRewriteSpecifier::HttpsRedirect(false)) | None => None,
-                Some(SchemeRewriteSpecifier::SchemeRedirect(scheme)) => given("scheme_redirect", scheme),
-            },
-            host: given("host_redirect", &wire.host_redirect),
-            port: match wire.port_redirect {
-                0 => None,
-                port => Some(u16::try_from(port).map_err(|_| "port_redirect is not a port")?),
-            },
-            path: match &wire.path_rewrite_specifier {
-                Some(PathRewriteSpecifier::PathRedirect(path)) if path.is_empty() => NewPath::Same,
-                Some(PathRewriteSpecifier::PathRedirect(path)) => NewPath::Fixed(encoded(path)),
-                Some(PathRewriteSpecifier::PrefixRewrite(to)) => {
-                    PathRewrite::read(prefix, to, None)?.map_or(NewPath::Same, NewPath::Rewritten)
-                }
-                Some(PathRewriteSpecifier::RegexRewrite(regex)) => NewPath::Rewritten(PathRewrite::regex(regex)?),
-                Some(PathRewriteSpecifier::PathRewrite(_)) => {
-                    return Err("path_rewrite is not supported".to_owned());
-                }
-                None => NewPath::Same,
-            },
-            strips_query: wire.strip_query,
-        })
+        let status = match RedirectResponseCode::try_from(wire.response_code) {
+            Ok(RedirectResponseCode::MovedPermanently) => 301,
+            Ok(RedirectResponseCode::Found) => 302,
+            Ok(RedirectResponseCode::SeeOther) => 303,
+            Ok(RedirectResponseCode::TemporaryRedirect) => 307,
+            Ok(RedirectResponseCode::PermanentRedirect) => 308,
+            Err(_) => return Err("the response_code of a redirect is unknown".to_owned()),
+        };
+
+        let if_usable = |field, text: &str| visible(field, text).filter(|text| !text.is_empty());
+        let scheme = match &wire.scheme_rewrite_specifier {
+            Some(SchemeRewriteSpecifier::HttpsRedirect(true)) => Some("https".to_owned()),
+            Some(SchemeRewriteSpecifier::HttpsRedirect(false)) | None => None,
+            Some(SchemeRewriteSpecifier::SchemeRedirect(scheme)) => if_usable("scheme_redirect", scheme),
+        };
+        let host = if_usable("host_redirect", &wire.host_redirect);
+        let port = match wire.port_redirect {
+            0 => None,
+            port => Some(u16::try_from(port).map_err(|_| "port_redirect is not a port")?),
+        };
+
+        let path = match &wire.path_rewrite_specifier {
+            Some(PathRewriteSpecifier::PathRedirect(path)) if path.is_empty() => NewPath::Same,
+            Some(PathRewriteSpecifier::PathRedirect(path)) => NewPath::Fixed(encoded(path)),
+            Some(PathRewriteSpecifier::PrefixRewrite(to)) => {
+                PathRewrite::read(prefix, to, None)?.map_or(NewPath::Same, NewPath::Rewritten)
+            }
+            Some(PathRewriteSpecifier::RegexRewrite(regex)) => NewPath::Rewritten(PathRewrite::regex(regex)?),
+            Some(PathRewriteSpecifier::PathRewrite(_)) => return Err("path_rewrite is not supported".to_owned()),
+            None => NewPath::Same,
+        };
+
+        Ok(Self { status, scheme, host, port, path, strips_query: wire.strip_query })
     }
 
-    /// The URL that a client is redirected to.
+    /// The URL that a client is redirected to: that of its request, with the configured parts replaced.
     pub(crate) fn location(&self, request: &dyn RequestAttributes) -> String {
-        let text = |name| request.header(name).map(|value| String::from_utf8_lossy(&value).into_owned());
-        let former = text(":scheme").unwrap_or_default();
-        let target = text(":path").unwrap_or_default();
-        let scheme = self.scheme.as_ref().unwrap_or(&former);
-        let host = match &self.host {
-            Some(host) => host.clone(),
-            None => {
-                let host = text(":authority").unwrap_or_default();
-                // The port of the former scheme would be wrong for the new one.
-                let is_default = |port: &str| matches!((former.as_str(), port), ("http", "80") | ("https", "443"));
-                match split_port(&host) {
-                    Some((name, port)) if self.port.is_some() || (*scheme != former && is_default(port)) => {
-                        name.to_owned()
-                    }
-                    Some(_) | None => host,
-                }
+        let header = |name| String::from_utf8_lossy(&request.header(name).unwrap_or_default()).into_owned();
+        let old_scheme = header(":scheme");
+        let scheme = self.scheme.as_ref().unwrap_or(&old_scheme);
+
+        // The request's port is dropped if another one is configured, or if it is the default of a replaced scheme.
+        let mut host = self.host.clone().unwrap_or_else(|| header(":authority"));
+        if self.host.is_none()
+            && let Some((name, old_port)) = split_port(&host)
+        {
+            let is_default_port = matches!((old_scheme.as_str(), old_port), ("http", "80") | ("https", "443"));
+            if self.port.is_some() || (*scheme != old_scheme && is_default_port) {
+                host.truncate(name.len());
             }
-        };
+        }
         let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
-        let target = self.target(&target);
+
         // Without a slash, a rewritten path would become a part of the host.
+        let target = self.target(&header(":path"));
         let slash = if target.starts_with('/') { "" } else { "/" };
         format!("{scheme}://{host}{port}{slash}{target}")
     }
@@ -147,6 +144,7 @@ impl DirectResponse {
         if body.len() > body_max {
             return Err(format!("the body of a direct_response has {} bytes; maximum is {body_max}", body.len()));
         }
+
         let status = u16::try_from(wire.status).ok().filter(|status| (200..600).contains(status));
         let status = status.ok_or("the status of a direct_response has to be from 200 to 599")?;
         Ok(Self { status, body })

@@ -60,28 +60,21 @@ impl PathRewrite {
         Ok(Self::Regex(regex, pieces))
     }
 
-    /// The new path with its query; `None`: the new path would be empty, and the former one stays.
+    /// Rewrites the path of a request target, and keeps its query. Returns `None` if the new path would be empty.
     pub(crate) fn apply(&self, target: &[u8]) -> Option<Vec<u8>> {
         let end = target.iter().position(|byte| *byte == b'?').unwrap_or(target.len());
         let (path, query) = target.split_at(end);
+
         let mut new = match self {
             Self::Prefix(length, to) => {
                 let rest = length.and_then(|length| path.get(length..)).unwrap_or_default();
                 [to.as_bytes(), rest].concat()
             }
             Self::Regex(regex, pieces) => {
-                let replace = |found: &Captures<'_>| -> Vec<u8> {
-                    let text = |piece: &Piece| match piece {
-                        Piece::Text(text) => text.as_bytes().to_vec(),
-                        Piece::Group(group) => {
-                            found.get(*group).map(|group| group.as_bytes().to_vec()).unwrap_or_default()
-                        }
-                    };
-                    pieces.iter().flat_map(text).collect()
-                };
-                regex.replace_all(path, replace).into_owned()
+                regex.replace_all(path, |captures: &Captures<'_>| substitute(pieces, captures)).into_owned()
             }
         };
+
         if new.is_empty() {
             return None;
         }
@@ -90,28 +83,46 @@ impl PathRewrite {
     }
 }
 
+/// The replacement for one match. A group that took no part in the match is empty.
+fn substitute(pieces: &[Piece], captures: &Captures<'_>) -> Vec<u8> {
+    let mut replacement = Vec::new();
+    for piece in pieces {
+        match piece {
+            Piece::Text(text) => replacement.extend_from_slice(text.as_bytes()),
+            Piece::Group(number) => {
+                if let Some(group) = captures.get(*number) {
+                    replacement.extend_from_slice(group.as_bytes());
+                }
+            }
+        }
+    }
+    replacement
+}
+
 /// Parses a substitution with the syntax of RE2: `\1` is a capture group, and `\\` a backslash.
 fn pieces(substitution: &str) -> Result<Vec<Piece>, Fault> {
     let mut pieces = Vec::new();
     let mut text = String::new();
     let substitution = encoded(substitution);
     let mut letters = substitution.chars();
+
     while let Some(letter) = letters.next() {
         if letter != '\\' {
             text.push(letter);
             continue;
         }
-        match letters.next().map(|next| (next, next.to_digit(10))) {
-            Some(('\\', _)) => text.push('\\'),
-            Some((_, Some(group))) => {
-                pieces.push(Piece::Text(std::mem::take(&mut text)));
-                pieces.push(Piece::Group(group as usize));
-            }
-            Some((_, None)) | None => {
-                return Err(format!("the substitution {substitution:?} has an invalid backslash"));
-            }
+
+        let escaped = letters.next();
+        if escaped == Some('\\') {
+            text.push('\\');
+        } else if let Some(group) = escaped.and_then(|digit| digit.to_digit(10)) {
+            pieces.push(Piece::Text(std::mem::take(&mut text)));
+            pieces.push(Piece::Group(group as usize));
+        } else {
+            return Err(format!("the substitution {substitution:?} has an invalid backslash"));
         }
     }
+
     pieces.push(Piece::Text(text));
     pieces.retain(|piece| *piece != Piece::Text(String::new()));
     Ok(pieces)

@@ -61,6 +61,7 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn read(table: &RouteConfiguration, host: &VirtualHost) -> Result<Self, Fault> {
+        // Later changes win. By default, those of the table come after those of the virtual host.
         let route_wins = table.most_specific_header_mutations_wins;
         let levels = |host, table| {
             let mut levels: Levels = [host, table].into_iter().flatten().collect();
@@ -69,6 +70,7 @@ impl Shared {
             }
             levels
         };
+
         let read = HeaderChanges::read;
         Ok(Self {
             request_changes: levels(
@@ -95,6 +97,8 @@ impl Shared {
 }
 
 impl Route {
+    /// Converts Envoy's `Route` message. The route inherits the header changes in `shared` from its virtual host and
+    /// table, and registers its clusters in `names`.
     pub(super) fn read(wire: &Wire, shared: &Shared, names: &mut ClusterNames) -> Result<Self, Fault> {
         only!(
             wire,
@@ -104,6 +108,7 @@ impl Route {
             ],
             ignores [metadata, decorator, tracing, stat_prefix]
         );
+
         let matching = wire.r#match.as_ref().ok_or("the route has no match")?;
         let prefix = prefix_length(matching);
         let action = match &wire.action {
@@ -116,13 +121,15 @@ impl Route {
                 return Err("expected the action route, redirect or direct_response".to_owned());
             }
         };
-        let read = HeaderChanges::read;
-        let request_changes = read(&wire.request_headers_to_add, &wire.request_headers_to_remove)?;
-        let response_changes = read(&wire.response_headers_to_add, &wire.response_headers_to_remove)?;
+
+        let request_changes = HeaderChanges::read(&wire.request_headers_to_add, &wire.request_headers_to_remove)?;
+        let response_changes = HeaderChanges::read(&wire.response_headers_to_add, &wire.response_headers_to_remove)?;
+
         let filters = &wire.typed_per_filter_config;
         if let Some(filter) = filters.keys().find(|filter| ![FAULT, JWT, RBAC].contains(&filter.as_str())) {
             return Err(format!("typed_per_filter_config of {filter} is not supported for a route"));
         }
+
         let mut route = Self {
             name: wire.name.clone(),
             criteria: Criteria::read(matching)?,
@@ -134,6 +141,8 @@ impl Route {
             rules: filters.get(RBAC).map(rules).transpose()?.map(Box::new),
             is_plain: false,
         };
+
+        // The requests of a plain route take a fast path, without state for the route.
         route.is_plain = route.request_changes.is_empty()
             && route.response_changes.is_empty()
             && route.faults.is_none()
@@ -155,7 +164,7 @@ fn jwt_requirement(config: &Any) -> Result<Box<str>, Fault> {
 }
 
 fn rules(config: &Any) -> Result<(Rules, Verdict), Fault> {
-    let (Some(rules), None, _) = super::rules(Some(config))? else {
+    let super::FilterRules { enforced: Some(rules), shadow: None, .. } = super::rules(Some(config))? else {
         return Err(format!("{RBAC} needs rules and no shadow rules for a route"));
     };
     let verdict = rules.of("");

@@ -29,23 +29,23 @@ impl Location {
     /// The texts at this place of a request: each line of a header, and the first query parameter or cookie.
     pub(super) fn tokens(&self, request: &dyn RequestAttributes) -> Vec<String> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let mut found = Vec::new();
+        let mut tokens = Vec::new();
         match self {
             // Envoy joins the lines of this header.
             Self::Header { name, prefix } if name == "authorization" => {
-                found.extend(request.header(name).and_then(|value| after(prefix, &text(&value))));
+                tokens.extend(request.header(name).and_then(|value| after(prefix, &text(&value))));
             }
             Self::Header { name, prefix } => {
-                request.each_value(name, &mut |value| found.extend(after(prefix, &text(value))))
+                request.each_value(name, &mut |value| tokens.extend(after(prefix, &text(value))))
             }
             Self::QueryParameter(name) => {
                 let target = text(&request.header(":path").unwrap_or_default());
                 let mut parameters = target.split_once('?').into_iter().flat_map(|(_, query)| query.split('&'));
-                found.extend(parameters.find_map(|parameter| value_of(name, parameter)));
+                tokens.extend(parameters.find_map(|parameter| value_of(name, parameter)));
             }
-            Self::Cookie(name) => found.extend(cookie(request, name).map(|value| text(&value))),
+            Self::Cookie(name) => tokens.extend(cookie(request, name).map(|value| text(&value))),
         }
-        found
+        tokens
     }
 }
 

@@ -42,6 +42,24 @@ struct Step {
     providers: Vec<usize>,
 }
 
+/// A token as it appears in a request, before it is verified.
+struct PresentedToken<'a> {
+    location: &'a Location,
+    text: String,
+}
+
+/// Collects the tokens that a request has in these locations.
+fn presented_tokens<'a>(
+    locations: impl Iterator<Item = &'a Location>,
+    request: &dyn RequestAttributes,
+) -> Vec<PresentedToken<'a>> {
+    let mut tokens = Vec::new();
+    for location in locations {
+        tokens.extend(location.tokens(request).into_iter().map(|text| PresentedToken { location, text }));
+    }
+    tokens
+}
+
 /// The valid tokens of a request.
 #[derive(Default)]
 pub(crate) struct ValidTokens {
@@ -61,6 +79,7 @@ pub(crate) struct InvalidToken {
 }
 
 impl Tokens {
+    /// Reads the JWT filter of a sidecar: one rule for all paths, in which each provider's token is optional.
     pub(crate) fn read(wire: &JwtAuthentication, faults: &mut BTreeSet<Fault>) -> Result<Self, Fault> {
         only!(wire, reads[providers, rules], ignores[stat_prefix]);
         let [rule] = wire.rules.as_slice() else { return Err("expected one rule for JWTs".to_owned()) };
@@ -71,8 +90,9 @@ impl Tokens {
         let Some(RequirementType::Requires(requirement)) = &rule.requirement_type else {
             return Err("the rule for JWTs has no requirement".to_owned());
         };
-        let all = match &requirement.requires_type {
-            Some(RequiresType::RequiresAll(all)) => all.requirements.as_slice(),
+
+        let requirements = match &requirement.requires_type {
+            Some(RequiresType::RequiresAll(list)) => list.requirements.as_slice(),
             _ => std::slice::from_ref(requirement),
         };
         let provider = |requirement| {
@@ -80,7 +100,8 @@ impl Tokens {
             let provider = wire.providers.get(name).ok_or_else(|| format!("the JWT provider {name} is missing"))?;
             Provider::read(name, provider, faults).map_err(|fault| format!("JWT provider {name}: {fault}"))
         };
-        let providers = all.iter().map(provider).collect::<Result<Vec<_>, Fault>>()?;
+        let providers = requirements.iter().map(provider).collect::<Result<Vec<_>, Fault>>()?;
+
         let own_headers = providers.iter().flat_map(Provider::own_headers).cloned().collect();
         Ok(Self { own_headers, steps: steps(&providers), providers, is_required: false })
     }
@@ -92,59 +113,80 @@ impl Tokens {
         faults: &mut BTreeSet<Fault>,
     ) -> Result<BTreeMap<String, Self>, Fault> {
         only!(wire, reads[providers, requirement_map], ignores[stat_prefix]);
-        let mut read = |requirement: &JwtRequirement| {
-            let choices = match &requirement.requires_type {
-                Some(RequiresType::RequiresAny(any)) => any.requirements.as_slice(),
-                Some(_) => std::slice::from_ref(requirement),
-                None => &[],
-            };
-            let mut providers = Vec::new();
-            let mut own_headers = Vec::new();
-            for choice in choices {
-                let Some(RequiresType::ProviderName(name)) = &choice.requires_type else {
-                    return Err("a route can only require a JWT of one of some providers".to_owned());
-                };
-                let provider = wire.providers.get(name).ok_or_else(|| format!("the JWT provider {name} is missing"))?;
-                match Provider::read(name, provider, faults) {
-                    Ok(provider) => providers.push(provider),
-                    Err(fault) => drop(faults.insert(format!("JWT provider {name}: {fault}"))),
-                }
-                let of_claims = provider.claim_to_headers.iter().map(|claim| &claim.header_name);
-                own_headers.extend(of_claims.chain([&provider.forward_payload_header]).cloned());
-            }
-            Ok(Self { own_headers, steps: Vec::new(), providers, is_required: !choices.is_empty() })
-        };
-        wire.requirement_map.iter().map(|(name, requirement)| Ok((name.clone(), read(requirement)?))).collect()
+
+        let mut by_name = BTreeMap::new();
+        for (name, requirement) in &wire.requirement_map {
+            by_name.insert(name.clone(), Self::read_requirement(wire, requirement, faults)?);
+        }
+        Ok(by_name)
     }
 
-    /// The tokens of the first provider that has some, all of them valid.
+    /// Reads one requirement: a valid token of any of the named providers, or nothing if it names none.
+    fn read_requirement(
+        wire: &JwtAuthentication,
+        requirement: &JwtRequirement,
+        faults: &mut BTreeSet<Fault>,
+    ) -> Result<Self, Fault> {
+        let choices = match &requirement.requires_type {
+            Some(RequiresType::RequiresAny(any)) => any.requirements.as_slice(),
+            Some(_) => std::slice::from_ref(requirement),
+            None => &[],
+        };
+
+        let mut providers = Vec::new();
+        let mut own_headers = Vec::new();
+        for choice in choices {
+            let Some(RequiresType::ProviderName(name)) = &choice.requires_type else {
+                return Err("a route can only require a JWT of one of some providers".to_owned());
+            };
+            let provider = wire.providers.get(name).ok_or_else(|| format!("the JWT provider {name} is missing"))?;
+            match Provider::read(name, provider, faults) {
+                Ok(provider) => providers.push(provider),
+                Err(fault) => {
+                    faults.insert(format!("JWT provider {name}: {fault}"));
+                }
+            }
+
+            // Clients must not set a provider's headers, even if the provider cannot be read.
+            own_headers.extend(provider.claim_to_headers.iter().map(|claim| claim.header_name.clone()));
+            own_headers.push(provider.forward_payload_header.clone());
+        }
+        Ok(Self { own_headers, steps: Vec::new(), providers, is_required: !choices.is_empty() })
+    }
+
+    /// Finds the first provider for which the request has tokens, all of them valid.
     fn verify_any(&self, request: &dyn RequestAttributes, now: i64) -> Result<ValidTokens, InvalidToken> {
         let mut failure = InvalidToken::MISSING;
         for provider in &self.providers {
-            let found =
-                provider.locations.iter().flat_map(|at| at.tokens(request).into_iter().map(move |text| (at, text)));
-            let found = Vec::from_iter(found);
-            let mut valid = ValidTokens::default();
-            match valid.take(provider, found.iter().map(|(_, text)| text.as_str()), &[], now) {
-                Ok(()) if !found.is_empty() => {
-                    valid
-                        .removed
-                        .extend(found.into_iter().filter(|_| !provider.is_forwarded).map(|(at, _)| at.clone()));
-                    return Ok(valid);
-                }
-                Err(own) if own != InvalidToken::UNKNOWN_ISSUER || failure == InvalidToken::MISSING => failure = own,
-                Ok(()) | Err(_) => {}
+            let presented = presented_tokens(provider.locations.iter(), request);
+            if presented.is_empty() {
+                continue;
             }
+
+            let mut valid = ValidTokens::default();
+            if let Err(error) = valid.take(provider, &presented, &[], now) {
+                // "Unknown issuer" must not hide the more specific error of another provider.
+                if error != InvalidToken::UNKNOWN_ISSUER || failure == InvalidToken::MISSING {
+                    failure = error;
+                }
+                continue;
+            }
+
+            if !provider.is_forwarded {
+                valid.removed.extend(presented.iter().map(|token| token.location.clone()));
+            }
+            return Ok(valid);
         }
         Err(failure)
     }
 
     /// Whether only this proxy may set the request header with this name.
     pub(crate) fn owns(&self, header: &str) -> bool {
-        self.own_headers.iter().any(|own| own.eq_ignore_ascii_case(header))
+        self.own_headers.iter().any(|name| name.eq_ignore_ascii_case(header))
     }
 
-    /// Verifies the tokens of a request. `now` is the time in seconds since 1970.
+    /// Verifies the tokens of a request, and collects their claims and headers. Unless a token is required, a request
+    /// without one passes. `now` is the time in seconds since 1970.
     ///
     /// # Errors
     /// A token is not valid for any provider.
@@ -152,34 +194,39 @@ impl Tokens {
         if self.is_required {
             return self.verify_any(request, now);
         }
+
         let mut valid = ValidTokens::default();
-        // The headers of the providers that have had valid tokens so far.
-        let mut settled = Vec::new();
+        // A header with claims keeps the value from the first provider that had valid tokens.
+        let mut settled_headers = Vec::new();
         for step in &self.steps {
-            let mut found = Vec::new();
-            for location in &step.locations {
-                if !location.header().is_some_and(|name| self.owns(name) || valid.removes(name)) {
-                    found.extend(location.tokens(request).into_iter().map(|text| (location, text)));
-                }
-            }
-            let mut result = Err(InvalidToken::UNKNOWN_ISSUER);
+            // Skip the headers that only the proxy may set, and those that an earlier step has removed.
+            let is_hidden = |name: &str| self.owns(name) || valid.removes(name);
+            let locations = step.locations.iter().filter(|location| !location.header().is_some_and(is_hidden));
+            let presented = presented_tokens(locations, request);
+
+            // One provider has to accept all of these tokens. Later ones can still add their claims.
+            let mut accepted_by = Err(InvalidToken::UNKNOWN_ISSUER);
             for provider in step.providers.iter().map(|position| &self.providers[*position]) {
-                let taken = valid.tokens.len();
-                let own = valid.take(provider, found.iter().map(|(_, text)| text.as_str()), &settled, now);
-                if own.is_ok() && !found.is_empty() {
-                    settled.extend(provider.own_headers());
+                let count_before = valid.tokens.len();
+                let result = valid.take(provider, &presented, &settled_headers, now);
+                if result.is_ok() && !presented.is_empty() {
+                    settled_headers.extend(provider.own_headers());
                 }
-                if result.is_err() && own != Err(InvalidToken::UNKNOWN_ISSUER) {
-                    result = own.map(|()| provider);
+                if accepted_by.is_err() && result != Err(InvalidToken::UNKNOWN_ISSUER) {
+                    accepted_by = result.map(|()| provider);
                 }
+
                 // Envoy removes a location with its first valid token, so later providers find none of its tokens.
-                let is_removed = !provider.is_forwarded && !step.locations.iter().all(Location::is_cookie);
-                if result.is_err() && is_removed && valid.tokens.len() > taken {
+                let removes_location = !provider.is_forwarded && !step.locations.iter().all(Location::is_cookie);
+                let has_valid_token = valid.tokens.len() > count_before;
+                if accepted_by.is_err() && removes_location && has_valid_token {
                     break;
                 }
             }
-            if !result?.is_forwarded {
-                valid.removed.extend(found.into_iter().map(|(location, _)| location.clone()));
+
+            let provider = accepted_by?;
+            if !provider.is_forwarded {
+                valid.removed.extend(presented.iter().map(|token| token.location.clone()));
             }
         }
         Ok(valid)
@@ -190,16 +237,19 @@ impl Tokens {
 fn steps(providers: &[Provider]) -> Vec<Step> {
     let mut users: BTreeMap<&Location, Vec<usize>> = BTreeMap::new();
     for (position, provider) in providers.iter().enumerate() {
-        provider.locations.iter().for_each(|location| users.entry(location).or_default().push(position));
+        for location in &provider.locations {
+            users.entry(location).or_default().push(position);
+        }
     }
-    let own = (0..providers.len()).map(|position| {
+
+    let exclusive = (0..providers.len()).map(|position| {
         let locations = users.iter().filter(|(_, users)| **users == [position]);
         Step { locations: locations.map(|(location, _)| (*location).clone()).collect(), providers: vec![position] }
     });
     let shared = users.iter().filter(|(_, users)| users.len() > 1);
     let shared =
         shared.map(|(location, users)| Step { locations: vec![(*location).clone()], providers: users.clone() });
-    own.filter(|step| !step.locations.is_empty()).chain(shared).collect()
+    exclusive.filter(|step| !step.locations.is_empty()).chain(shared).collect()
 }
 
 /// The provider of an optional token.
@@ -226,15 +276,16 @@ impl InvalidToken {
 impl ValidTokens {
     /// Adds the tokens of a provider, and its headers except the `settled` ones. Like Envoy, it begins with the last token,
     /// and ends with the first one that is not valid.
-    fn take<'a>(
+    fn take(
         &mut self,
         provider: &Provider,
-        texts: impl DoubleEndedIterator<Item = &'a str>,
+        presented: &[PresentedToken<'_>],
         settled: &[&String],
         now: i64,
     ) -> Result<(), InvalidToken> {
-        self.headers.retain(|(name, _)| settled.contains(&name) || !provider.own_headers().any(|own| own == name));
-        for text in texts.rev() {
+        self.headers
+            .retain(|(name, _)| settled.contains(&name) || !provider.own_headers().any(|header| header == name));
+        for PresentedToken { text, .. } in presented.iter().rev() {
             let token = provider.check(text, now)?;
             self.headers.extend(token.headers.iter().filter(|(name, _)| !settled.contains(&name)).cloned());
             self.tokens.push(token);

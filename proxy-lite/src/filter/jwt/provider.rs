@@ -78,7 +78,7 @@ impl fmt::Debug for Provider {
 }
 
 impl Provider {
-    /// `faults` gets what keeps only this provider from verifying tokens.
+    /// Converts Envoy's `JwtProvider` message. A key file without a usable key is only added to `faults`.
     pub(super) fn read(name: &str, wire: &JwtProvider, faults: &mut BTreeSet<Fault>) -> Result<Self, Fault> {
         only!(
             wire,
@@ -89,33 +89,27 @@ impl Provider {
             ],
             ignores [jwt_cache_config]
         );
-        let Some(JwksSourceSpecifier::LocalJwks(source)) = &wire.jwks_source_specifier else {
-            return Err("only local_jwks is supported".to_owned());
-        };
-        let keys = match &source.specifier {
-            Some(Specifier::InlineString(text)) => text.clone().into_bytes(),
-            Some(Specifier::InlineBytes(bytes)) => bytes.clone(),
-            Some(Specifier::Filename(path)) => read_file(path)?,
-            Some(Specifier::EnvironmentVariable(_)) | None => return Err("local_jwks has no keys".to_owned()),
-        };
-        // Only the tokens of this provider are refused.
-        let keys = Key::read_set_as_envoy(&keys).unwrap_or_else(|fault| {
-            tracing::warn!(provider = name, "the keys of a JWT provider are not valid: {fault}");
-            Vec::new()
-        });
-        if let (Some(Specifier::Filename(path)), true) = (&source.specifier, keys.is_empty()) {
-            faults.insert(format!("JWT provider {name}: {path}: expected a JWKS with a supported key"));
-        }
+        let keys = read_keys(name, wire, faults)?;
+
+        // The places where a request may carry a token.
         let headers = wire.from_headers.iter().map(|header| Location::Header {
             name: header.name.to_ascii_lowercase(),
             prefix: header.value_prefix.clone(),
         });
         let parameters = wire.from_params.iter().cloned().map(Location::QueryParameter);
         let cookies = wire.from_cookies.iter().cloned().map(Location::Cookie);
-        let claim_headers = wire.claim_to_headers.iter().map(|wire| {
-            refuse!(wire, claim_path);
-            Ok((header_name(&wire.header_name)?, wire.claim_name.clone()))
-        });
+
+        // The headers in which the application receives the whole payload, and single claims.
+        let payload_header = match wire.forward_payload_header.as_str() {
+            "" => None,
+            name => Some((header_name(name)?, wire.pad_forward_payload_header)),
+        };
+        let mut claim_headers = Vec::new();
+        for mapping in &wire.claim_to_headers {
+            refuse!(mapping, claim_path);
+            claim_headers.push((header_name(&mapping.header_name)?, mapping.claim_name.clone()));
+        }
+
         Ok(Self {
             payload: wire.payload_in_metadata.clone(),
             issuer: wire.issuer.clone(),
@@ -125,11 +119,8 @@ impl Provider {
             locations: headers.chain(parameters).chain(cookies).collect(),
             is_forwarded: wire.forward,
             keys,
-            payload_header: match wire.forward_payload_header.as_str() {
-                "" => None,
-                name => Some((header_name(name)?, wire.pad_forward_payload_header)),
-            },
-            claim_headers: claim_headers.collect::<Result<_, Fault>>()?,
+            payload_header,
+            claim_headers,
             verified: Mutex::default(),
         })
     }
@@ -145,6 +136,7 @@ impl Provider {
         if let Some(known) = known {
             return known.period.check(now).map(|()| known);
         }
+
         let token = Arc::new(self.verify(text, now)?);
         let mut verified = self.verified.lock();
         if verified.len() >= CACHE_MAX {
@@ -154,6 +146,7 @@ impl Provider {
         Ok(token)
     }
 
+    /// Checks a token's form, issuer, validity period, audience and signature, and derives the headers with its claims.
     /// The checks have Envoy's order, because the first one that fails determines the status.
     fn verify(&self, text: &str, now: i64) -> Result<VerifiedToken, InvalidToken> {
         let token = Token::parse(text).ok().filter(|token| is_well_formed(token) && !text.ends_with('.'));
@@ -161,11 +154,14 @@ impl Provider {
         if !self.issuer.is_empty() && token.issuer() != self.issuer {
             return Err(InvalidToken::UNKNOWN_ISSUER);
         }
+
+        // The period is widened by the tolerated clock skew. An `exp` of 0 counts as none.
         let period = Period {
             from: token.time("nbf").map(|from| from.saturating_sub(self.skew)),
             until: token.time("exp").filter(|until| *until != 0).map(|until| until.saturating_add(self.skew)),
         };
         period.check(now)?;
+
         let is_allowed = |audience: &&str| self.audiences.iter().any(|allowed| bare(allowed) == bare(audience));
         if !self.audiences.is_empty() && !token.audiences().iter().any(is_allowed) {
             return Err(InvalidToken { status: 403, text: "Audiences in Jwt are not allowed" });
@@ -176,6 +172,7 @@ impl Provider {
         if !token.is_signed_by(&self.keys) {
             return Err(InvalidToken::unauthorized("Jwt verification fails"));
         }
+
         let headers = self.headers(text, &token.claims);
         if headers.iter().any(|(_, value)| HeaderValue::from_bytes(value.as_bytes()).is_err()) {
             return Err(InvalidToken { status: 503, text: "a claim is not a valid header value" });
@@ -185,18 +182,21 @@ impl Provider {
 
     /// The headers for the application with the claims of a token.
     fn headers(&self, text: &str, claims: &Map<String, Value>) -> Vec<(String, String)> {
-        let payload = self.payload_header.iter().map(|(name, is_padded)| {
+        let mut headers = Vec::new();
+        if let Some((name, is_padded)) = &self.payload_header {
             let payload = text.split('.').nth(1).unwrap_or_default();
             let padding = if *is_padded { payload.len().next_multiple_of(4) - payload.len() } else { 0 };
-            (name.clone(), format!("{payload}{}", "=".repeat(padding)))
-        });
-        let single = self.claim_headers.iter().filter_map(|(header, claim)| {
-            let mut names = claim.split('.');
-            let first = claims.get(names.next()?)?;
-            let value = header_value(names.try_fold(first, |claims, name| claims.get(name))?);
-            (!value.is_empty()).then(|| (header.clone(), value))
-        });
-        payload.chain(single).collect()
+            headers.push((name.clone(), format!("{payload}{}", "=".repeat(padding))));
+        }
+
+        for (name, path) in &self.claim_headers {
+            if let Some(value) = nested_claim(claims, path).map(header_value)
+                && !value.is_empty()
+            {
+                headers.push((name.clone(), value));
+            }
+        }
+        headers
     }
 }
 
@@ -210,6 +210,37 @@ impl Period {
         }
         Ok(())
     }
+}
+
+/// Reads a provider's JWKS. An invalid one yields no keys, so that only the tokens of this provider are refused.
+fn read_keys(name: &str, wire: &JwtProvider, faults: &mut BTreeSet<Fault>) -> Result<Vec<Key>, Fault> {
+    let Some(JwksSourceSpecifier::LocalJwks(source)) = &wire.jwks_source_specifier else {
+        return Err("only local_jwks is supported".to_owned());
+    };
+    let jwks = match &source.specifier {
+        Some(Specifier::InlineString(text)) => text.clone().into_bytes(),
+        Some(Specifier::InlineBytes(bytes)) => bytes.clone(),
+        Some(Specifier::Filename(path)) => read_file(path)?,
+        Some(Specifier::EnvironmentVariable(_)) | None => return Err("local_jwks has no keys".to_owned()),
+    };
+
+    let keys = Key::read_set_as_envoy(&jwks).unwrap_or_else(|fault| {
+        tracing::warn!(provider = name, "the keys of a JWT provider are not valid: {fault}");
+        Vec::new()
+    });
+    if keys.is_empty()
+        && let Some(Specifier::Filename(path)) = &source.specifier
+    {
+        faults.insert(format!("JWT provider {name}: {path}: expected a JWKS with a supported key"));
+    }
+    Ok(keys)
+}
+
+/// The claim at a path such as `address.country`.
+fn nested_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    let mut names = path.split('.');
+    let outermost = claims.get(names.next()?)?;
+    names.try_fold(outermost, |claim, name| claim.get(name))
 }
 
 fn header_name(text: &str) -> Result<String, Fault> {
