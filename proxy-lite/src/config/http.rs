@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weft_names::path::{EscapedSlashes, PathRules};
+use weft_proto::Any;
 use weft_proto::envoy::core::http_protocol_options::HeadersWithUnderscoresAction;
 use weft_proto::envoy::extension::early_header_mutation::HeaderMutation as EarlyMutation;
 use weft_proto::envoy::filter::http::rbac::Rbac as HttpRbac;
@@ -16,7 +17,7 @@ use weft_proto::envoy::mutation_rules::header_mutation::Action;
 use super::FilterChain;
 use super::tracer::Tracer;
 use crate::decode::refuse::{only, refuse};
-use crate::decode::{Fault, duration, unpack};
+use crate::decode::{Fault, nonzero_duration, unpack};
 use crate::filter::FilterSettings;
 use crate::routes::{InjectedFaults, takes_websockets};
 
@@ -93,10 +94,37 @@ impl HttpSettings {
     }
 }
 
+/// Converts Envoy's HTTP connection manager into the settings of an HTTP listener. Its routes, and the settings of some
+/// filters, are separate resources that the result only names.
 pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
     let Some(RouteSpecifier::Rds(routes)) = &wire.route_specifier else {
         return Err("routes are only supported as a separate resource (RDS)".to_owned());
     };
+    check_fields(wire)?;
+
+    let Filters { has_rbac, has_faults, separate } = Filters::read(&wire.http_filters)?;
+    let common = wire.common_http_protocol_options.unwrap_or_default();
+    let upgrades = wire.upgrade_configs.iter().map(|upgrade| (upgrade.upgrade_type.as_str(), upgrade.enabled));
+
+    let rules = HttpSettings {
+        has_rbac,
+        has_faults,
+        path: path_rules(wire)?,
+        underscores: underscores(common.headers_with_underscores_action)?,
+        dropped: dropped(wire)?,
+        trusted_hops: uses_remote_address(wire).then_some(wire.xff_num_trusted_hops),
+        client_cert: client_cert(wire)?,
+        takes_websockets: takes_websockets(upgrades)?.unwrap_or(false),
+        age_max: common.max_connection_duration.and_then(nonzero_duration),
+        header_timeout: wire.request_headers_timeout.and_then(nonzero_duration),
+        tracer: wire.tracing.as_ref().and_then(Tracer::read).map(Arc::new),
+        head_max: wire.max_request_headers_kb.map_or(HEAD_KIB, |kib| kib.value) as usize * 1024,
+    };
+    Ok(FilterChain::Http { rules, routes: routes.route_config_name.clone(), filters: separate })
+}
+
+/// Rejects a connection manager that sets a field which this proxy neither obeys nor knows as harmless.
+fn check_fields(wire: &HttpConnectionManager) -> Result<(), Fault> {
     only!(
         wire,
         reads [
@@ -114,16 +142,17 @@ pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
             stream_error_on_invalid_http_message
         ]
     );
-    let trusted_hops = wire.use_remote_address.is_some_and(|on| on.value).then_some(wire.xff_num_trusted_hops);
-    if trusted_hops.is_none() {
+    if !uses_remote_address(wire) {
         refuse!(wire, xff_num_trusted_hops);
     }
+
     let common = wire.common_http_protocol_options.unwrap_or_default();
     only!(
         common,
         reads [max_connection_duration, headers_with_underscores_action],
         ignores [max_connection_duration_jitter]
     );
+
     if let Some(options) = &wire.http_protocol_options {
         only!(
             options,
@@ -138,49 +167,47 @@ pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
             ignores [allow_connect, hpack_table_size, initial_stream_window_size, initial_connection_window_size]
         );
     }
-    let has_chain = wire.set_current_client_cert_details.as_ref().is_some_and(|details| details.cert || details.chain);
-    let forwarded = ForwardClientCertDetails::try_from(wire.forward_client_cert_details);
+
     for upgrade in &wire.upgrade_configs {
         refuse!(upgrade, filters);
     }
-    let upgrades = wire.upgrade_configs.iter().map(|upgrade| (upgrade.upgrade_type.as_str(), upgrade.enabled));
-    let Filters { has_rbac, has_faults, separate } = Filters::read(&wire.http_filters)?;
-    let rules = HttpSettings {
-        has_rbac,
-        has_faults,
-        path: PathRules {
-            normalizes: wire.normalize_path.is_some_and(|on| on.value),
-            merges_slashes: wire.merge_slashes,
-            escaped_slashes: match PathWithEscapedSlashesAction::try_from(wire.path_with_escaped_slashes_action) {
-                Ok(PathWithEscapedSlashesAction::RejectRequest) => EscapedSlashes::Reject,
-                Ok(PathWithEscapedSlashesAction::UnescapeAndRedirect) => EscapedSlashes::Redirect,
-                Ok(PathWithEscapedSlashesAction::UnescapeAndForward) => EscapedSlashes::Forward,
-                Ok(PathWithEscapedSlashesAction::KeepUnchanged)
-                | Ok(PathWithEscapedSlashesAction::ImplementationSpecificDefault) => EscapedSlashes::Keep,
-                Err(_) => return Err("unknown path_with_escaped_slashes_action".to_owned()),
-            },
-        },
-        underscores: match HeadersWithUnderscoresAction::try_from(common.headers_with_underscores_action) {
-            Ok(HeadersWithUnderscoresAction::Allow) => Underscores::Allow,
-            Ok(HeadersWithUnderscoresAction::RejectRequest) => Underscores::Reject,
-            Ok(HeadersWithUnderscoresAction::DropHeader) => Underscores::Drop,
-            Err(_) => return Err("unknown headers_with_underscores_action".to_owned()),
-        },
-        dropped: dropped(wire)?,
-        trusted_hops,
-        client_cert: match forwarded {
-            Ok(ForwardClientCertDetails::Sanitize) => ClientCert::Drop,
-            Ok(ForwardClientCertDetails::SanitizeSet) if has_chain => ClientCert::SetWithChain,
-            Ok(ForwardClientCertDetails::SanitizeSet) => ClientCert::Set,
-            _ => return Err("forward_client_cert_details has to be SANITIZE or SANITIZE_SET".to_owned()),
-        },
-        takes_websockets: takes_websockets(upgrades)?.unwrap_or(false),
-        age_max: common.max_connection_duration.map(duration).filter(|age| !age.is_zero()),
-        header_timeout: wire.request_headers_timeout.map(duration).filter(|time| !time.is_zero()),
-        tracer: wire.tracing.as_ref().and_then(Tracer::read).map(Arc::new),
-        head_max: wire.max_request_headers_kb.map_or(HEAD_KIB, |kib| kib.value) as usize * 1024,
+    Ok(())
+}
+
+fn uses_remote_address(wire: &HttpConnectionManager) -> bool {
+    wire.use_remote_address.is_some_and(|flag| flag.value)
+}
+
+fn path_rules(wire: &HttpConnectionManager) -> Result<PathRules, Fault> {
+    let escaped_slashes = match PathWithEscapedSlashesAction::try_from(wire.path_with_escaped_slashes_action) {
+        Ok(PathWithEscapedSlashesAction::RejectRequest) => EscapedSlashes::Reject,
+        Ok(PathWithEscapedSlashesAction::UnescapeAndRedirect) => EscapedSlashes::Redirect,
+        Ok(PathWithEscapedSlashesAction::UnescapeAndForward) => EscapedSlashes::Forward,
+        Ok(PathWithEscapedSlashesAction::KeepUnchanged)
+        | Ok(PathWithEscapedSlashesAction::ImplementationSpecificDefault) => EscapedSlashes::Keep,
+        Err(_) => return Err("unknown path_with_escaped_slashes_action".to_owned()),
     };
-    Ok(FilterChain::Http { rules, routes: routes.route_config_name.clone(), filters: separate })
+    let normalizes = wire.normalize_path.is_some_and(|flag| flag.value);
+    Ok(PathRules { normalizes, merges_slashes: wire.merge_slashes, escaped_slashes })
+}
+
+fn underscores(action: i32) -> Result<Underscores, Fault> {
+    match HeadersWithUnderscoresAction::try_from(action) {
+        Ok(HeadersWithUnderscoresAction::Allow) => Ok(Underscores::Allow),
+        Ok(HeadersWithUnderscoresAction::RejectRequest) => Ok(Underscores::Reject),
+        Ok(HeadersWithUnderscoresAction::DropHeader) => Ok(Underscores::Drop),
+        Err(_) => Err("unknown headers_with_underscores_action".to_owned()),
+    }
+}
+
+fn client_cert(wire: &HttpConnectionManager) -> Result<ClientCert, Fault> {
+    let has_chain = wire.set_current_client_cert_details.as_ref().is_some_and(|details| details.cert || details.chain);
+    match ForwardClientCertDetails::try_from(wire.forward_client_cert_details) {
+        Ok(ForwardClientCertDetails::Sanitize) => Ok(ClientCert::Drop),
+        Ok(ForwardClientCertDetails::SanitizeSet) if has_chain => Ok(ClientCert::SetWithChain),
+        Ok(ForwardClientCertDetails::SanitizeSet) => Ok(ClientCert::Set),
+        _ => Err("forward_client_cert_details has to be SANITIZE or SANITIZE_SET".to_owned()),
+    }
 }
 
 /// The filters of an HTTP connection manager.
@@ -195,19 +222,23 @@ struct Filters {
 impl Filters {
     /// Filters that are not supported are an error.
     fn read(filters: &[HttpFilter]) -> Result<Self, Fault> {
-        let mut found = Self::default();
+        let mut summary = Self::default();
         for filter in filters {
-            found.add(filter)?;
+            summary.add(filter)?;
         }
-        Ok(found)
+        Ok(summary)
     }
 
+    /// Notes one HTTP filter, or rejects it. The filters for RBAC and faults only turn their feature on: the rules
+    /// themselves have to be in the route configuration.
     fn add(&mut self, filter: &HttpFilter) -> Result<(), Fault> {
         only!(filter, reads [name, config_type, is_optional, disabled]);
         // The routes of an API gateway turn this filter on by naming a requirement.
         if filter.name != "envoy.filters.http.jwt_authn" {
             refuse!(filter, disabled);
         }
+
+        // The settings of such a filter arrive as a separate resource.
         if let Some(http_filter::ConfigType::ConfigDiscovery(source)) = &filter.config_type {
             match FilterSettings::check(source) {
                 Ok(()) => self.separate.push(filter.name.clone()),
@@ -218,40 +249,27 @@ impl Filters {
             }
             return Ok(());
         }
+
         match filter.name.as_str() {
             // The filter grpc_stats only counts, and `request/grpc_bridge.rs` does the work of the filter grpc_http1_bridge.
             "envoy.filters.http.router" | "envoy.filters.http.grpc_stats" | "envoy.filters.http.grpc_http1_bridge" => {}
             "envoy.filters.http.rbac" => {
-                let Some(http_filter::ConfigType::TypedConfig(config)) = &filter.config_type else {
-                    return Err("the RBAC filter has no typed_config".to_owned());
-                };
-                let own: HttpRbac = unpack(config)?;
-                // On an API gateway, only some routes have rules.
-                if own == HttpRbac::default() {
-                    return Ok(());
-                }
-                let lets_nobody =
-                    own.rules.as_ref().is_some_and(|rules| rules.policies.is_empty() && rules.action == 0);
-                if !lets_nobody || own.matcher.is_some() {
-                    return Err("RBAC rules have to be in the route configuration".to_owned());
-                }
-                self.has_rbac = true;
+                let config = typed_config(filter).ok_or("the RBAC filter has no typed_config")?;
+                self.has_rbac |= denies_by_default(&unpack(config)?)?;
             }
             "envoy.filters.http.fault" => {
-                let Some(http_filter::ConfigType::TypedConfig(config)) = &filter.config_type else {
-                    return Err("the fault filter has no typed_config".to_owned());
-                };
+                let config = typed_config(filter).ok_or("the fault filter has no typed_config")?;
                 if !InjectedFaults::read(&unpack(config)?)?.is_idle() {
                     return Err("faults have to be in the route configuration".to_owned());
                 }
                 self.has_faults = true;
             }
+            // Further RBAC filters, which only report results.
             "weft.rule" | "weft.trial" => {
-                let Some(http_filter::ConfigType::TypedConfig(config)) = &filter.config_type else {
-                    return Err(format!("the filter {} has no typed_config", filter.name));
-                };
-                let own: HttpRbac = unpack(config)?;
-                if own.rules.or(own.shadow_rules).is_some() || own.matcher.or(own.shadow_matcher).is_some() {
+                let config =
+                    typed_config(filter).ok_or_else(|| format!("the filter {} has no typed_config", filter.name))?;
+                let rbac: HttpRbac = unpack(config)?;
+                if rbac.rules.or(rbac.shadow_rules).is_some() || rbac.matcher.or(rbac.shadow_matcher).is_some() {
                     return Err("RBAC rules have to be in the route configuration".to_owned());
                 }
             }
@@ -261,6 +279,26 @@ impl Filters {
     }
 }
 
+fn typed_config(filter: &HttpFilter) -> Option<&Any> {
+    if let Some(http_filter::ConfigType::TypedConfig(config)) = &filter.config_type { Some(config) } else { None }
+}
+
+/// Whether a listener's RBAC filter denies the requests for which the route configuration has no rules. The filter must
+/// either allow nobody, or be empty, as on an API gateway where only some routes have rules.
+fn denies_by_default(rbac: &HttpRbac) -> Result<bool, Fault> {
+    if *rbac == HttpRbac::default() {
+        return Ok(false);
+    }
+
+    // Action 0 is ALLOW.
+    let allows_nobody = rbac.rules.as_ref().is_some_and(|rules| rules.policies.is_empty() && rules.action == 0);
+    if !allows_nobody || rbac.matcher.is_some() {
+        return Err("RBAC rules have to be in the route configuration".to_owned());
+    }
+    Ok(true)
+}
+
+/// The sorted names of the headers that are removed from each request before it is routed.
 fn dropped(wire: &HttpConnectionManager) -> Result<Vec<String>, Fault> {
     let mut names = Vec::new();
     for extension in &wire.early_header_mutation_extensions {

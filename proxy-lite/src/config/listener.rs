@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use weft_names::caller_address::CALLED_PORT_METADATA;
 use weft_names::{OPTIONAL_PROXY_HEADER, detection, on_demand, outside};
 use weft_proto::Any;
-use weft_proto::envoy::core::TrafficDirection;
+use weft_proto::envoy::core::{Metadata, TrafficDirection};
 use weft_proto::envoy::filter::network::connection_limit::ConnectionLimit;
 use weft_proto::envoy::filter::network::http_connection_manager::HttpConnectionManager;
 use weft_proto::envoy::filter::network::rbac::Rbac as NetworkRbac;
@@ -14,6 +15,7 @@ use weft_proto::envoy::listener::listener::ListenerSpecifier;
 use weft_proto::envoy::listener::{
     Filter, FilterChain as WireChain, FilterChainMatch, Listener as Wire, ListenerFilter, filter, listener_filter,
 };
+use weft_proto::google::protobuf::Struct;
 use weft_proto::google::protobuf::value::Kind;
 
 use super::telemetry::Telemetry;
@@ -82,15 +84,21 @@ pub(crate) enum ConnectionSource {
 }
 
 impl ConnectionSource {
+    fn redirected(wire: &Wire) -> Result<Self, Fault> {
+        let on_demand_filter = wire.listener_filters.iter().find(|filter| filter.name == on_demand::FILTER);
+        let chains = CalledAddresses::read(wire.filter_chain_matcher.as_ref())?.asking(on_demand_filter)?;
+        Ok(Self::Redirected { chains: Arc::new(chains), uses_tproxy: wire.transparent.is_some_and(|flag| flag.value) })
+    }
+
     pub(crate) const fn uses_tproxy(&self) -> bool {
         matches!(self, Self::Redirected { uses_tproxy: true, .. })
     }
 
     /// Whether a listener with this source can go on with the socket of `other`.
     pub(crate) const fn has_socket_of(&self, other: &Self) -> bool {
-        let no_socket = matches!(self, Self::Listener);
-        let none = matches!(other, Self::Listener);
-        no_socket == none && self.uses_tproxy() == other.uses_tproxy()
+        let has_none = matches!(self, Self::Listener);
+        let other_has_none = matches!(other, Self::Listener);
+        has_none == other_has_none && self.uses_tproxy() == other.uses_tproxy()
     }
 }
 
@@ -104,7 +112,8 @@ pub(crate) enum FilterChain {
 }
 
 impl Listener {
-    /// Reads a listener. Its filter chains for some addresses or server names become further listeners.
+    /// Converts Envoy's `Listener` message. Returns the listener with its default filter chain, and a further listener
+    /// without a socket for each chain that is selected by the called address or by the TLS server name.
     pub(crate) fn read(wire: &Wire) -> Result<(Self, Vec<Self>), Fault> {
         only!(
             wire,
@@ -120,13 +129,9 @@ impl Listener {
                 bypass_overload_manager
             ]
         );
-        let asking = wire.listener_filters.iter().find(|filter| filter.name == on_demand::FILTER);
-        let is_known = |name: &str| name == TLS_INSPECTOR || name == on_demand::FILTER;
-        let is_answer = on_demand::address(&wire.name).is_some()
-            && matches!(wire.listener_filters.as_slice(), [only] if only.name == on_demand::ANSWER_FILTER);
-        let is_redirected = is_answer
-            || matches!(wire.listener_filters.as_slice(), [first, others @ ..]
-            if first.name == ORIGINAL_DST && others.iter().all(|other| is_known(&other.name)));
+
+        // Redirected connections select their chain by `filter_chain_matcher`, and all others by `filter_chain_match`.
+        let is_redirected = is_redirected(wire);
         let server_names = if inspects_tls(wire) { ServerNames::read(&wire.filter_chains) } else { None };
         if is_redirected {
             for chain in &wire.filter_chains {
@@ -138,30 +143,34 @@ impl Listener {
         if !is_redirected && server_names.is_none() {
             return Ok((Self::read_one(wire)?, Vec::new()));
         }
-        let is_selected = |chain: &&WireChain| is_redirected || chain.filter_chain_match.is_some();
-        let chains = wire.filter_chains.iter().filter(is_selected).map(|chain| {
-            let name = Self::of_chain_named(&wire.name, ServerNames::key(chain));
-            Ok::<_, Fault>(Self { name, source: ConnectionSource::Listener, ..Self::of_chain(wire, chain)? })
-        });
-        let chains: Vec<Self> = chains.collect::<Result<_, _>>()?;
+
+        let mut chains = Vec::new();
+        let mut default_chain = None;
+        for chain in &wire.filter_chains {
+            if is_redirected || chain.filter_chain_match.is_some() {
+                let name = Self::of_chain_named(&wire.name, ServerNames::key(chain));
+                chains.push(Self { name, source: ConnectionSource::Listener, ..Self::of_chain(wire, chain)? });
+            } else if default_chain.is_none() {
+                default_chain = Some(chain);
+            }
+        }
+
         let source = match server_names {
             Some(names) => ConnectionSource::ServerNames(Arc::new(names)),
-            None => ConnectionSource::Redirected {
-                chains: Arc::new(CalledAddresses::read(wire.filter_chain_matcher.as_ref())?.asking(asking)?),
-                uses_tproxy: wire.transparent.is_some_and(|is_transparent| is_transparent.value),
-            },
+            None => ConnectionSource::redirected(wire)?,
         };
-        let default =
-            wire.filter_chains.iter().find(|chain| !is_selected(chain)).or(wire.default_filter_chain.as_ref());
-        let mut others = match default {
+
+        // Without a default chain, an empty one closes the connections that no other chain takes.
+        let mut listener = match default_chain.or(wire.default_filter_chain.as_ref()) {
             Some(chain) => Self::of_chain(wire, chain)?,
             None => Self {
                 telemetry: Telemetry::read(wire, wire.filter_chains.first()),
                 ..Self::of_chain(wire, &WireChain::default())?
             },
         };
-        others.admission.is_behind_proxies |= chains.iter().any(|chain| chain.admission.is_behind_proxies);
-        Ok((Self { source, ..others }, chains))
+        // Clients are admitted before their chain is known.
+        listener.admission.is_behind_proxies |= chains.iter().any(|chain| chain.admission.is_behind_proxies);
+        Ok((Self { source, ..listener }, chains))
     }
 
     /// The name of the listener for a filter chain of another listener.
@@ -187,53 +196,44 @@ impl Listener {
         }
     }
 
+    /// Builds a listener from the address and listener filters of `wire`, and the TLS and filters of one of its chains.
     fn of_chain(wire: &Wire, chain: &WireChain) -> Result<Self, Fault> {
         only!(chain, reads [name, filter_chain_match, filters, transport_socket, metadata]);
         let tls = TlsSettings::downstream(chain.transport_socket.as_ref())?;
         let (connections_max, filters) = connection_limit(&chain.filters)?;
-        let mut service = spoken(&filters)?;
-        if let (FilterChain::Tcp { proxy, .. }, Some(metadata)) = (&mut service, &chain.metadata) {
-            // No rule for callers may depend on the result.
-            proxy.detects_protocol = tls.mesh.is_none() && metadata.filter_metadata.contains_key(detection::METADATA);
-            if let Some(own) = metadata.filter_metadata.get(outside::METADATA) {
-                let read = |key: &str| {
-                    let text = own.fields.get(key).and_then(|value| value.kind.as_ref());
-                    let rules =
-                        if let Some(Kind::StringValue(text)) = text { outside::Rules::parse(text) } else { None };
-                    rules.ok_or_else(|| format!("{key} is invalid"))
-                };
-                let mut rules = read(outside::METADATA)?;
-                if own.fields.contains_key(outside::GATEWAY_HOSTS) {
-                    rules.list.extend(read(outside::GATEWAY_HOSTS)?.list);
-                }
-                let gateways = rules.list.iter().filter_map(|rule| Some((rule.via.clone()?, 0)));
-                proxy.clusters = std::iter::once((outside::CLUSTER.to_owned(), 1)).chain(gateways).collect();
-                proxy.clusters.dedup();
-                proxy.outside = Some(Arc::new(rules));
+        let mut service = read_filters(&filters)?;
+
+        // Settings that Envoy does not have are in the metadata.
+        if let FilterChain::Tcp { proxy, .. } = &mut service {
+            // Inbound connections get no protocol detection, because no rule for callers may depend on its result.
+            proxy.detects_protocol =
+                tls.mesh.is_none() && metadata(chain.metadata.as_ref(), detection::METADATA).is_some();
+            if let Some(egress) = metadata(chain.metadata.as_ref(), outside::METADATA) {
+                set_egress_rules(proxy, egress)?;
             }
         }
-        let has_hops = matches!(&service, FilterChain::Http { rules, .. } if rules.trusted_hops > Some(0));
+
+        let address = match wire.listener_specifier {
+            Some(ListenerSpecifier::InternalListener(_)) => NetAddr::Internal(wire.name.clone()),
+            None => NetAddr::read(wire.address.as_ref())?,
+        };
+        let has_trusted_hops = matches!(&service, FilterChain::Http { rules, .. } if rules.trusted_hops > Some(0));
+        let admission = Admission {
+            // `inspectors` skips the listener filter for the PROXY protocol.
+            has_proxy_protocol: inspectors(wire).len() < wire.listener_filters.len(),
+            accepts_proxy_header: metadata(wire.metadata.as_ref(), OPTIONAL_PROXY_HEADER).is_some(),
+            is_behind_proxies: has_trusted_hops || wire.traffic_direction() != TrafficDirection::Outbound,
+            keeps_called_port: metadata(chain.metadata.as_ref(), CALLED_PORT_METADATA).is_some(),
+            ipv6: further_address(wire)?,
+            connections_max,
+        };
+
         Ok(Self {
             name: wire.name.clone(),
-            address: match wire.listener_specifier {
-                Some(ListenerSpecifier::InternalListener(_)) => NetAddr::Internal(wire.name.clone()),
-                None => NetAddr::read(wire.address.as_ref())?,
-            },
+            address,
             transport: tls.mesh,
             external_tls: tls.external,
-            admission: Admission {
-                has_proxy_protocol: inspectors(wire).len() < wire.listener_filters.len(),
-                accepts_proxy_header: wire
-                    .metadata
-                    .as_ref()
-                    .is_some_and(|metadata| metadata.filter_metadata.contains_key(OPTIONAL_PROXY_HEADER)),
-                is_behind_proxies: has_hops || wire.traffic_direction() != TrafficDirection::Outbound,
-                keeps_called_port: chain.metadata.as_ref().is_some_and(|metadata| {
-                    metadata.filter_metadata.contains_key(weft_names::caller_address::CALLED_PORT_METADATA)
-                }),
-                ipv6: further_address(wire)?,
-                connections_max,
-            },
+            admission,
             service,
             chain: chain.name.as_str().into(),
             telemetry: Telemetry::read(wire, Some(chain)),
@@ -249,6 +249,43 @@ impl Listener {
             FilterChain::Tcp { .. } => &[],
         }
     }
+}
+
+/// Whether a listener is for connections that the kernel redirects. This includes the listeners with which the control
+/// plane answers for a destination that was requested on demand.
+fn is_redirected(wire: &Wire) -> bool {
+    match wire.listener_filters.as_slice() {
+        [only] if only.name == on_demand::ANSWER_FILTER && on_demand::address(&wire.name).is_some() => true,
+        [first, others @ ..] if first.name == ORIGINAL_DST => {
+            others.iter().all(|filter| filter.name == TLS_INSPECTOR || filter.name == on_demand::FILTER)
+        }
+        _ => false,
+    }
+}
+
+fn metadata<'a>(metadata: Option<&'a Metadata>, key: &str) -> Option<&'a Struct> {
+    metadata?.filter_metadata.get(key)
+}
+
+/// Gives a TCP proxy the rules for hosts outside the mesh, and the clusters that these rules need.
+fn set_egress_rules(proxy: &mut TcpProxy, metadata: &Struct) -> Result<(), Fault> {
+    let mut rules = parse_egress_rules(metadata, outside::METADATA)?;
+    if metadata.fields.contains_key(outside::GATEWAY_HOSTS) {
+        rules.list.extend(parse_egress_rules(metadata, outside::GATEWAY_HOSTS)?.list);
+    }
+
+    // The clusters of gateways have weight 0, so that only a rule selects them.
+    proxy.clusters = vec![(outside::CLUSTER.to_owned(), 1)];
+    proxy.clusters.extend(rules.list.iter().filter_map(|rule| Some((rule.via.clone()?, 0))));
+    proxy.clusters.dedup();
+    proxy.outside = Some(Arc::new(rules));
+    Ok(())
+}
+
+fn parse_egress_rules(metadata: &Struct, key: &str) -> Result<outside::Rules, Fault> {
+    let value = metadata.fields.get(key).and_then(|value| value.kind.as_ref());
+    let rules = if let Some(Kind::StringValue(text)) = value { outside::Rules::parse(text) } else { None };
+    rules.ok_or_else(|| format!("{key} is invalid"))
 }
 
 fn further_address(wire: &Wire) -> Result<Option<SocketAddr>, Fault> {
@@ -279,7 +316,7 @@ fn inspectors(wire: &Wire) -> &[ListenerFilter] {
             ListenerFilter { name, config_type: Some(listener_filter::ConfigType::TypedConfig(config)), .. },
             rest @ ..,
         ] if name == PROXY_PROTOCOL && config.value.is_empty() => rest,
-        all => all,
+        filters => filters,
     }
 }
 
@@ -300,11 +337,12 @@ fn connection_limit(filters: &[Filter]) -> Result<(Option<u64>, Vec<&Filter>), F
 
 /// Reads the filters of a listener's filter chain: an HTTP connection manager, or a TCP proxy with the filters that
 /// decide about its connections.
-fn spoken(filters: &[&Filter]) -> Result<FilterChain, Fault> {
+fn read_filters(filters: &[&Filter]) -> Result<FilterChain, Fault> {
     // Without a cluster, connections are closed.
     let Some((last, before)) = filters.split_last() else {
         return Ok(FilterChain::Tcp { rules: None, proxy: TcpProxy::default() });
     };
+
     let last = config(last)?;
     if last.type_url == <HttpConnectionManager as weft_proto::Name>::type_url() {
         if !before.is_empty() {
@@ -312,28 +350,28 @@ fn spoken(filters: &[&Filter]) -> Result<FilterChain, Fault> {
         }
         return http::read(&unpack(last)?);
     }
+
+    // The last filter is a TCP proxy. Those before it are recognized by the type of their settings.
     let mut rules = None;
     let mut proxy = TcpProxy::read(&unpack(last)?)?;
     for filter in before {
         let config = config(filter)?;
         if unpack::<SniCluster>(config).is_ok() {
-            (proxy.is_by_server_name, proxy.clusters) = (true, Vec::new());
-            continue;
-        }
-        if let Ok(limit) = unpack(config) {
-            proxy.rates.push(Arc::new(ConnectionRate::read(&limit)?));
-            continue;
-        }
-        if let Ok(authorizer) = unpack(config) {
+            proxy.is_by_server_name = true;
+            proxy.clusters = Vec::new();
+        } else if let Ok(rate_limit) = unpack(config) {
+            proxy.rates.push(Arc::new(ConnectionRate::read(&rate_limit)?));
+        } else if let Ok(authorizer) = unpack(config) {
             proxy.authorizers.push(Arc::new(AuthorizationService::of_connections(&authorizer)?));
-            continue;
+        } else {
+            let rbac: NetworkRbac = unpack(config)?;
+            let is_unsupported = rbac.matcher.is_some() || rbac.shadow_rules.is_some() || rbac.shadow_matcher.is_some();
+            if is_unsupported || rules.is_some() {
+                return Err("expected one RBAC filter, without matchers and shadow rules".to_owned());
+            }
+            only!(rbac, reads [rules], ignores [stat_prefix, shadow_rules_stat_prefix, enforcement_type, delay_deny]);
+            rules = Some(Rules::read(&rbac.rules.unwrap_or_default())?);
         }
-        let own: NetworkRbac = unpack(config)?;
-        if own.matcher.is_some() || own.shadow_rules.is_some() || own.shadow_matcher.is_some() || rules.is_some() {
-            return Err("expected one RBAC filter, without matchers and shadow rules".to_owned());
-        }
-        only!(own, reads [rules], ignores [stat_prefix, shadow_rules_stat_prefix, enforcement_type, delay_deny]);
-        rules = Some(Rules::read(&own.rules.unwrap_or_default())?);
     }
     Ok(FilterChain::Tcp { rules, proxy })
 }

@@ -8,7 +8,7 @@ use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 use weft_proto::envoy::kind::hash_policy::PolicySpecifier;
 
 use crate::decode::refuse::{only, refuse};
-use crate::decode::{Fault, duration};
+use crate::decode::{Fault, nonzero_duration};
 use crate::filter::{AuthorizationService, ConnectionRate};
 
 #[derive(Clone, Debug, Default)]
@@ -34,6 +34,7 @@ pub(crate) struct TcpProxy {
 }
 
 impl TcpProxy {
+    /// Converts Envoy's `TcpProxy` message. Fields that come from other filters or metadata keep their defaults.
     pub(crate) fn read(wire: &Wire) -> Result<Self, Fault> {
         only!(
             wire,
@@ -43,6 +44,7 @@ impl TcpProxy {
                 upstream_connect_mode, max_early_data_bytes
             ]
         );
+
         let clusters: Vec<_> = match &wire.cluster_specifier {
             Some(ClusterSpecifier::Cluster(cluster)) => vec![(cluster.clone(), 1)],
             Some(ClusterSpecifier::WeightedClusters(weighted)) => {
@@ -57,14 +59,17 @@ impl TcpProxy {
         if clusters.is_empty() {
             return Err("a TCP proxy needs a cluster".to_owned());
         }
-        if !wire.hash_policy.iter().all(|it| matches!(it.policy_specifier, Some(PolicySpecifier::SourceIp(_)))) {
+
+        if !wire.hash_policy.iter().all(|policy| matches!(policy.policy_specifier, Some(PolicySpecifier::SourceIp(_))))
+        {
             return Err("hash_policy supports only source_ip".to_owned());
         }
+
         Ok(Self {
             hashes_source: !wire.hash_policy.is_empty(),
             clusters,
-            idle: wire.idle_timeout.map(duration).filter(|limit| !limit.is_zero()),
-            tries_max: wire.max_connect_attempts.map(|most| most.value),
+            idle: wire.idle_timeout.and_then(nonzero_duration),
+            tries_max: wire.max_connect_attempts.map(|attempts| attempts.value),
             ..Self::default()
         })
     }

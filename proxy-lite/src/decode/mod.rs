@@ -25,6 +25,12 @@ pub(crate) fn duration(wire: weft_proto::google::protobuf::Duration) -> std::tim
     seconds.ok().zip(nanos.ok()).map(|(seconds, nanos)| std::time::Duration::new(seconds, nanos)).unwrap_or_default()
 }
 
+/// Converts a protobuf duration for which zero means "off".
+pub(crate) fn nonzero_duration(wire: weft_proto::google::protobuf::Duration) -> Option<std::time::Duration> {
+    let converted = duration(wire);
+    (!converted.is_zero()).then_some(converted)
+}
+
 /// Reads a file with keys or certificates that a resource names.
 pub(crate) fn read_file(path: &str) -> Result<Vec<u8>, Fault> {
     const FILE_MAX: u64 = 4 << 20;

@@ -13,7 +13,7 @@ use weft_proto::google::protobuf::value::Kind;
 
 use crate::clock;
 use crate::decode::refuse::{only, refuse};
-use crate::decode::{Fault, duration};
+use crate::decode::{Fault, duration, nonzero_duration};
 
 /// How long a connection without requests is kept by default. Envoy keeps it for an hour.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -54,12 +54,14 @@ pub(crate) struct Keepalive {
 }
 
 impl ConnectionSettings {
+    /// Reads how long a cluster's connections are kept and reused, and how dead ones are detected.
     pub(super) fn read(wire: &Wire, http: Option<&HttpProtocolOptions>) -> Result<Self, Fault> {
         if let Some(http) = http {
             only!(http, reads [common_http_protocol_options, upstream_protocol_options]);
         }
         let common = http.and_then(|http| http.common_http_protocol_options).unwrap_or_default();
         only!(common, reads [idle_timeout, max_connection_duration, max_requests_per_connection]);
+
         let options = wire.upstream_connection_options.unwrap_or_default();
         refuse!(options, set_local_interface_name_on_upstream_connections);
         let keepalive = options.tcp_keepalive.map(|wire| {
@@ -70,31 +72,34 @@ impl ConnectionSettings {
                 probes: wire.keepalive_probes.map(|probes| probes.value),
             }
         });
+
+        // The HTTP/2 options take precedence over the metadata. Here and in the limits, zero turns a setting off.
+        let pings = http.and_then(Pings::of_options).or_else(|| Pings::of_metadata(wire));
+        let pings = pings.filter(|pings| !pings.interval.is_zero() && !pings.timeout.is_zero());
+
         Ok(Self {
-            idle_max: Some(common.idle_timeout.map_or(IDLE_MAX, duration)).filter(|limit| !limit.is_zero()),
+            idle_max: common.idle_timeout.map_or(Some(IDLE_MAX), nonzero_duration),
             age_max: common.max_connection_duration.map(duration),
-            requests_max: common.max_requests_per_connection.map(|most| most.value).filter(|most| *most > 0),
+            requests_max: common.max_requests_per_connection.map(|limit| limit.value).filter(|limit| *limit > 0),
             keepalive,
             changes_until: OnceLock::new(),
-            pings: http
-                .and_then(Pings::of_options)
-                .or_else(|| Pings::of_metadata(wire))
-                .filter(|pings| !pings.interval.is_zero() && !pings.timeout.is_zero()),
+            pings,
         })
     }
 
-    /// Takes the place of the `former` settings of the cluster, whose protocol `is_declared` as HTTP now.
-    pub(crate) fn follow(&self, former: &Self, is_declared: bool) {
-        if let Some(end) = is_declared.then(|| Instant::now() + CHANGE).or_else(|| former.changes_until.get().copied())
-        {
+    /// Starts the [`CHANGE`] period if the cluster `has_become_http`, or continues that of the `previous` settings.
+    pub(crate) fn follow(&self, previous: &Self, has_become_http: bool) {
+        let end = if has_become_http { Some(Instant::now() + CHANGE) } else { previous.changes_until.get().copied() };
+        if let Some(end) = end {
             self.changes_until.get_or_init(|| end);
         }
     }
 
     /// Whether a connection from the time `begun` gets no further request.
     pub(crate) fn is_too_old(&self, begun: Instant) -> bool {
-        let of_change = self.changes_until.get().filter(|end| begun < **end).map(|_| CHANGE_AGE_MAX);
-        [self.age_max, of_change].into_iter().flatten().any(|most| clock::now() - begun >= most)
+        let is_older_than = |limit| clock::now() - begun >= limit;
+        let is_from_change = self.changes_until.get().is_some_and(|end| begun < *end);
+        self.age_max.is_some_and(is_older_than) || (is_from_change && is_older_than(CHANGE_AGE_MAX))
     }
 }
 

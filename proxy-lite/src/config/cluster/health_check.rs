@@ -7,7 +7,7 @@ use weft_proto::envoy::core::HealthCheck as Wire;
 use weft_proto::envoy::core::health_check::HealthChecker;
 
 use crate::decode::refuse::refuse;
-use crate::decode::{Fault, duration};
+use crate::decode::{Fault, nonzero_duration};
 
 #[derive(Clone, Debug)]
 pub(crate) struct HealthCheck {
@@ -32,10 +32,13 @@ pub(crate) enum HealthRequest {
 impl HealthCheck {
     /// Reads the health checks of a cluster, of which there may be one.
     pub(super) fn read(wire: &[Wire]) -> Result<Option<Self>, Fault> {
-        let [wire] = wire else {
-            return if wire.is_empty() { Ok(None) } else { Err("a cluster can have one health check".to_owned()) };
+        let wire = match wire {
+            [] => return Ok(None),
+            [only] => only,
+            _ => return Err("a cluster can have one health check".to_owned()),
         };
         refuse!(wire, alt_port, transport_socket_match_criteria);
+
         let request = match &wire.health_checker {
             Some(HealthChecker::HttpHealthCheck(http)) => {
                 refuse!(http, send, receive, request_headers_to_add);
@@ -56,18 +59,11 @@ impl HealthCheck {
                 return Err("health checks can only be HTTP, gRPC or TCP".to_owned());
             }
         };
+
         Ok(Some(Self {
             request,
-            interval: wire
-                .interval
-                .map(duration)
-                .filter(|time| !time.is_zero())
-                .ok_or("a health check needs an interval")?,
-            timeout: wire
-                .timeout
-                .map(duration)
-                .filter(|time| !time.is_zero())
-                .ok_or("a health check needs a timeout")?,
+            interval: wire.interval.and_then(nonzero_duration).ok_or("a health check needs an interval")?,
+            timeout: wire.timeout.and_then(nonzero_duration).ok_or("a health check needs a timeout")?,
             failures: wire.unhealthy_threshold.map_or(1, |failures| failures.value),
         }))
     }

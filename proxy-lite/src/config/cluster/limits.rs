@@ -1,8 +1,6 @@
 //! The circuit breakers of a cluster.
 
 use weft_proto::envoy::cluster::CircuitBreakers;
-use weft_proto::envoy::cluster::circuit_breakers::Thresholds;
-use weft_proto::google::protobuf::UInt32Value;
 
 use crate::decode::Fault;
 use crate::decode::refuse::{only, refuse};
@@ -31,23 +29,23 @@ pub(crate) enum RetryLimit {
 }
 
 impl Limits {
-    /// Circuit breaker limits that are not set have Envoy's defaults.
+    /// Reads the circuit breakers of a cluster. Limits that are not set have Envoy's defaults.
     pub(super) fn read(wire: Option<&CircuitBreakers>) -> Result<Self, Fault> {
         if let Some(wire) = wire {
             refuse!(wire, per_host_thresholds);
         }
-        let thresholds = wire.and_then(|wire| wire.thresholds.iter().find(|one| one.priority == 0));
-        if let Some(wire) = thresholds {
-            only!(
-                wire,
-                reads [priority, max_connections, max_pending_requests, max_requests, max_retries, retry_budget],
-                ignores [track_remaining, max_connection_pools]
-            );
-        }
-        let limit = |of: fn(&Thresholds) -> Option<UInt32Value>, default| {
-            thresholds.and_then(of).map_or(default, |limit| limit.value)
-        };
-        let retries = match thresholds.and_then(|wire| wire.retry_budget.as_ref()) {
+
+        // No route has a high priority, so only the thresholds of the default priority apply.
+        let thresholds = wire.and_then(|wire| wire.thresholds.iter().find(|thresholds| thresholds.priority == 0));
+        let thresholds = thresholds.copied().unwrap_or_default();
+        only!(
+            thresholds,
+            reads [priority, max_connections, max_pending_requests, max_requests, max_retries, retry_budget],
+            ignores [track_remaining, max_connection_pools]
+        );
+
+        // A retry budget overrides `max_retries`.
+        let retries = match &thresholds.retry_budget {
             Some(budget) => {
                 refuse!(budget, budget_interval);
                 RetryLimit::Budget {
@@ -55,13 +53,14 @@ impl Limits {
                     min: budget.min_retry_concurrency.map_or(3, |min| min.value),
                 }
             }
-            None => RetryLimit::Count(limit(|wire| wire.max_retries, 3)),
+            None => RetryLimit::Count(thresholds.max_retries.map_or(3, |limit| limit.value)),
         };
+
         Ok(Self {
-            connections: limit(|wire| wire.max_connections, 1024),
-            pending: limit(|wire| wire.max_pending_requests, 1024),
-            has_pending: limit(|wire| wire.max_pending_requests, 0) > 0,
-            requests: limit(|wire| wire.max_requests, 1024),
+            connections: thresholds.max_connections.map_or(1024, |limit| limit.value),
+            pending: thresholds.max_pending_requests.map_or(1024, |limit| limit.value),
+            has_pending: thresholds.max_pending_requests.is_some_and(|limit| limit.value > 0),
+            requests: thresholds.max_requests.map_or(1024, |limit| limit.value),
             retries,
         })
     }

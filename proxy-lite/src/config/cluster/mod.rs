@@ -86,6 +86,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// Converts Envoy's `Cluster` message. A field that this proxy neither reads nor knows as harmless is an error.
     pub(crate) fn read(wire: &Wire) -> Result<Self, Fault> {
         only!(
             wire,
@@ -102,6 +103,7 @@ impl Cluster {
                 use_tcp_for_dns_lookups, dns_resolvers, dns_resolution_config, typed_dns_resolver_config
             ]
         );
+
         let discovery = Discovery::read(wire)?;
         let policy = match discovery {
             // The members of an aggregate cluster have their own policies.
@@ -110,9 +112,18 @@ impl Cluster {
         };
         let http = wire.typed_extension_protocol_options.get(PROTOCOL_OPTIONS);
         let http: Option<HttpProtocolOptions> = http.map(unpack).transpose()?;
+
+        // The transport socket is either the PROXY protocol or TLS.
         let proxy_header = application::proxy_header(wire.transport_socket.as_ref())?;
-        let tls = TlsSettings::upstream(wire.transport_socket.as_ref().filter(|_| proxy_header.is_none()))?;
-        let (protocol, keeps_header_case) = http.as_ref().map_or(Ok((Protocol::Tcp, false)), protocol)?;
+        let tls_socket = if proxy_header.is_none() { wire.transport_socket.as_ref() } else { None };
+        let tls = TlsSettings::upstream(tls_socket)?;
+
+        let (protocol, keeps_header_case) = match &http {
+            Some(options) => protocol(options)?,
+            None => (Protocol::Tcp, false),
+        };
+        let strict_dns = ClusterDiscoveryType::Type(DiscoveryType::StrictDns.into());
+
         Ok(Self {
             name: wire.name.clone(),
             protocol,
@@ -126,8 +137,7 @@ impl Cluster {
             connections: ConnectionSettings::read(wire, http.as_ref())?,
             transport: tls.mesh,
             external_tls: tls.external,
-            uses_all_addresses: wire.cluster_discovery_type
-                == Some(ClusterDiscoveryType::Type(DiscoveryType::StrictDns.into())),
+            uses_all_addresses: wire.cluster_discovery_type == Some(strict_dns),
             limits: Limits::read(wire.circuit_breakers.as_ref())?,
             outliers: wire.outlier_detection.as_ref().map(Outliers::read).transpose()?,
             health_check: HealthCheck::read(&wire.health_checks)?,
@@ -170,6 +180,7 @@ impl Discovery {
             Some(ClusterDiscoveryType::Type(kind)) => DiscoveryType::try_from(*kind),
             None => Ok(DiscoveryType::Static),
         };
+
         match kind {
             Ok(DiscoveryType::Eds) => {
                 let service = wire.eds_cluster_config.as_ref().map_or("", |config| &config.service_name);

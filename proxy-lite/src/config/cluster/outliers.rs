@@ -54,37 +54,39 @@ pub(crate) struct Rate {
 }
 
 impl Outliers {
-    /// Outlier detection settings that are not set have Envoy's defaults.
+    /// Reads the settings of outlier detection. Those that are not set have Envoy's defaults.
     pub(super) fn read(wire: &OutlierDetection) -> Result<Self, Fault> {
         refuse!(wire, detect_degraded_hosts, monitors, split_external_local_origin_errors);
-        let number = |wire: Option<UInt32Value>, default| wire.map_or(default, |number| number.value);
+
+        let value_or = |wire: Option<UInt32Value>, default| wire.map_or(default, |number| number.value);
         let time = wire.base_ejection_time.map_or(Duration::from_secs(30), duration);
+
         Ok(Self {
             errors: Consecutive {
-                count: number(wire.consecutive_5xx, 5),
-                enforced: number(wire.enforcing_consecutive_5xx, 100),
+                count: value_or(wire.consecutive_5xx, 5),
+                enforced: value_or(wire.enforcing_consecutive_5xx, 100),
             },
             gateway_errors: Consecutive {
-                count: number(wire.consecutive_gateway_failure, 5),
-                enforced: number(wire.enforcing_consecutive_gateway_failure, 0),
+                count: value_or(wire.consecutive_gateway_failure, 5),
+                enforced: value_or(wire.enforcing_consecutive_gateway_failure, 0),
             },
             success_rate: Rate {
-                limit: number(wire.success_rate_stdev_factor, 1900),
-                endpoints_min: number(wire.success_rate_minimum_hosts, 5),
-                requests_min: number(wire.success_rate_request_volume, 100),
-                enforced: number(wire.enforcing_success_rate, 100),
+                limit: value_or(wire.success_rate_stdev_factor, 1900),
+                endpoints_min: value_or(wire.success_rate_minimum_hosts, 5),
+                requests_min: value_or(wire.success_rate_request_volume, 100),
+                enforced: value_or(wire.enforcing_success_rate, 100),
             },
             failure_rate: Rate {
-                limit: number(wire.failure_percentage_threshold, 85),
-                endpoints_min: number(wire.failure_percentage_minimum_hosts, 5),
-                requests_min: number(wire.failure_percentage_request_volume, 50),
-                enforced: number(wire.enforcing_failure_percentage, 0),
+                limit: value_or(wire.failure_percentage_threshold, 85),
+                endpoints_min: value_or(wire.failure_percentage_minimum_hosts, 5),
+                requests_min: value_or(wire.failure_percentage_request_volume, 50),
+                enforced: value_or(wire.enforcing_failure_percentage, 0),
             },
             interval: wire.interval.map_or(Duration::from_secs(10), duration),
             time,
             time_max: wire.max_ejection_time.map_or(Duration::from_secs(300), duration).max(time),
             jitter_max: wire.max_ejection_time_jitter.map(duration).unwrap_or_default(),
-            share_max: number(wire.max_ejection_percent, 10).min(100),
+            share_max: value_or(wire.max_ejection_percent, 10).min(100),
             always_one: wire.always_eject_one_host.is_some_and(|on| on.value),
         })
     }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use weft_proto::envoy::cluster::Cluster as Wire;
 use weft_proto::envoy::cluster::cluster::{LbConfig, LbPolicy, SlowStartConfig};
-use weft_proto::google::protobuf::UInt64Value;
 
 use crate::decode::refuse::refuse;
 use crate::decode::{Fault, duration};
@@ -49,49 +48,60 @@ pub(crate) struct SlowStart {
 }
 
 impl Policy {
-    /// Settings for another policy than that of the cluster have no effect, as in Envoy.
+    /// Reads the load balancing policy of a cluster. As in Envoy, settings for another policy have no effect.
     pub(super) fn read(wire: &Wire) -> Result<Self, Fault> {
-        let size = |size: Option<UInt64Value>, default| size.map_or(default, |size| size.value);
-        Ok(match (LbPolicy::try_from(wire.lb_policy), &wire.lb_config) {
-            (Ok(LbPolicy::LeastRequest), Some(LbConfig::LeastRequestLbConfig(config))) => {
-                refuse!(config, active_request_bias);
-                Self::LeastRequest {
-                    choices: config.choice_count.map_or(2, |count| count.value),
-                    slow_start: SlowStart::read(config.slow_start_config.as_ref()),
-                }
+        let config = wire.lb_config.as_ref();
+        match LbPolicy::try_from(wire.lb_policy) {
+            Ok(LbPolicy::LeastRequest) => Self::least_request(config),
+            Ok(LbPolicy::RoundRobin) => Ok(Self::round_robin(config)),
+            Ok(LbPolicy::Random) => Ok(Self::Random),
+            Ok(LbPolicy::RingHash) => Self::ring_hash(config),
+            Ok(LbPolicy::Maglev) => Self::maglev(config),
+            Ok(LbPolicy::ClusterProvided | LbPolicy::LoadBalancingPolicyConfig) | Err(_) => {
+                Err(format!("lb_policy {} is not supported", wire.lb_policy))
             }
-            (Ok(LbPolicy::LeastRequest), _) => Self::LeastRequest { choices: 2, slow_start: None },
-            (Ok(LbPolicy::RoundRobin), Some(LbConfig::RoundRobinLbConfig(config))) => {
-                Self::RoundRobin { slow_start: SlowStart::read(config.slow_start_config.as_ref()) }
-            }
-            (Ok(LbPolicy::RoundRobin), _) => Self::RoundRobin { slow_start: None },
-            (Ok(LbPolicy::Random), _) => Self::Random,
-            (Ok(LbPolicy::RingHash), config) => {
-                let (size_min, size_max) = match config {
-                    Some(LbConfig::RingHashLbConfig(config)) => {
-                        (size(config.minimum_ring_size, 1024), size(config.maximum_ring_size, RING_SIZE_MAX))
-                    }
-                    _ => (1024, RING_SIZE_MAX),
-                };
-                if size_min > size_max || size_max > RING_SIZE_MAX {
-                    return Err(format!("ring_hash_lb_config: expected sizes in order, up to {RING_SIZE_MAX}"));
-                }
-                Self::RingHash { size_min, size_max }
-            }
-            (Ok(LbPolicy::Maglev), config) => {
-                let table_size = match config {
-                    Some(LbConfig::MaglevLbConfig(config)) => size(config.table_size, MAGLEV_SIZE),
-                    _ => MAGLEV_SIZE,
-                };
-                let known = u32::try_from(table_size).ok().filter(|_| table_size <= MAGLEV_SIZE_MAX);
-                let expected =
-                    || format!("maglev_lb_config.table_size: expected a prime number up to {MAGLEV_SIZE_MAX}");
-                Self::Maglev { size: known.filter(|size| is_prime(*size)).ok_or_else(expected)? }
-            }
-            (Ok(LbPolicy::ClusterProvided | LbPolicy::LoadBalancingPolicyConfig) | Err(_), _) => {
-                return Err(format!("lb_policy {} is not supported", wire.lb_policy));
-            }
+        }
+    }
+
+    fn least_request(config: Option<&LbConfig>) -> Result<Self, Fault> {
+        let Some(LbConfig::LeastRequestLbConfig(config)) = config else {
+            return Ok(Self::LeastRequest { choices: 2, slow_start: None });
+        };
+        refuse!(config, active_request_bias);
+        Ok(Self::LeastRequest {
+            choices: config.choice_count.map_or(2, |count| count.value),
+            slow_start: SlowStart::read(config.slow_start_config.as_ref()),
         })
+    }
+
+    fn round_robin(config: Option<&LbConfig>) -> Self {
+        let Some(LbConfig::RoundRobinLbConfig(config)) = config else { return Self::RoundRobin { slow_start: None } };
+        Self::RoundRobin { slow_start: SlowStart::read(config.slow_start_config.as_ref()) }
+    }
+
+    fn ring_hash(config: Option<&LbConfig>) -> Result<Self, Fault> {
+        let mut size_min = 1024;
+        let mut size_max = RING_SIZE_MAX;
+        if let Some(LbConfig::RingHashLbConfig(config)) = config {
+            size_min = config.minimum_ring_size.map_or(size_min, |size| size.value);
+            size_max = config.maximum_ring_size.map_or(size_max, |size| size.value);
+        }
+
+        if size_min > size_max || size_max > RING_SIZE_MAX {
+            return Err(format!("ring_hash_lb_config: expected sizes in order, up to {RING_SIZE_MAX}"));
+        }
+        Ok(Self::RingHash { size_min, size_max })
+    }
+
+    fn maglev(config: Option<&LbConfig>) -> Result<Self, Fault> {
+        let table_size = match config {
+            Some(LbConfig::MaglevLbConfig(config)) => config.table_size.map_or(MAGLEV_SIZE, |size| size.value),
+            _ => MAGLEV_SIZE,
+        };
+        match u32::try_from(table_size) {
+            Ok(size) if table_size <= MAGLEV_SIZE_MAX && is_prime(size) => Ok(Self::Maglev { size }),
+            _ => Err(format!("maglev_lb_config.table_size: expected a prime number up to {MAGLEV_SIZE_MAX}")),
+        }
     }
 
     pub(crate) const fn slow_start(&self) -> Option<&SlowStart> {
