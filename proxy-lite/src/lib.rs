@@ -48,10 +48,10 @@ mod xds;
 
 pub use admin::SetLogLevel;
 pub use clients::ClientLimits;
-pub use config::check_resource;
+pub use config::{RejectedResource, check_resource};
 pub use control_plane::ControlPlane;
 pub use hot_restart::{Predecessor, Sockets, inherited_sockets, pack_sockets};
-pub use http2::AuthorityRewriter;
+pub use http2::{AuthorityRewriter, RewriteError};
 pub use refresh::{ReportedFaults, WatchedSecret};
 pub use run::{Settings, raise_file_limit, run};
-pub use state::{Saved, StateDir};
+pub use state::{Saved, StateDir, StateFileError};

@@ -21,7 +21,7 @@ use crate::access_log::{Writers, agent};
 use crate::admin::ProxyView;
 use crate::certificate::{Credentials, Issuing};
 use crate::clients::{ClientLimits, Clients};
-use crate::config::{ConnectionSource, Kind, OwnLeaf};
+use crate::config::{ConnectionSource, Kind, LeafSource};
 use crate::control_plane::{ControlPlane, describe};
 use crate::demand::Demand;
 use crate::hot_restart::{ADMIN, Sockets, Successor};
@@ -189,7 +189,9 @@ impl Proxy {
         let mut node = self.node.clone();
         let mut asking = Asking::begin(&self.demand, &self.session, &mut node);
         // With the index, a server without a majority may accept the stream, so all servers are tried without it first.
-        if let Some(index) = self.session.index.filter(|_| self.session.attempts > control_plane.addresses.len()) {
+        if let Some(index) = self.session.index
+            && self.session.attempts > control_plane.addresses.len()
+        {
             let index = Value { kind: Some(value::Kind::StringValue(index.to_string())) };
             node.metadata.get_or_insert_default().fields.insert(nonce::INDEX_METADATA.to_owned(), index);
         }
@@ -221,7 +223,8 @@ impl Proxy {
                 response = responses.message() => {
                     let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
                     let response = response.context("the control plane has closed the stream")?;
-                    (self.session.index, self.session.attempts) = (nonce::index(&response.nonce), 0);
+                    self.session.index = nonce::index(&response.nonce);
+                    self.session.attempts = 0;
                     if let Some((taps, reply)) = runtime::read_tap(&response) {
                         agent::set_tap(taps);
                         requests.send(reply).await?;
@@ -264,7 +267,7 @@ impl Proxy {
                 request = asking.next(idle_timeout) => requests.send(request).await?,
                 credentials = next(&mut issuing) => {
                     tracing::info!("received a new certificate");
-                    self.session.resources.own_leaf = OwnLeaf::Requested(Some(Arc::clone(&credentials.leaf)));
+                    self.session.resources.leaf_source = LeafSource::Requested(Some(Arc::clone(&credentials.leaf)));
                     self.credentials = Some(credentials);
                     self.apply_config(None).await;
                     self.store.changed();
@@ -295,7 +298,8 @@ impl Proxy {
             self.credentials = None;
         }
         let leaf = || self.credentials.as_ref().map(|credentials| Arc::clone(&credentials.leaf));
-        self.session.resources.own_leaf = issuing.as_ref().map_or(OwnLeaf::Secret, |_| OwnLeaf::Requested(leaf()));
+        self.session.resources.leaf_source =
+            issuing.as_ref().map_or(LeafSource::Secret, |_| LeafSource::Requested(leaf()));
         self.node.client_features =
             issuing.iter().map(|_| OWN_KEY).chain([PLAIN_CALLERS_FEATURE]).map(str::to_owned).collect();
         issuing
@@ -309,26 +313,31 @@ impl Proxy {
         let (mut config, mut faults) =
             Config::assemble(resources, &self.config, endpoints, &mut self.identities, stats, &mut self.writers);
         let Lifecycle { draining, closed, .. } = *self.lifecycle.borrow();
-        (config.leaving, config.closed) = (draining, closed);
+        config.leaving = draining;
+        config.closed = closed;
         if endpoints.is_none() {
             stats.keep(|name| resources.clusters.contains_key(name));
         }
-        let stays = |name: &String, live: &Arc<ActiveListener>| {
+
+        // A listener keeps its sockets if its addresses and the kind of its sockets are unchanged.
+        let keeps_sockets = |name: &String, live: &Arc<ActiveListener>| {
             let known = self.config.listeners.get(name);
             known.is_some_and(|known| {
                 let has_addresses = known.address == live.address && known.admission.ipv6 == live.admission.ipv6;
                 has_addresses && known.source.has_socket_of(&live.source)
             })
         };
-        let staying = || config.listeners.iter().filter(|(name, live)| stays(name, live));
+        let staying = || config.listeners.iter().filter(|(name, live)| keeps_sockets(name, live));
         if staying().count() < self.config.listeners.len() {
             // Close the sockets of removed listeners first: a new listener may use the address of a removed one.
             let staying = staying().map(|(name, live)| (name.clone(), Arc::clone(live))).collect();
             self.threads.update(&Arc::new(self.config.with(staying)), BTreeMap::new()).await;
         }
+
+        // The other listeners get the sockets of the previous process after a hot restart, or new ones.
         let mut opened = BTreeMap::new();
         self.again = None;
-        let is_new = |name: &String, live: &Arc<ActiveListener>| !stays(name, live) && !live.is_among(closed);
+        let is_new = |name: &String, live: &Arc<ActiveListener>| !keeps_sockets(name, live) && !live.is_among(closed);
         for (name, live) in config.listeners.iter().filter(|(name, live)| is_new(name, live)) {
             let inherited = match live.source {
                 ConnectionSource::Listener => None,
@@ -354,7 +363,7 @@ impl Proxy {
                 }
             }
         }
-        config.listeners.retain(|name, live| stays(name, live) || opened.contains_key(name));
+        config.listeners.retain(|name, live| keeps_sockets(name, live) || opened.contains_key(name));
         if config.listeners.len() == resources.listeners.len() {
             // All listeners have their sockets. Close the other sockets inherited from the previous process:
             // connections would wait there, and nothing accepts them.
@@ -379,10 +388,10 @@ impl Proxy {
     fn bind_errors(&self, names: &BTreeSet<String>) -> impl Iterator<Item = (String, String)> {
         let listeners = names.iter().filter_map(|name| self.session.resources.listeners.get(name));
         let ours: HashSet<_> = self.config.listeners.values().map(|live| &live.address).collect();
-        let waiting = listeners.filter(move |one| !ours.contains(&one.address));
-        waiting.filter_map(|one| {
-            let error = check_bindable(&one.address).err()?;
-            Some((one.name.clone(), format!("cannot listen on {}: {error}", one.address)))
+        let waiting = listeners.filter(move |listener| !ours.contains(&listener.address));
+        waiting.filter_map(|listener| {
+            let error = check_bindable(&listener.address).err()?;
+            Some((listener.name.clone(), format!("cannot listen on {}: {error}", listener.address)))
         })
     }
 

@@ -19,9 +19,10 @@ use crate::tls::{ExternalTls, Transport};
 /// The whole response to `/config_dump`. `include_eds` adds the endpoints.
 pub(super) fn dump(node: &Node, view: &ProxyView, include_eds: bool) -> Value {
     let resources = &view.resources;
-    let clusters = sorted(&resources.clusters).into_values().map(|one| json!({ "cluster": cluster(one) }));
+    let clusters = sorted(&resources.clusters).into_values().map(|config| json!({ "cluster": cluster(config) }));
     let listeners = sorted(&resources.listeners).into_iter().map(|(name, listener)| state(view, name, listener));
-    let routes = sorted(&resources.routes).into_iter().map(|(name, one)| json!({ "route_config": routes(name, one) }));
+    let routes =
+        sorted(&resources.routes).into_iter().map(|(name, table)| json!({ "route_config": routes(name, table) }));
     let leaves = resources.leaves.keys().map(|name| {
         let hidden = json!({ "private_key": { "inline_string": "[redacted]" } });
         json!({ "name": name, "secret": { "name": name, "tls_certificate": hidden } })

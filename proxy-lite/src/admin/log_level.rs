@@ -1,5 +1,7 @@
 //! The admin page `/logging`: the log level of the proxy, which can be changed while the proxy runs.
 
+use std::error::Error;
+
 use http::StatusCode;
 use tracing::level_filters::LevelFilter;
 
@@ -7,7 +9,7 @@ use super::pages::Answer;
 use super::query::Query;
 
 /// The function that sets the log level of the process.
-pub type SetLogLevel = Box<dyn Fn(LevelFilter) -> Result<(), String> + Send + Sync>;
+pub type SetLogLevel = Box<dyn Fn(LevelFilter) -> Result<(), Box<dyn Error>> + Send + Sync>;
 
 /// Envoy's names for log levels.
 const LEVELS: [(&str, LevelFilter); 9] = [
@@ -30,7 +32,7 @@ pub(super) fn answer(set: Option<&SetLogLevel>, query: &Query<'_>) -> Answer {
             let text = format!("{wanted:?} is not a level; expected one of {}\n", names.join(", "));
             return Answer::refused(StatusCode::BAD_REQUEST, text);
         };
-        let done = set.map_or_else(|| Err("this process does not support it".to_owned()), |set| set(*level));
+        let done = set.map_or_else(|| Err("this process does not support it".into()), |set| set(*level));
         if let Err(error) = done {
             let text = format!("the log level cannot be changed: {error}\n");
             return Answer::refused(StatusCode::INTERNAL_SERVER_ERROR, text);

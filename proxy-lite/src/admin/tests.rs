@@ -54,7 +54,7 @@ fn admin() -> Admin {
         lifecycle: watch::channel(Lifecycle::default()).0,
         set_log_level: Some(Box::new(
             |level| {
-                if level == LevelFilter::DEBUG { Ok(()) } else { Err("only debug".to_owned()) }
+                if level == LevelFilter::DEBUG { Ok(()) } else { Err("only debug".into()) }
             },
         )),
     }

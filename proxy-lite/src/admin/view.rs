@@ -27,7 +27,8 @@ impl ProxyView {
     /// Whether the control plane has sent listeners, and all of them accept connections.
     pub(crate) fn is_ready(&self) -> bool {
         // Connections wait for the filter chain of a new destination.
-        let asking = self.resources.destinations.listener().map(|it| Listener::of_chain_named(&it.name, ""));
+        let asking =
+            self.resources.destinations.listener().map(|listener| Listener::of_chain_named(&listener.name, ""));
         let is_awaited = |name: &str| asking.as_deref().is_some_and(|chains| name.starts_with(chains));
         (self.resources.may_lack_listeners || !self.resources.listeners.is_empty())
             && self.resources.listeners.keys().all(|name| self.config.listeners.contains_key(name) || is_awaited(name))
@@ -39,9 +40,11 @@ impl ProxyView {
         let Resources { listeners, formerly_unread, .. } = &self.resources;
         let ours: BTreeSet<_> = self.config.listeners.values().map(|live| live.address.to_string()).collect();
         // The filter chains of a gateway may still wait for their certificates.
-        let mut with_tls = listeners.values().filter(|it| it.transport.is_some() || it.external_tls.is_some());
-        let has_chains = with_tls
-            .all(|it| self.config.listeners.contains_key(&it.name) || !addresses.contains(&it.address.to_string()));
+        let mut with_tls =
+            listeners.values().filter(|listener| listener.transport.is_some() || listener.external_tls.is_some());
+        let has_chains = with_tls.all(|listener| {
+            self.config.listeners.contains_key(&listener.name) || !addresses.contains(&listener.address.to_string())
+        });
         let serves_there = !addresses.is_empty() && addresses.is_subset(&ours) && has_chains;
         (self.is_ready() || serves_there) && self.resources.unread_files().all(|name| formerly_unread.contains(name))
     }
@@ -62,9 +65,9 @@ impl ProxyView {
     pub(super) fn clusters(&self) -> String {
         let of_clusters =
             self.resources.clusters.iter().filter_map(|(name, cluster)| Some((name, cluster.inline_endpoints()?)));
-        let own = self.resources.endpoints.iter();
-        let all: BTreeMap<_, _> = of_clusters.chain(own).collect();
-        lines(all.into_iter().flat_map(|(name, endpoints)| {
+        let of_eds = self.resources.endpoints.iter();
+        let by_cluster: BTreeMap<_, _> = of_clusters.chain(of_eds).collect();
+        lines(by_cluster.into_iter().flat_map(|(name, endpoints)| {
             let ejected_endpoints = self.config.ejected_endpoints(name);
             endpoints.list.iter().map(move |endpoint| {
                 let health = match ejected_endpoints.contains(&endpoint.address) {
@@ -86,9 +89,9 @@ impl ProxyView {
     /// The number of days until the first of this proxy's certificates and trusted roots expires.
     pub(super) fn certificate_days(&self) -> Option<u64> {
         let certificates = self.certificates();
-        let days = certificates.iter().flat_map(|one| {
-            let all = ["ca_cert", "cert_chain"].into_iter().filter_map(|part| one[part].as_array()).flatten();
-            all.filter_map(|certificate| certificate["days_until_expiration"].as_str()?.parse().ok())
+        let days = certificates.iter().flat_map(|context| {
+            let listed = ["ca_cert", "cert_chain"].into_iter().filter_map(|part| context[part].as_array()).flatten();
+            listed.filter_map(|certificate| certificate["days_until_expiration"].as_str()?.parse().ok())
         });
         days.min()
     }

@@ -28,7 +28,7 @@ pub(crate) use kind::Kind;
 pub(crate) use listener::{Admission, ConnectionSource, FilterChain, Listener};
 #[cfg(test)]
 pub(crate) use resource::Resource;
-pub use resource::check_resource;
-pub(crate) use resource::{ByName, OwnLeaf, Resources};
+pub(crate) use resource::{ByName, LeafSource, Resources};
+pub use resource::{RejectedResource, check_resource};
 pub(crate) use tcp_proxy::TcpProxy;
 pub(crate) use tracer::{TraceProtocol, Tracer};

@@ -18,7 +18,7 @@ use super::{Discovery, Endpoints, Kind};
 use crate::decode::Fault;
 use crate::filter::FilterSettings;
 use crate::routes::Routes;
-use crate::tls::{ExternalTls, Leaf, OWN_LEAF, Roots, SecretContent, SecretFiles, TlsInputs, Transport, Trust};
+use crate::tls::{ExternalTls, Leaf, OWN_LEAF, Roots, SecretContent, SecretFiles, TlsInputs, Trust};
 
 /// A decoded resource.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(crate) enum Resource {
 
 /// Where the certificate of this proxy comes from.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum OwnLeaf {
+pub(crate) enum LeafSource {
     /// The certificate is an SDS secret, and the control plane makes its private key.
     #[default]
     Secret,
@@ -57,7 +57,7 @@ pub(crate) struct Resources {
     /// These become a part of `listeners` by [`Resources::join_destinations`].
     pub(crate) destinations: Destinations,
     pub(crate) routes: Arc<ByName<Routes>>,
-    pub(crate) own_leaf: OwnLeaf,
+    pub(crate) leaf_source: LeafSource,
     pub(crate) leaves: BTreeMap<String, Arc<Leaf>>,
     pub(crate) roots: BTreeMap<String, Arc<Roots>>,
     /// The secrets whose content comes into `leaves` or `roots` from files.
@@ -93,21 +93,34 @@ impl Resource {
     }
 }
 
+/// An xDS resource that this proxy does not accept.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
+pub struct RejectedResource {
+    pub type_url: String,
+    /// The part that is invalid or not supported, as the proxy reports it to the control plane.
+    pub reason: String,
+}
+
 /// Checks that this proxy accepts an encoded xDS resource. It subscribes to no resources of other types.
 ///
 /// # Errors
 /// Why the proxy rejects the resource.
-pub fn check_resource(type_url: &str, bytes: &[u8]) -> Result<(), String> {
-    Kind::of(type_url).map_or(Ok(()), |kind| Resource::read(kind, bytes).map(drop))
+pub fn check_resource(type_url: &str, bytes: &[u8]) -> Result<(), RejectedResource> {
+    let Some(kind) = Kind::of(type_url) else { return Ok(()) };
+    Resource::read(kind, bytes).map_err(|reason| RejectedResource { type_url: type_url.to_owned(), reason })?;
+    Ok(())
 }
 
 impl Resources {
     /// Like [`Resource::read`]. A route configuration shares its unchanged parts with its current version.
     pub(crate) fn read(&self, kind: Kind, name: &str, bytes: &[u8]) -> Result<Resource, Fault> {
-        match self.routes.get(name).filter(|_| kind == Kind::Routes) {
-            Some(former) => Routes::read(bytes, Some(former)).map(Resource::Routes),
-            None => Resource::read(kind, bytes),
+        if kind == Kind::Routes
+            && let Some(former) = self.routes.get(name)
+        {
+            return Routes::read(bytes, Some(former)).map(Resource::Routes);
         }
+        Resource::read(kind, bytes)
     }
 
     pub(crate) fn insert(&mut self, name: String, resource: Resource) {
@@ -193,9 +206,9 @@ impl Resources {
     }
 
     fn add_listener(&mut self, name: String, listener: Listener, chains: Vec<Listener>) {
-        let all = Arc::make_mut(&mut self.listeners);
-        all.insert(name, listener.into());
-        all.extend(chains.into_iter().map(|chain| (chain.name.clone(), chain.into())));
+        let listeners = Arc::make_mut(&mut self.listeners);
+        listeners.insert(name, listener.into());
+        listeners.extend(chains.into_iter().map(|chain| (chain.name.clone(), chain.into())));
     }
 
     fn remove_listener(&mut self, name: &str) {
@@ -224,9 +237,9 @@ impl Resources {
 
     /// The certificate of this proxy that the TLS settings of a listener or cluster refer to by this name.
     pub(crate) fn leaf(&self, name: &str) -> Option<&Arc<Leaf>> {
-        match &self.own_leaf {
-            OwnLeaf::Requested(leaf) if name == OWN_LEAF => leaf.as_ref(),
-            OwnLeaf::Requested(_) | OwnLeaf::Secret => self.leaves.get(name),
+        match &self.leaf_source {
+            LeafSource::Requested(leaf) if name == OWN_LEAF => leaf.as_ref(),
+            LeafSource::Requested(_) | LeafSource::Secret => self.leaves.get(name),
         }
     }
 
@@ -253,7 +266,7 @@ impl Resources {
 
     /// The certificates that this proxy may present to TLS peers.
     pub(crate) fn own_leaves(&self) -> impl Iterator<Item = &Arc<Leaf>> {
-        let requested = if let OwnLeaf::Requested(leaf) = &self.own_leaf { leaf.as_ref() } else { None };
+        let requested = if let LeafSource::Requested(leaf) = &self.leaf_source { leaf.as_ref() } else { None };
         self.leaves.values().chain(requested)
     }
 
@@ -274,22 +287,33 @@ impl Resources {
                 routes.collect()
             }
             Kind::Filter => self.listeners.values().flat_map(|listener| listener.filters().to_vec()).collect(),
-            Kind::Secret => {
-                let of_listeners = self.listeners.values().filter_map(|listener| listener.transport.as_ref());
-                let of_clusters = self.clusters.values().filter_map(|cluster| cluster.transport.as_ref());
-                let leaf = |tls: &Transport| match self.own_leaf {
-                    OwnLeaf::Requested(_) if tls.leaf == OWN_LEAF => None,
-                    OwnLeaf::Requested(_) | OwnLeaf::Secret => Some(tls.leaf.clone()),
-                };
-                let names =
-                    of_listeners.chain(of_clusters).flat_map(|tls| leaf(tls).into_iter().chain([tls.roots.clone()]));
-                let external = self.listeners.values().map(|listener| &listener.external_tls);
-                let external = external.chain(self.clusters.values().map(|cluster| &cluster.external_tls)).flatten();
-                names.chain(external.flat_map(|tls| tls.secrets().cloned())).collect()
-            }
+            Kind::Secret => self.wanted_secrets(),
         };
+
         names.sort();
         names.dedup();
+        names
+    }
+
+    /// The certificates and trusted roots that listeners and clusters refer to, with duplicates.
+    fn wanted_secrets(&self) -> Vec<String> {
+        let of_listeners = self.listeners.values().map(|listener| (&listener.transport, &listener.external_tls));
+        let of_clusters = self.clusters.values().map(|cluster| (&cluster.transport, &cluster.external_tls));
+
+        let mut names = Vec::new();
+        for (mesh_tls, external_tls) in of_listeners.chain(of_clusters) {
+            if let Some(tls) = mesh_tls {
+                // A proxy with its own private key gets its certificate by a signing request, not as a secret.
+                let is_requested = tls.leaf == OWN_LEAF && matches!(self.leaf_source, LeafSource::Requested(_));
+                if !is_requested {
+                    names.push(tls.leaf.clone());
+                }
+                names.push(tls.roots.clone());
+            }
+            if let Some(tls) = external_tls {
+                names.extend(tls.secrets().cloned());
+            }
+        }
         names
     }
 }

@@ -1,12 +1,21 @@
 //! Replaces `:authority` in the requests of an HTTP/2 connection, without IO. On a Unix socket, gRPC's libraries send the
 //! socket's path there, which servers refuse.
 
+use super::PREFACE;
 use super::frame::{self, Frame, HEAD, Kind, SIZE_MAX, flag};
 use super::hpack::{Decoder, Encoder};
-use super::{PREFACE, ParseError};
 
-const TOO_LONG: ParseError = "a frame or a header block has more than 16 KiB";
-const INVALID: ParseError = "the frames of a header block are invalid";
+/// Why the frames of a client cannot be rewritten.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RewriteError {
+    #[error("a frame or a header block has more than 16 KiB")]
+    TooLong,
+    #[error("the frames of a header block are invalid")]
+    InvalidFrames,
+    /// The header block cannot be decoded, for this reason.
+    #[error("{0}")]
+    Hpack(&'static str),
+}
 
 /// The length of the fields for the flag `PRIORITY`.
 const PRIORITY: usize = 5;
@@ -40,20 +49,24 @@ impl AuthorityRewriter {
     ///
     /// # Errors
     /// The bytes are not HTTP/2, or a header block has more than 16 KiB. The connection has to end.
-    pub fn receive(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), &'static str> {
+    pub fn receive(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), RewriteError> {
         let mut input = std::mem::take(&mut self.input);
         input.extend_from_slice(bytes);
         let mut rest = input.as_slice();
+
         if !self.has_preface
             && let Some((preface, frames)) = rest.split_at_checked(PREFACE.len())
         {
             out.extend_from_slice(preface);
-            (self.has_preface, rest) = (true, frames);
+            self.has_preface = true;
+            rest = frames;
         }
+
         while self.has_preface
-            && let Some(frame) = Frame::read(rest).map_err(|_| TOO_LONG)?
+            && let Some(frame) = Frame::read(rest).map_err(|_| RewriteError::TooLong)?
         {
             let (whole, next) = rest.split_at(HEAD + frame.payload.len());
+            // Header blocks are rewritten, and all other frames pass unchanged.
             if frame.kind == Kind::Headers || self.block.is_some() {
                 self.receive_fragment(&frame, out)?;
             } else {
@@ -61,23 +74,25 @@ impl AuthorityRewriter {
             }
             rest = next;
         }
+
         self.input = rest.to_vec();
         Ok(())
     }
 
-    fn receive_fragment(&mut self, frame: &Frame<'_>, out: &mut Vec<u8>) -> Result<(), ParseError> {
+    fn receive_fragment(&mut self, frame: &Frame<'_>, out: &mut Vec<u8>) -> Result<(), RewriteError> {
         let (mut block, fragment) = match self.block.take() {
             Some(block) if frame.kind == Kind::Continuation && frame.stream == block.stream => (block, frame.payload),
-            Some(_) => return Err(INVALID),
+            Some(_) => return Err(RewriteError::InvalidFrames),
             None => {
                 let skipped = if frame.has(flag::PRIORITY) { PRIORITY } else { 0 };
-                let fragment = frame.unpadded().and_then(|payload| payload.get(skipped..)).ok_or(INVALID)?;
+                let fragment =
+                    frame.unpadded().and_then(|payload| payload.get(skipped..)).ok_or(RewriteError::InvalidFrames)?;
                 (Block { stream: frame.stream, end: frame.flags & flag::END_STREAM, bytes: Vec::new() }, fragment)
             }
         };
         block.bytes.extend_from_slice(fragment);
         if block.bytes.len() > SIZE_MAX {
-            return Err(TOO_LONG);
+            return Err(RewriteError::TooLong);
         }
         if frame.has(flag::END_HEADERS) {
             return self.rewrite(&block, out);
@@ -86,16 +101,18 @@ impl AuthorityRewriter {
         Ok(())
     }
 
-    fn rewrite(&mut self, block: &Block, out: &mut Vec<u8>) -> Result<(), ParseError> {
+    fn rewrite(&mut self, block: &Block, out: &mut Vec<u8>) -> Result<(), RewriteError> {
         let mut rewritten = Vec::new();
-        self.decoder.decode(&block.bytes, |name, value| {
-            if rewritten.len() <= SIZE_MAX {
-                let value = if name == b":authority" { b"localhost" } else { value };
-                self.encoder.encode(name, value, &mut rewritten);
-            }
-        })?;
+        self.decoder
+            .decode(&block.bytes, |name, value| {
+                if rewritten.len() <= SIZE_MAX {
+                    let value = if name == b":authority" { b"localhost" } else { value };
+                    self.encoder.encode(name, value, &mut rewritten);
+                }
+            })
+            .map_err(RewriteError::Hpack)?;
         if rewritten.len() > SIZE_MAX {
-            return Err(TOO_LONG);
+            return Err(RewriteError::TooLong);
         }
         frame::head(out, rewritten.len(), Kind::Headers, block.end | flag::END_HEADERS, block.stream);
         out.extend_from_slice(&rewritten);
@@ -114,7 +131,7 @@ mod tests {
         [&out, payload].concat()
     }
 
-    fn rewritten(frames: &[Vec<u8>]) -> Result<Vec<u8>, ParseError> {
+    fn rewritten(frames: &[Vec<u8>]) -> Result<Vec<u8>, RewriteError> {
         let mut rewriter = AuthorityRewriter::default();
         let mut out = Vec::new();
         for bytes in [PREFACE, &frames.concat()].concat().chunks(7) {
@@ -144,9 +161,12 @@ mod tests {
     #[test]
     fn a_header_block_is_limited_and_not_interrupted() {
         let open = framed(Kind::Headers, 0, &[0x83; SIZE_MAX]);
-        assert_eq!(rewritten(&[open.clone(), framed(Kind::Continuation, 0, &[0x83])]), Err(TOO_LONG));
-        assert_eq!(rewritten(&[open, framed(Kind::Data, 0, &[])]), Err(INVALID));
+        assert_eq!(rewritten(&[open.clone(), framed(Kind::Continuation, 0, &[0x83])]), Err(RewriteError::TooLong));
+        assert_eq!(rewritten(&[open, framed(Kind::Data, 0, &[])]), Err(RewriteError::InvalidFrames));
         // Each of these empty cookies takes three bytes in the new block.
-        assert_eq!(rewritten(&[framed(Kind::Headers, flag::END_HEADERS, &[0xa0; SIZE_MAX])]), Err(TOO_LONG));
+        assert_eq!(
+            rewritten(&[framed(Kind::Headers, flag::END_HEADERS, &[0xa0; SIZE_MAX])]),
+            Err(RewriteError::TooLong)
+        );
     }
 }

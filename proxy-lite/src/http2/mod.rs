@@ -24,7 +24,7 @@ mod table;
 #[allow(clippy::unwrap_used)]
 mod tests;
 
-pub use authority::AuthorityRewriter;
+pub use authority::{AuthorityRewriter, RewriteError};
 pub(crate) use session::{Keepalive, Liveness, PREFACE, Session};
 pub(crate) use stream::Stream;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use weft_base::secret_file::{Durability, remove, replace};
 
-use super::file::Saved;
+use super::file::{Saved, StateFileError};
 
 /// The state directory of one proxy. The directory is locked until this value is dropped.
 #[derive(Debug)]
@@ -53,12 +53,12 @@ impl StateDir {
     /// Blocks.
     ///
     /// # Errors
-    /// The file cannot be used; the text tells why.
-    pub fn read(&self, name: &str, owner: &str) -> Result<Option<Saved>, String> {
+    /// The file cannot be used.
+    pub fn read(&self, name: &str, owner: &str) -> Result<Option<Saved>, StateFileError> {
         match fs::read(self.path.join(name)) {
             Ok(bytes) => Saved::decode(&bytes, owner).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 

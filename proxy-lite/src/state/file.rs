@@ -20,6 +20,23 @@ pub struct Saved {
     pub content: Vec<u8>,
 }
 
+/// Why a file of the state directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum StateFileError {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("the file is damaged")]
+    Damaged,
+    #[error("another version of weft has written the file, in another format")]
+    OtherFormat,
+    #[error("the file belongs to proxy {found}, and this is {expected:?}")]
+    OtherOwner {
+        /// The owner in the file, as JSON.
+        found: String,
+        expected: String,
+    },
+}
+
 impl Saved {
     /// Encodes a whole file of the state directory that belongs to the proxy `owner`.
     pub(super) fn encode(&self, owner: &str) -> Vec<u8> {
@@ -31,22 +48,22 @@ impl Saved {
     /// Decodes a file of the state directory that the proxy `owner` has written.
     ///
     /// # Errors
-    /// The file cannot be used; the text tells why.
-    pub(super) fn decode(bytes: &[u8], owner: &str) -> Result<Self, String> {
-        let damaged = || "the file is damaged".to_owned();
-        let (sum, rest) = split_line(bytes).ok_or_else(damaged)?;
+    /// The file cannot be used.
+    pub(super) fn decode(bytes: &[u8], owner: &str) -> Result<Self, StateFileError> {
+        let (sum, rest) = split_line(bytes).ok_or(StateFileError::Damaged)?;
         if sum != checksum(rest).as_bytes() {
-            return Err(damaged());
+            return Err(StateFileError::Damaged);
         }
-        let (about, content) = split_line(rest).ok_or_else(damaged)?;
-        let about: Value = serde_json::from_slice(about).map_err(|_| damaged())?;
+
+        let (about, content) = split_line(rest).ok_or(StateFileError::Damaged)?;
+        let about: Value = serde_json::from_slice(about).map_err(|_| StateFileError::Damaged)?;
         if about["format"] != FORMAT {
-            return Err("another version of weft has written the file, in another format".to_owned());
+            return Err(StateFileError::OtherFormat);
         }
         if about["owner"] != owner {
-            return Err(format!("the file belongs to proxy {}, and this is {owner:?}", about["owner"]));
+            return Err(StateFileError::OtherOwner { found: about["owner"].to_string(), expected: owner.to_owned() });
         }
-        let at = about["at"].as_str().and_then(|at| at.parse().ok()).ok_or_else(damaged)?;
+        let at = about["at"].as_str().and_then(|at| at.parse().ok()).ok_or(StateFileError::Damaged)?;
         Ok(Self { at, content: content.to_vec() })
     }
 }
@@ -75,12 +92,12 @@ mod tests {
         let saved = Saved { at: "2026-01-02T03:04:05Z".parse().unwrap(), content: b"one\ntwo\n\0".to_vec() };
         let bytes = saved.encode("n1/web");
         assert_eq!(Saved::decode(&bytes, "n1/web").unwrap(), saved);
-        assert!(Saved::decode(&bytes, "n1/api").unwrap_err().contains("belongs to proxy \"n1/web\""));
+        assert!(Saved::decode(&bytes, "n1/api").unwrap_err().to_string().contains("belongs to proxy \"n1/web\""));
         for cut in 0..bytes.len() {
             assert!(Saved::decode(&bytes[..cut], "n1/web").is_err());
             let mut changed = bytes.clone();
             changed[cut] ^= 1;
-            assert_eq!(Saved::decode(&changed, "n1/web").unwrap_err(), "the file is damaged");
+            assert_eq!(Saved::decode(&changed, "n1/web").unwrap_err().to_string(), "the file is damaged");
         }
     }
 }

@@ -10,5 +10,5 @@ mod file;
 mod store;
 
 pub use dir::StateDir;
-pub use file::Saved;
+pub use file::{Saved, StateFileError};
 pub(crate) use store::StateStore;

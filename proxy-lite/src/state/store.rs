@@ -14,7 +14,7 @@ use weft_proto::{Decode as _, Message as _};
 
 use super::StateDir;
 use crate::certificate::Credentials;
-use crate::config::{Kind, OwnLeaf};
+use crate::config::{Kind, LeafSource};
 use crate::control_plane::node_name;
 use crate::tls::Leaf;
 use crate::xds::Session;
@@ -149,7 +149,11 @@ impl StateStore {
     /// Starts a write to the state directory if one is due. While another write is in progress, the new one stays due.
     pub(crate) fn save(&mut self, session: &mut Session, credentials: Option<&Credentials>) {
         let is_writing = self.writing.as_ref().is_some_and(|writing| !writing.is_finished());
-        let (Some(dir), Some(_), false) = (&self.dir, self.due, is_writing) else { return };
+        let Some(dir) = &self.dir else { return };
+        if self.due.is_none() || is_writing {
+            return;
+        }
+
         self.due = None;
         let changed = session.take_changed();
         // After a failed write, all files of the state directory are written again.
@@ -210,19 +214,19 @@ impl Reader<'_> {
         let saved = match self.dir.read(CERTIFICATE, self.owner) {
             Ok(saved) => saved.filter(|saved| !saved.content.is_empty())?,
             Err(why) => {
-                self.leave_out(CERTIFICATE, &why);
+                self.leave_out(CERTIFICATE, &why.to_string());
                 return None;
             }
         };
-        session.resources.own_leaf = OwnLeaf::Requested(None);
-        let usable = Credentials::from_pem(&saved.content).and_then(|found| match expired(&found.leaf) {
+        session.resources.leaf_source = LeafSource::Requested(None);
+        let usable = Credentials::from_pem(&saved.content).and_then(|restored| match expired(&restored.leaf) {
             Some(why) => Err(why),
-            None => Ok(found),
+            None => Ok(restored),
         });
         match usable {
-            Ok(found) => {
-                session.resources.own_leaf = OwnLeaf::Requested(Some(Arc::clone(&found.leaf)));
-                Some(found)
+            Ok(restored) => {
+                session.resources.leaf_source = LeafSource::Requested(Some(Arc::clone(&restored.leaf)));
+                Some(restored)
             }
             Err(why) => {
                 self.leave_out(CERTIFICATE, &why);
@@ -233,7 +237,7 @@ impl Reader<'_> {
 
     fn resources(&mut self, kind: Kind, session: &mut Session) {
         let name = file(kind);
-        let read = self.dir.read(name, self.owner).and_then(|saved| {
+        let read = self.dir.read(name, self.owner).map_err(|error| error.to_string()).and_then(|saved| {
             let Some(saved) = saved else { return Ok(None) };
             let response = DeltaDiscoveryResponse::from_slice(&saved.content).map_err(|error| error.to_string())?;
             Ok(Some((saved.at, response)))

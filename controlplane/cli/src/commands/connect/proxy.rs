@@ -143,7 +143,7 @@ impl Proxy {
             admin,
             threads,
             gateway: self.limits.limits(resolved.kind.is_gateway())?,
-            set_log_level: Some(Box::new(move |wanted| level.reload(wanted).map_err(|error| error.to_string()))),
+            set_log_level: Some(Box::new(move |wanted| Ok(level.reload(wanted)?))),
             state,
             predecessor,
             drain_time: self.drain_time.0,

@@ -52,7 +52,7 @@ impl SavedConfig {
     /// # Errors
     /// Explains why the file cannot be used.
     pub(super) fn read(dir: &StateDir, requested_id: &str) -> Result<Option<Self>, String> {
-        let Some(saved) = dir.read(FILE, requested_id)? else { return Ok(None) };
+        let Some(saved) = dir.read(FILE, requested_id).map_err(|error| error.to_string())? else { return Ok(None) };
         weft_codec::json::from_slice(&saved.content).map(Some).map_err(|error| error.to_string())
     }
 

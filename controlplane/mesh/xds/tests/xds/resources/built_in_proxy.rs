@@ -40,7 +40,7 @@ fn the_built_in_proxy_knows_every_field_in_the_resources_of_sidecars_and_gateway
                 for resource in set.iter(of).filter(|resource| !is_extension(resource.name())) {
                     checked += 1;
                     if let Err(fault) = weft_proxy_lite::check_resource(of.kind().type_url, resource.body())
-                        && !REJECTED.iter().any(|reason| fault.contains(reason))
+                        && !REJECTED.iter().any(|reason| fault.reason.contains(reason))
                     {
                         faults.push(format!("{}: {}: {fault}", folder.display(), resource.name()));
                     }
