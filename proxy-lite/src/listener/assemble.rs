@@ -9,12 +9,12 @@ use std::time::Duration;
 use crate::access_log::{Logs, Writers};
 use crate::address::NetAddr;
 use crate::config::{
-    Admission, ByName, ConnectionSource, Discovery, FilterChain, HttpSettings, Listener, Protocol, Resources, TcpProxy,
-    Tracer,
+    Admission, ByName, Cluster, ConnectionSource, Discovery, Endpoints, FilterChain, HttpSettings, Listener, Protocol,
+    Resources, TcpProxy, Tracer,
 };
 use crate::decode::Fault;
 use crate::filter::jwt::Tokens;
-use crate::filter::{AuthorizationService, Filter, FilterSettings, RateLimits, Rules, SharedLimit};
+use crate::filter::{AuthorizationService, Filter, FilterSettings, RateLimits, Rules, SharedLimit, Verdict};
 use crate::lifecycle::Listeners;
 use crate::routes::Routes;
 use crate::stats::{ListenerName, ListenerStats, Stats};
@@ -74,7 +74,8 @@ impl ActiveListener {
 
     /// The server name that selects this filter chain of a terminating gateway.
     pub(crate) fn linked_server_name(&self) -> Option<&str> {
-        self.name.rsplit_once('#').filter(|_| self.secured.is_some()).map(|(_, key)| key)
+        let (_, key) = self.name.rsplit_once('#')?;
+        self.secured.is_some().then_some(key)
     }
 
     /// Whether the filter chain has no filters.
@@ -84,16 +85,15 @@ impl ActiveListener {
 
     /// Whether the listener lets a client pass whatever it sends.
     pub(super) fn allows_all(&self, caller: Option<&crate::tls::Peer>) -> bool {
-        let (rules, is_unfiltered) = match &self.service {
-            Service::Tcp(tcp) => {
-                (tcp.rules.as_ref().map(|all| caller.map(|it| all.of(&it.id))), tcp.proxy.authorizers.is_empty())
-            }
-            Service::Http(http) => (
-                http.routes.rules.as_ref().map(|all| caller.map(|it| all.of(&it.id))),
-                http.filters.is_empty() && (http.routes.rules.is_some() || !http.settings.has_rbac),
-            ),
-        };
-        is_unfiltered && rules.is_none_or(|verdict| verdict == Some(crate::filter::Verdict::Allowed))
+        let rbac_allows = |rules: &Rules| caller.is_some_and(|caller| rules.of(&caller.id) == Verdict::Allowed);
+        match &self.service {
+            Service::Tcp(tcp) => tcp.proxy.authorizers.is_empty() && tcp.rules.as_ref().is_none_or(rbac_allows),
+            Service::Http(http) if !http.filters.is_empty() => false,
+            Service::Http(http) => match &http.routes.rules {
+                Some(rules) => rbac_allows(rules),
+                None => !http.settings.has_rbac,
+            },
+        }
     }
 
     /// Whether this listener is one of those that are drained or closed.
@@ -118,6 +118,21 @@ pub(super) struct Dependencies {
     identity: Option<Arc<Identity>>,
     external_tls: Option<Arc<ExternalServer>>,
     plain_text: Option<Arc<ActiveListener>>,
+}
+
+impl Dependencies {
+    /// Whether these are still the newest resources of `listener`, and none of its clusters has `new_endpoints`.
+    fn are_current(&self, listener: &Arc<Listener>, resources: &Resources, new_endpoints: &BTreeSet<String>) -> bool {
+        // The listener may have kept its previous routes or clusters because an endpoint was missing.
+        let is_current = |target: &Arc<Target>| {
+            !target.cluster.is_among(new_endpoints)
+                && same(Some(&target.cluster), resources.clusters.get(&target.cluster.name))
+        };
+        Arc::ptr_eq(&self.listener, listener)
+            && same(self.routes.as_ref(), resources.routes_of(listener))
+            && self.filters.iter().map(Some).eq(resources.filters_of(listener))
+            && self.targets.iter().flatten().all(is_current)
+    }
 }
 
 impl PartialEq for Dependencies {
@@ -168,14 +183,16 @@ impl Tcp {
         if let [only] = self.targets.as_slice() {
             return Some(only);
         }
+
         let weights = || self.proxy.clusters.iter().map(|(_, weight)| u64::from(*weight));
         let mut point = rand::random_range(0..weights().sum::<u64>().max(1));
-        let is_hit = |(_, weight): &(&Arc<Target>, u64)| {
-            let is_hit = point < *weight;
-            point = point.saturating_sub(*weight);
-            is_hit
-        };
-        Some(self.targets.iter().zip(weights()).find(is_hit)?.0)
+        for (target, weight) in self.targets.iter().zip(weights()) {
+            if point < weight {
+                return Some(target);
+            }
+            point -= weight;
+        }
+        None
     }
 }
 
@@ -225,7 +242,7 @@ impl Http {
 
     /// The verification of JWTs that a route of a gateway requires by this name.
     pub(crate) fn jwt_requirement(&self, name: &str) -> Option<&Tokens> {
-        self.filter(|filter| if let Filter::TokenRequirements(all) = filter { all.get(name) } else { None })
+        self.filter(|filter| if let Filter::TokenRequirements(by_name) = filter { by_name.get(name) } else { None })
     }
 
     /// Whether this proxy has rejected the settings of one of the listener's filters.
@@ -246,64 +263,66 @@ enum AssembleError {
 }
 
 impl Config {
-    /// Assembles all listeners. Returns the configuration, and the name of each listener that cannot serve, with the
-    /// reason. `endpoints`: only the endpoints of these clusters have changed since the configuration `before`, so most
-    /// listeners are reused.
+    /// Joins each listener with the resources that it refers to. Returns the new configuration, and the fault of each
+    /// invalid listener by its name.
+    ///
+    /// If `new_endpoints` is given, only the endpoints of these clusters have changed since the configuration
+    /// `before`, so everything that does not use them is kept.
     pub(crate) fn assemble(
         resources: &Resources,
         before: &Self,
-        endpoints: Option<&BTreeSet<String>>,
+        new_endpoints: Option<&BTreeSet<String>>,
         identities: &mut Identities,
         stats: &Stats,
         writers: &mut Writers,
     ) -> (Self, BTreeMap<String, Fault>) {
-        let mut config = endpoints.map_or_else(Self::default, |_| before.clone());
-        let mut targets = std::mem::take(&mut config.targets);
-        let has_changed = |target: &Target| endpoints.is_some_and(|changed| target.cluster.is_among(changed));
-        targets.retain(|_, target| !has_changed(target));
-        let mut parts = Assembler { resources, before, identities, stats, writers, targets };
+        let mut config = Self::default();
+        if let Some(changed) = new_endpoints {
+            config = before.clone();
+            config.targets.retain(|_, target| !target.cluster.is_among(changed));
+        }
+        let targets = std::mem::take(&mut config.targets);
+        let mut assembler = Assembler { resources, before, identities, stats, writers, targets };
+
         let mut faults = BTreeMap::new();
-        let stays = |live: &Arc<ActiveListener>, listener: &Arc<Listener>| {
-            let mut targets = live.from.targets.iter().flatten();
-            // The listener may have kept its former routes or clusters because an endpoint was missing.
-            let is_current =
-                |target: &Target| same(Some(&target.cluster), resources.clusters.get(&target.cluster.name));
-            Arc::ptr_eq(&live.from.listener, listener)
-                && same(live.from.routes.as_ref(), resources.routes_of(listener))
-                && live.from.filters.iter().map(Some).eq(resources.filters_of(listener))
-                && targets.all(|target| !has_changed(target) && is_current(target))
-        };
         for (name, listener) in &*resources.listeners {
-            if config.listeners.get(name).is_some_and(|live| stays(live, listener)) {
+            let previous = before.listeners.get(name);
+            if let Some(changed) = new_endpoints
+                && previous.is_some_and(|previous| previous.from.are_current(listener, resources, changed))
+            {
                 continue;
             }
-            match parts.live(listener, before.listeners.get(name)) {
-                Ok(live) => drop(config.listeners.insert(name.clone(), live)),
-                Err(error) => {
-                    config.listeners.remove(name);
-                    let is_missing = matches!(error, AssembleError::Missing);
-                    // After an error in the new configuration, only listeners without TLS keep their former
-                    // configuration: a public listener must not go on with outdated RBAC rules.
-                    let former = before
-                        .listeners
-                        .get(name)
-                        .filter(|live| is_missing || (live.secured.is_none() && listener.external_tls.is_none()));
-                    if let Some(former) = former {
-                        config.listeners.insert(name.clone(), Arc::clone(former));
-                    }
-                    if let AssembleError::Invalid(fault) = error {
-                        faults.insert(name.clone(), fault);
-                    }
+
+            let serving = match assembler.live(listener, previous) {
+                Ok(live) => Some(live),
+                // The previous configuration serves until the missing resource arrives.
+                Err(AssembleError::Missing) => previous.cloned(),
+                // A listener with TLS stops instead: it must not continue with outdated RBAC rules.
+                Err(AssembleError::Invalid(fault)) => {
+                    faults.insert(name.clone(), fault);
+                    previous.filter(|previous| previous.secured.is_none() && listener.external_tls.is_none()).cloned()
                 }
+            };
+            if let Some(live) = serving {
+                config.listeners.insert(name.clone(), live);
+            } else {
+                config.listeners.remove(name);
             }
         }
+
+        // A listener that selects the cluster by the TLS server name can need any cluster. Errors are ignored here;
+        // connections for such a cluster are closed.
         if config.listeners.values().any(|live| live.is_by_server_name()) {
-            // Connections for a cluster whose endpoints have not arrived are closed.
-            let names: Vec<_> =
-                endpoints.map_or_else(|| resources.clusters.keys().collect(), |names| names.iter().collect());
-            names.into_iter().for_each(|name| drop(parts.target(name, false)));
+            let names: Vec<_> = match new_endpoints {
+                Some(changed) => changed.iter().collect(),
+                None => resources.clusters.keys().collect(),
+            };
+            for name in names {
+                let _ = assembler.target(name, Traffic::Tcp);
+            }
         }
-        config.targets = parts.targets;
+
+        config.targets = assembler.targets;
         (config, faults)
     }
 
@@ -327,6 +346,13 @@ impl Config {
     }
 }
 
+/// What a listener sends to a cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Traffic {
+    Tcp,
+    Http,
+}
+
 struct Assembler<'a> {
     resources: &'a Resources,
     before: &'a Config,
@@ -338,20 +364,24 @@ struct Assembler<'a> {
 }
 
 impl Assembler<'_> {
-    /// `before` is the former configuration of the listener.
+    /// Assembles one listener. If none of its resources has changed, the result is `before`, its previous version.
     fn live(
         &mut self,
         listener: &Arc<Listener>,
         before: Option<&Arc<ActiveListener>>,
     ) -> Result<Arc<ActiveListener>, AssembleError> {
-        let former = before.and_then(|before| before.plain_text.as_ref());
-        let plain_text = listener.plain_text.as_ref().map(|plain| self.live(plain, former)).transpose()?;
-        let former = before.and_then(|before| before.external_tls.as_ref());
-        let external_tls = listener.external_tls.as_ref().map(|tls| self.tls_server(tls, former)).transpose()?;
+        let previous_plain_text = before.and_then(|before| before.plain_text.as_ref());
+        let plain_text = listener.plain_text.as_ref().map(|plain| self.live(plain, previous_plain_text)).transpose()?;
+        let previous_tls = before.and_then(|before| before.external_tls.as_ref());
+        let external_tls = listener.external_tls.as_ref().map(|tls| self.tls_server(tls, previous_tls)).transpose()?;
+
         let from = Dependencies { plain_text, external_tls, ..self.sources(listener)? };
-        if let Some(same) = before.filter(|live| live.from == from) {
-            return Ok(Arc::clone(same));
+        if let Some(before) = before
+            && before.from == from
+        {
+            return Ok(Arc::clone(before));
         }
+
         let service = match (&listener.service, &from.routes) {
             (FilterChain::Tcp { rules, proxy }, _) => {
                 let (targets, of_authorizers) = from.targets.split_at(proxy.clusters.len());
@@ -367,6 +397,7 @@ impl Assembler<'_> {
                 targets: from.targets.clone(),
             }),
         };
+
         let telemetry = &listener.telemetry;
         let name = ListenerName {
             address: listener.address.clone(),
@@ -390,41 +421,48 @@ impl Assembler<'_> {
         }))
     }
 
-    /// Collects the resources that a listener depends on.
+    /// Collects the routes, clusters, filters and certificate that a listener refers to. The order of the clusters
+    /// matters: first those that get traffic, then those of authorization services, then the collector of spans.
     fn sources(&mut self, listener: &Arc<Listener>) -> Result<Dependencies, AssembleError> {
-        let (routes, mut targets): (_, Vec<_>) = match &listener.service {
+        let mut targets = Vec::new();
+        let routes = match &listener.service {
             FilterChain::Tcp { proxy, .. } => {
-                let target =
-                    |(name, _): &(String, u32)| self.target(name, false)?.ok_or(AssembleError::Missing).map(Some);
-                let mut targets = proxy.clusters.iter().map(target).collect::<Result<Vec<_>, _>>()?;
-                for service in &proxy.authorizers {
-                    targets.push(self.target(&service.cluster, true)?);
+                for (cluster, _) in &proxy.clusters {
+                    let target = self.target(cluster, Traffic::Tcp)?.ok_or(AssembleError::Missing)?;
+                    targets.push(Some(target));
                 }
-                (None, targets)
+                for service in &proxy.authorizers {
+                    targets.push(self.target(&service.cluster, Traffic::Http)?);
+                }
+                None
             }
             FilterChain::Http { routes, .. } => {
                 let table = self.resources.routes.get(routes).ok_or(AssembleError::Missing)?;
-                let targets = table.clusters.iter().map(|cluster| match self.target(cluster, true) {
-                    // The listener is still assembled if a cluster has another protocol: this proxy responds to
-                    // requests for that cluster with an error.
-                    Err(AssembleError::Invalid(_)) => Ok(None),
-                    other => other,
-                });
-                (Some(Arc::clone(table)), targets.collect::<Result<_, _>>()?)
+                for cluster in &table.clusters {
+                    match self.target(cluster, Traffic::Http) {
+                        Ok(target) => targets.push(target),
+                        // An unusable cluster fails only its own requests, not the listener.
+                        Err(AssembleError::Invalid(_)) => targets.push(None),
+                        Err(AssembleError::Missing) => return Err(AssembleError::Missing),
+                    }
+                }
+                Some(Arc::clone(table))
             }
         };
+
         let identity = listener.transport.as_ref().map(|tls| self.identity(tls)).transpose()?;
         let filters = self.resources.filters_of(listener).into_iter().map(|settings| settings.cloned());
         let filters: Vec<Arc<FilterSettings>> = filters.collect::<Option<_>>().ok_or(AssembleError::Missing)?;
         for settings in &filters {
             if let Filter::Authorizer(service) = &settings.filter {
-                targets.push(self.target(&service.cluster, true)?);
+                targets.push(self.target(&service.cluster, Traffic::Http)?);
             }
         }
         if let FilterChain::Http { rules: HttpSettings { tracer: Some(tracer), .. }, .. } = &listener.service {
             // Requests go on without a collector.
-            targets.push(self.target(&tracer.cluster, true).ok().flatten());
+            targets.push(self.target(&tracer.cluster, Traffic::Http).ok().flatten());
         }
+
         Ok(Dependencies {
             listener: Arc::clone(listener),
             routes,
@@ -436,95 +474,114 @@ impl Assembler<'_> {
         })
     }
 
-    /// The assembled cluster with this name; `None`: the control plane has not sent the cluster.
-    fn target(&mut self, name: &str, is_http: bool) -> Result<Option<Arc<Target>>, AssembleError> {
-        // The bytes of a TCP connection can also go to the application behind this proxy if that is an HTTP server.
+    /// Assembles the cluster with this name, once for all listeners, and checks that it can take this `traffic`.
+    /// Returns `None` if the control plane has not sent the cluster.
+    fn target(&mut self, name: &str, traffic: Traffic) -> Result<Option<Arc<Target>>, AssembleError> {
         let is_local = self.resources.clusters.get(name).is_some_and(|cluster| cluster.transport.is_none());
-        let check = |protocol: Protocol| {
-            if (protocol != Protocol::Tcp) == is_http || (!is_http && is_local) {
-                Ok(())
-            } else {
-                Err(AssembleError::Invalid(format!("cluster {name} has another protocol than the listener")))
-            }
-        };
-        if let Some(known) = self.targets.get(name) {
-            return check(known.speaks()).map(|()| Some(Arc::clone(known)));
+        if let Some(assembled) = self.targets.get(name) {
+            check_protocol(name, assembled.speaks(), traffic, is_local)?;
+            return Ok(Some(Arc::clone(assembled)));
         }
         let Some(cluster) = self.resources.clusters.get(name) else { return Ok(None) };
-        // This comes before all errors: the cluster arrives before its listener, and leaves `before` when it has none.
-        if let Some(before) = self.before.targets.get(name).filter(|_| !is_local) {
-            let is_declared = before.cluster.protocol == Protocol::Tcp && cluster.protocol != Protocol::Tcp;
-            cluster.connections.follow(&before.cluster.connections, is_declared);
+        let previous = self.before.targets.get(name);
+
+        // Carry over the state of the connection settings before anything can fail: a cluster arrives before its
+        // listener, and its previous version is forgotten once no listener can use it.
+        if !is_local && let Some(previous) = previous {
+            let has_become_http = previous.cluster.protocol == Protocol::Tcp && cluster.protocol != Protocol::Tcp;
+            cluster.connections.follow(&previous.cluster.connections, has_become_http);
         }
-        // When a service stops speaking HTTP, the cluster of its application changes before its listener does.
-        if is_http
+
+        // When a service stops speaking HTTP, the cluster of its application changes before its listener does. Until
+        // then, the listener keeps the previous cluster.
+        if traffic == Traffic::Http
             && is_local
             && cluster.protocol == Protocol::Tcp
             && !matches!(cluster.discovery, Discovery::Aggregate(_))
-            && let Some(former) = self.before.targets.get(name).filter(|former| former.speaks() != Protocol::Tcp)
+            && let Some(previous) = previous
+            && previous.speaks() != Protocol::Tcp
         {
-            self.targets.insert(name.to_owned(), Arc::clone(former));
-            return Ok(Some(Arc::clone(former)));
+            self.targets.insert(name.to_owned(), Arc::clone(previous));
+            return Ok(Some(Arc::clone(previous)));
         }
-        let mut members = Vec::new();
-        let endpoints = match &cluster.discovery {
-            Discovery::Inline(endpoints) if cluster.uses_all_addresses => {
-                let resolved = endpoints.resolved(&self.resources.addresses);
-                let before = self.before.targets.get(name).filter(|before| *before.endpoints == resolved);
-                before.map_or_else(|| Arc::new(resolved), |before| Arc::clone(&before.endpoints))
-            }
-            Discovery::Inline(endpoints) => Arc::clone(endpoints),
-            Discovery::Eds => {
-                check(cluster.protocol)?;
-                Arc::clone(self.resources.endpoints.get(name).ok_or(AssembleError::Missing)?)
-            }
-            discovery @ (Discovery::Aggregate(_) | Discovery::Called) => {
-                if let Discovery::Aggregate(names) = discovery {
-                    members = self.members(name, names, is_http)?;
-                }
-                // The list of endpoints is empty. It stays the same value, so that the cluster counts as unchanged.
-                let before = self.before.targets.get(name).filter(|before| before.endpoints.list.is_empty());
-                before.map(|before| Arc::clone(&before.endpoints)).unwrap_or_default()
-            }
+
+        // An aggregate cluster speaks the protocol of its first member.
+        let members = if let Discovery::Aggregate(names) = &cluster.discovery {
+            self.members(name, names, traffic)?
+        } else {
+            Vec::new()
         };
         let protocol = members.first().map_or(cluster.protocol, |member| member.speaks());
-        check(protocol)?;
-        let identity = cluster.transport.as_ref().map(|tls| self.identity(tls)).transpose()?;
-        let before = self.before.targets.get(name);
-        let former = before.and_then(|before| before.external_tls.as_ref());
-        let external_tls = cluster.external_tls.as_ref().map(|tls| self.tls_client(tls, former)).transpose()?;
-        let balance = Balance::new(cluster, &endpoints, before.map(|before| &before.balance));
-        let is_same = |known: &&Arc<Target>| {
-            Arc::ptr_eq(&known.balance, &balance)
-                && same(known.identity.as_ref(), identity.as_ref())
-                && same(known.external_tls.as_ref(), external_tls.as_ref())
-                && known.members.iter().map(Arc::as_ptr).eq(members.iter().map(Arc::as_ptr))
-        };
-        let target = before.filter(is_same).cloned().unwrap_or_else(|| {
-            let cluster = Arc::clone(cluster);
-            let stats = self.stats.cluster(name);
-            stats.members(&endpoints.list);
-            let is_detected = false;
-            let of_streams = OnceLock::new();
-            Arc::new(Target {
-                cluster,
-                endpoints,
-                balance,
-                identity,
-                external_tls,
-                stats,
-                protocol,
-                members,
-                is_detected,
-                of_streams,
-            })
-        });
+        check_protocol(name, protocol, traffic, is_local)?;
+
+        let target = self.build_target(name, cluster, protocol, members)?;
         self.targets.insert(name.to_owned(), Arc::clone(&target));
         Ok(Some(target))
     }
 
+    /// Joins a cluster with its endpoints, TLS credentials and load balancer. If all of them are unchanged, the result
+    /// is the previous `Arc`, so that the listeners that use it count as unchanged, too.
+    fn build_target(
+        &mut self,
+        name: &str,
+        cluster: &Arc<Cluster>,
+        protocol: Protocol,
+        members: Vec<Arc<Target>>,
+    ) -> Result<Arc<Target>, AssembleError> {
+        let previous = self.before.targets.get(name);
+        let endpoints = self.endpoints(name, cluster).ok_or(AssembleError::Missing)?;
+        let identity = cluster.transport.as_ref().map(|tls| self.identity(tls)).transpose()?;
+        let previous_tls = previous.and_then(|previous| previous.external_tls.as_ref());
+        let external_tls = cluster.external_tls.as_ref().map(|tls| self.tls_client(tls, previous_tls)).transpose()?;
+        let balance = Balance::new(cluster, &endpoints, previous.map(|previous| &previous.balance));
+
+        if let Some(previous) = previous
+            && Arc::ptr_eq(&previous.balance, &balance)
+            && same(previous.identity.as_ref(), identity.as_ref())
+            && same(previous.external_tls.as_ref(), external_tls.as_ref())
+            && previous.members.iter().map(Arc::as_ptr).eq(members.iter().map(Arc::as_ptr))
+        {
+            return Ok(Arc::clone(previous));
+        }
+
+        let stats = self.stats.cluster(name);
+        stats.members(&endpoints.list);
+        Ok(Arc::new(Target {
+            cluster: Arc::clone(cluster),
+            endpoints,
+            balance,
+            identity,
+            external_tls,
+            stats,
+            protocol,
+            members,
+            is_detected: false,
+            of_streams: OnceLock::new(),
+        }))
+    }
+
+    /// The endpoints of a cluster, or `None` if they have not arrived. An unchanged list stays the same `Arc`.
+    fn endpoints(&self, name: &str, cluster: &Cluster) -> Option<Arc<Endpoints>> {
+        let previous = self.before.targets.get(name).map(|previous| &previous.endpoints);
+        match &cluster.discovery {
+            Discovery::Inline(endpoints) if cluster.uses_all_addresses => {
+                let resolved = endpoints.resolved(&self.resources.addresses);
+                match previous {
+                    Some(previous) if **previous == resolved => Some(Arc::clone(previous)),
+                    _ => Some(Arc::new(resolved)),
+                }
+            }
+            Discovery::Inline(endpoints) => Some(Arc::clone(endpoints)),
+            Discovery::Eds => self.resources.endpoints.get(name).cloned(),
+            // These clusters have no endpoints of their own.
+            Discovery::Aggregate(_) | Discovery::Called => {
+                Some(previous.filter(|previous| previous.list.is_empty()).cloned().unwrap_or_default())
+            }
+        }
+    }
+
     /// The members of an aggregate cluster that the control plane has sent with their endpoints.
-    fn members(&mut self, name: &str, members: &[String], is_http: bool) -> Result<Vec<Arc<Target>>, AssembleError> {
+    fn members(&mut self, name: &str, members: &[String], traffic: Traffic) -> Result<Vec<Arc<Target>>, AssembleError> {
         let mut known = Vec::new();
         for member in members {
             let cluster = self.resources.clusters.get(member);
@@ -533,7 +590,7 @@ impl Assembler<'_> {
                     format!("cluster {name} has the aggregate cluster {member} as a member, which is not supported");
                 return Err(AssembleError::Invalid(fault));
             }
-            match self.target(member, is_http) {
+            match self.target(member, traffic) {
                 Ok(target) => known.extend(target),
                 Err(AssembleError::Missing) => {}
                 Err(error) => return Err(error),
@@ -573,6 +630,19 @@ impl Assembler<'_> {
         let roots = self.resources.roots.get(&tls.roots).ok_or(AssembleError::Missing)?;
         self.identities.of(leaf, roots, &tls.suites).map_err(AssembleError::Invalid)
     }
+}
+
+/// Checks that a cluster with this protocol can take a listener's traffic. `is_local` is set for a cluster without the
+/// mesh's TLS, such as the application behind this proxy, which takes TCP connections even if it is an HTTP server.
+fn check_protocol(name: &str, protocol: Protocol, traffic: Traffic, is_local: bool) -> Result<(), AssembleError> {
+    let fits = match traffic {
+        Traffic::Http => protocol != Protocol::Tcp,
+        Traffic::Tcp => protocol == Protocol::Tcp || is_local,
+    };
+    if !fits {
+        return Err(AssembleError::Invalid(format!("cluster {name} has another protocol than the listener")));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -56,7 +56,8 @@ impl ListenerHandle {
     }
 
     pub(crate) fn get(&self) -> Option<Arc<ActiveListener>> {
-        if self.is_outdated() { &self.inner.former } else { &self.inner.live }.borrow().clone()
+        let config = if self.is_outdated() { &self.inner.former } else { &self.inner.live };
+        config.borrow().clone()
     }
 
     /// A handle for a connection that keeps the protocol of `live`.
@@ -91,26 +92,25 @@ impl ListenerHandle {
         }
     }
 
+    /// Replaces the listener's configuration, or removes it with `None`, and wakes the listener's connections.
     pub(crate) fn set(&self, live: Option<Arc<ActiveListener>>) {
-        let is_same = self.inner.live.borrow().as_ref().map(Arc::as_ptr) == live.as_ref().map(Arc::as_ptr);
-        if is_same {
+        let previous = self.inner.live.replace(live.clone());
+        if previous.as_ref().map(Arc::as_ptr) == live.as_ref().map(Arc::as_ptr) {
             return;
         }
-        // An HTTP/2 connection keeps the header timeout with which it began.
-        if self
-            .inner
-            .live
-            .borrow()
-            .as_ref()
-            .zip(live.as_ref())
-            .is_some_and(|(was, is)| was.header_timeout() != is.header_timeout())
+
+        if let Some(previous) = previous
+            && let Some(live) = live
         {
-            self.drain();
-        }
-        let is_http = live.as_ref().map(|live| live.is_http());
-        if let Some(former) = self.inner.live.replace(live).filter(|former| is_http == Some(!former.is_http())) {
-            self.inner.former.replace(Some(former));
-            self.drain();
+            // An HTTP/2 connection keeps the header timeout with which it began.
+            if previous.header_timeout() != live.header_timeout() {
+                self.drain();
+            }
+            // Open connections still need the configuration for their protocol.
+            if previous.is_http() != live.is_http() {
+                self.inner.former.replace(Some(previous));
+                self.drain();
+            }
         }
         self.inner.changed.notify_waiters();
     }

@@ -24,7 +24,7 @@ pub(crate) enum Opened {
     Nothing,
 }
 
-/// Opens a listening socket on this address for each worker thread.
+/// Opens a listening socket on `address` for each worker thread, and a second one on `ipv6` if possible.
 ///
 /// # Errors
 /// The address is in use, or cannot be bound.
@@ -34,19 +34,27 @@ pub(crate) fn open(
     source: &ConnectionSource,
     threads: usize,
 ) -> io::Result<Vec<Opened>> {
+    // Such a listener gets its connections from another one.
     if matches!(source, ConnectionSource::Listener) {
         return Ok((0..threads).map(|_| Opened::Nothing).collect());
     }
+
     let uses_tproxy = source.uses_tproxy();
     match address {
         NetAddr::Ip(address) => {
             // Sockets with SO_REUSEPORT would also share the port with another process. Binding a socket without
             // SO_REUSEPORT first detects such a process.
             drop(listen(*address, false, uses_tproxy)?);
-            let one = |_| Ok(Opened::Tcp(listen(*address, true, uses_tproxy)?.into(), ipv6.and_then(further)));
-            (0..threads).map(one).collect()
+
+            let mut opened = Vec::with_capacity(threads);
+            for _ in 0..threads {
+                let socket = listen(*address, true, uses_tproxy)?;
+                opened.push(Opened::Tcp(socket.into(), ipv6.and_then(listen_on_ipv6)));
+            }
+            Ok(opened)
         }
         NetAddr::Path(path, mode) => {
+            // A path can only be bound once, so the threads share one socket.
             let socket = at_path(path, *mode)?;
             (0..threads).map(|_| socket.try_clone().map(Opened::Unix)).collect()
         }
@@ -68,30 +76,44 @@ pub(crate) fn adopt(
     sockets: &[OwnedFd],
     threads: usize,
 ) -> io::Result<Vec<Opened>> {
-    let is_further = |socket: &&OwnedFd| {
-        let own = SockRef::from(*socket).local_addr().ok().and_then(|own| own.as_socket());
-        own.is_some_and(|own| own.is_ipv6()) && matches!(address, NetAddr::Ip(address) if address.is_ipv4())
-    };
-    let (others, sockets): (Vec<_>, Vec<_>) = sockets.iter().partition(is_further);
-    let mut others = others.into_iter().cycle();
-    if source.uses_tproxy() {
-        sockets.iter().try_for_each(|socket| SockRef::from(*socket).set_ip_transparent_v4(true))?;
+    // An IPv4 listener may have additional IPv6 sockets.
+    let is_ipv4_listener = matches!(address, NetAddr::Ip(address) if address.is_ipv4());
+    let (ipv6_sockets, main_sockets): (Vec<_>, Vec<_>) =
+        sockets.iter().partition(|socket| is_ipv4_listener && is_ipv6(socket));
+
+    // The previous process may have had other socket options.
+    for socket in &main_sockets {
+        let socket = SockRef::from(*socket);
+        if source.uses_tproxy() {
+            socket.set_ip_transparent_v4(true)?;
+        }
+        if matches!(address, NetAddr::Ip(_)) {
+            prepare(&socket, address, None)?;
+        }
     }
-    if matches!(address, NetAddr::Ip(_)) {
-        sockets.iter().try_for_each(|socket| prepare(&SockRef::from(*socket), address, None))?;
+
+    // With more threads than sockets, some threads share one.
+    let mut ipv6_sockets = ipv6_sockets.into_iter().cycle();
+    let mut opened = Vec::with_capacity(threads);
+    for socket in main_sockets.into_iter().cycle().take(threads) {
+        let socket = socket.try_clone()?;
+        if matches!(address, NetAddr::Path(..)) {
+            opened.push(Opened::Unix(socket.into()));
+            continue;
+        }
+
+        let ipv6_socket = match (ipv6, ipv6_sockets.next()) {
+            (Some(_), Some(inherited)) => Some(inherited.try_clone()?.into()),
+            (Some(address), None) => listen_on_ipv6(address),
+            (None, _) => None,
+        };
+        opened.push(Opened::Tcp(socket.into(), ipv6_socket));
     }
-    let shared = sockets.into_iter().cycle().take(threads).map(OwnedFd::try_clone);
-    shared
-        .map(|socket| {
-            Ok(match address {
-                NetAddr::Path(..) => Opened::Unix(socket?.into()),
-                NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Internal(_) => {
-                    let inherited = others.next().filter(|_| ipv6.is_some()).map(OwnedFd::try_clone).transpose()?;
-                    Opened::Tcp(socket?.into(), inherited.map(Into::into).or_else(|| further(ipv6?)))
-                }
-            })
-        })
-        .collect()
+    Ok(opened)
+}
+
+fn is_ipv6(socket: &OwnedFd) -> bool {
+    SockRef::from(socket).local_addr().is_ok_and(|address| address.is_ipv6())
 }
 
 /// Checks whether a listener could bind this address.
@@ -117,7 +139,7 @@ fn listen(address: SocketAddr, shared: bool, uses_tproxy: bool) -> io::Result<So
 }
 
 /// The socket for the further address of a listener. A machine without IPv6 has none, and gets no such connections.
-fn further(address: SocketAddr) -> Option<std::net::TcpListener> {
+fn listen_on_ipv6(address: SocketAddr) -> Option<std::net::TcpListener> {
     let open = || {
         let socket = unbound(address, true)?;
         socket.set_only_v6(true)?;
@@ -144,7 +166,7 @@ fn unbound(address: SocketAddr, shared: bool) -> io::Result<Socket> {
 
 fn at_path(path: &Path, mode: u32) -> io::Result<std::os::unix::net::UnixListener> {
     // A former proxy may have left a socket file on which nothing listens: remove it.
-    let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
     let refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err_and(refused) {
         fs::remove_file(path)?;

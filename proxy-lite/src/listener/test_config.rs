@@ -126,7 +126,11 @@ impl TestConfig {
                 max_ejection_percent: Some(UInt32Value { value: 100 }),
                 ..OutlierDetection::default()
             }),
-            typed_extension_protocol_options: Some(options).filter(|_| protocol != Protocol::Tcp).into_iter().collect(),
+            typed_extension_protocol_options: if protocol == Protocol::Tcp {
+                Default::default()
+            } else {
+                [options].into()
+            },
             ..WireCluster::default()
         };
         self.insert(Kind::Cluster, name, &any(&cluster));
