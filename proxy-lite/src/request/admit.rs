@@ -70,43 +70,54 @@ impl Caller {
         })
     }
 
-    /// Refuses a request with a local reply, or passes it on to the phase `route`.
+    /// Checks a request against the listener's JWT requirements, RBAC rules and local rate limits. The first check
+    /// that fails refuses it with a local reply; otherwise the request continues with the phase `route`.
     pub(super) fn admit(&self, live: &Arc<ActiveListener>, http: &Http, request: &Request<'_, '_>) -> Next {
-        let mut known = self.known.borrow_mut();
-        if known.judged_by.as_ptr() != Arc::as_ptr(live) {
-            *known = self.evaluate(live, http);
+        // What RBAC says about the client's identity is cached until the listener's configuration changes.
+        let mut cached = self.known.borrow_mut();
+        if cached.judged_by.as_ptr() != Arc::as_ptr(live) {
+            *cached = self.evaluate(live, http);
         }
-        let caller = known.forwarded_cert.as_deref();
-        let mut sent = ForwardedRequest::new(request, &http.settings, caller, self.tls.is_some());
+
+        // Routes and rules see the request as it will be sent to the endpoint, not as it was received.
+        let forwarded_cert = cached.forwarded_cert.as_deref();
+        let mut sent = ForwardedRequest::new(request, &http.settings, forwarded_cert, self.tls.is_some());
         let source = || self.source().map(|ip| ip.to_canonical().to_string()).unwrap_or_default();
-        let named = sent.set_remote(|| self.source_text.get_or_init(source));
+        let forwarded_for = sent.set_remote(|| self.source_text.get_or_init(source));
         let random: Random = LazyCell::new(rand::random::<u64>);
         let route = http.routes.find(&sent, &random);
-        let tokens = match route.and_then(|route| route.jwt_requirement.as_deref()) {
-            // While the requirement has not arrived, the request has no claims, and the rules of the route deny it.
+
+        // JWTs are verified first, because RBAC rules can match their claims.
+        let jwt_requirement = match route.and_then(|route| route.jwt_requirement.as_deref()) {
+            // Until the requirement has arrived, the request has no claims, so the route's rules deny it.
             Some(name) => http.jwt_requirement(name),
             None => http.jwt_authn(),
         };
-        let invalid = tokens.and_then(|tokens| sent.authenticate(tokens, seconds_since_1970()).err());
-        let admitted = match &http.routes.rules {
-            Some(rules) => rules.allows_request(&known.verdict, &sent),
-            None => known.verdict == Verdict::Allowed,
+        let jwt_error = jwt_requirement.and_then(|required| sent.authenticate(required, seconds_since_1970()).err());
+        let is_allowed = match &http.routes.rules {
+            Some(rules) => rules.allows_request(&cached.verdict, &sent),
+            None => cached.verdict == Verdict::Allowed,
         };
+
+        // A request with an invalid JWT does not count in the RBAC statistics.
         let mut record = Record::begin(live, Some(&sent));
-        record.remote = named.map(|ip| NetAddr::Ip((ip, 0).into()).into());
-        if let Some(audit) = http.routes.audit.as_ref().filter(|_| invalid.is_none()) {
-            let is_allowed = audit.allows_request(&known.audited, &sent);
-            live.stats.audited(is_allowed);
-            record.set_shadow_result(http.routes.audit_prefix.as_ref(), is_allowed);
+        record.remote = forwarded_for.map(|ip| NetAddr::Ip((ip, 0).into()).into());
+        if jwt_error.is_none() {
+            if let Some(audit) = &http.routes.audit {
+                let would_allow = audit.allows_request(&cached.audited, &sent);
+                live.stats.audited(would_allow);
+                record.set_shadow_result(http.routes.audit_prefix.as_ref(), would_allow);
+            }
+            if http.settings.has_rbac {
+                live.stats.judged(is_allowed);
+            }
         }
-        if http.settings.has_rbac && invalid.is_none() {
-            live.stats.judged(admitted);
-        }
+
         let incoming = Incoming { caller: self, http, request, sent: &sent, record, delay: Duration::ZERO };
-        if let Some(InvalidToken { status, text }) = invalid {
+        if let Some(InvalidToken { status, text }) = jwt_error {
             return incoming.reply_for(route, Failure::InvalidJwt(status, text).reply());
         }
-        if !admitted {
+        if !is_allowed {
             return self.refuse(live, incoming);
         }
         if route.is_some_and(|route| !route.allows(&sent)) {
@@ -116,10 +127,13 @@ impl Caller {
         if http.has_rejected_filter() {
             return incoming.reply(Failure::RejectedFilter.reply());
         }
-        if let Some(limits) = http.rate_limits().filter(|limits| !self.is_within(limits, live, &sent)) {
+        if let Some(limits) = http.rate_limits()
+            && !self.is_within(limits, live, &sent)
+        {
             let headers = limits.reply_headers.clone();
             return incoming.reply_for(route, LocalReply { headers, ..Failure::LocalRateLimit.reply() });
         }
+
         incoming.route(route, &random)
     }
 
@@ -132,6 +146,7 @@ impl Caller {
                 incoming.http.routes.denials.as_ref().and_then(|denials| denials.first_match(caller, incoming.sent));
             let rule = named.unwrap_or(agent::DEFAULT_RULE);
             line(&mut reply.headers, agent::RULE_HEADER, rule.as_bytes());
+
             let status = Some(reply.status);
             let details = Some(reply.details);
             let entry = Entry { status, details, ..self.entry(live, SystemTime::now()) };
@@ -185,26 +200,34 @@ impl Caller {
         loop {
             let Some(live) = current.get() else { return };
             let Service::Http(http) = &live.service else { return };
-            // The end is read first, so that none can pass unnoticed.
-            let end =
-                http.routes.rules.as_ref().zip(self.peer.as_ref()).and_then(|(rules, peer)| rules.next_end(&peer.id));
+
+            // Look up the next expiry of a rule before the verdict, so that none can pass unnoticed in between.
+            let next_expiry = match (&http.routes.rules, &self.peer) {
+                (Some(rules), Some(peer)) => rules.next_end(&peer.id),
+                _ => None,
+            };
             if self.verdict(http) == Verdict::Denied {
                 return;
             }
-            current.changed_within(end).await;
+            current.changed_within(next_expiry).await;
         }
     }
 
     /// Evaluates the newest RBAC rules for the client.
     fn evaluate(&self, live: &Arc<ActiveListener>, http: &Http) -> CachedDecision {
-        let both = live.secured.as_ref().zip(self.peer.as_ref());
-        let forwarded_cert = both.and_then(|((_, own), peer)| match http.settings.client_cert {
-            ClientCert::Drop | ClientCert::Unchanged => None,
-            ClientCert::Set => Some(peer.header(&own.own).into()),
-            ClientCert::SetWithChain => Some(peer.header_with_chain(&own.own).into()),
-        });
-        let audited = http.routes.audit.as_ref().zip(self.peer.as_ref());
-        let audited = audited.map_or(Verdict::Denied, |(audit, peer)| audit.of(&peer.id));
+        let forwarded_cert = match (&live.secured, &self.peer) {
+            (Some((_, identity)), Some(peer)) => match http.settings.client_cert {
+                ClientCert::Drop | ClientCert::Unchanged => None,
+                ClientCert::Set => Some(peer.header(&identity.own).into()),
+                ClientCert::SetWithChain => Some(peer.header_with_chain(&identity.own).into()),
+            },
+            _ => None,
+        };
+        let audited = match (&http.routes.audit, &self.peer) {
+            (Some(audit), Some(peer)) => audit.of(&peer.id),
+            _ => Verdict::Denied,
+        };
+
         CachedDecision { forwarded_cert, verdict: self.verdict(http), audited, judged_by: Arc::downgrade(live) }
     }
 }

@@ -5,8 +5,6 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use weft_proto::Decode as _;
 use weft_proto::Message as _;
 use weft_proto::envoy::authorization::attribute_context::{HttpRequest, Peer, Request};
@@ -19,7 +17,7 @@ use weft_proto::google::protobuf::Timestamp;
 use super::exchange::Done;
 use super::failure::Failure;
 use super::forward::Forwarding;
-use super::own_request::OwnRequest;
+use super::local_request::LocalRequest;
 use super::reply::LocalReply;
 use super::wait::unless_gone;
 use crate::address::NetAddr;
@@ -37,12 +35,15 @@ const PREFIX: usize = 5;
 
 /// The headers that belong to a connection or to a body, and not to the message for the authorization service or the
 /// client.
-const OWN_HEADERS: [&str; 7] =
+const HOP_HEADERS: [&str; 7] =
     ["connection", "content-length", "expect", "keep-alive", "te", "transfer-encoding", "upgrade"];
 
 impl Forwarding<'_> {
+    /// Asks each authorization service in turn. Each one sees the header changes of those before it.
     pub(super) async fn authorize(&mut self) -> Result<(), Failure> {
-        while let Some(state) = self.state.as_mut().filter(|state| !state.checks.is_empty()) {
+        while let Some(state) = &mut self.state
+            && !state.checks.is_empty()
+        {
             let check = state.checks.remove(0);
             let allowed = unless_gone(self.client, Box::pin(check.ask(&self.request.head, self.pools))).await??;
             allowed.apply(&mut self.request.head);
@@ -112,10 +113,17 @@ struct Allowed {
 impl Allowed {
     /// Changes the head of the request.
     fn apply(&self, head: &mut Vec<u8>) {
-        self.removed.iter().for_each(|name| remove(head, name));
-        self.set.iter().for_each(|(name, value)| set(head, name, value));
-        let known = self.added.iter().filter(|(name, _)| value(head, name).is_some()).collect::<Vec<_>>();
-        known.into_iter().chain(&self.appended).for_each(|(name, value)| add(head, name, value));
+        for name in &self.removed {
+            remove(head, name);
+        }
+        for (name, value) in &self.set {
+            set(head, name, value);
+        }
+
+        let to_existing: Vec<_> = self.added.iter().filter(|(name, _)| value(head, name).is_some()).collect();
+        for (name, value) in to_existing.into_iter().chain(&self.appended) {
+            add(head, name, value);
+        }
     }
 }
 
@@ -128,12 +136,15 @@ impl Check {
         identity: Option<&tls::Peer>,
         protocol: &'static str,
     ) -> Self {
-        let own = listener.secured.as_ref().map_or("", |(_, identity)| &identity.own.id);
         let mut caller = peer(addresses.map(|(remote, _)| remote), identity.map_or("", |identity| &identity.id));
-        if let Some(leaf) = identity.and_then(|identity| identity.chain.first()).filter(|_| service.sends_certificate) {
-            caller.certificate = escaped_pem(leaf);
+        if service.sends_certificate
+            && let Some(leaf) = identity.and_then(|identity| identity.chain.first())
+        {
+            caller.certificate = tls::percent_encoded_pem(leaf);
         }
-        let called = peer(addresses.map(|(_, local)| local), own);
+
+        let proxy_id = listener.secured.as_ref().map_or("", |(_, identity)| &identity.own.id);
+        let called = peer(addresses.map(|(_, local)| local), proxy_id);
         Self { service: Arc::clone(service), target: target.cloned(), caller, called, protocol }
     }
 
@@ -152,6 +163,7 @@ impl Check {
             (self.http_request(head), Vec::new())
         };
         let response = self.send(request, pools).await;
+
         let decision = response.and_then(|(done, body)| {
             if self.service.is_grpc { grpc_decision(&done, &body) } else { self.http_decision(&done, &body) }
         });
@@ -163,11 +175,14 @@ impl Check {
     }
 
     async fn send(&self, (mut head, input): (Vec<u8>, Vec<u8>), pools: &Rc<Pools>) -> Option<(Done, Vec<u8>)> {
-        self.service.added.iter().for_each(|(name, value)| set(&mut head, name, value.as_bytes()));
+        for (name, value) in &self.service.added {
+            set(&mut head, name, value.as_bytes());
+        }
+
         let body = if input.is_empty() { Body::Done } else { Body::Length(input.len() as u64) };
         let timeouts = Timeouts { response: Some(self.service.timeout), attempt: None, idle: None, caller_max: None };
         let target = Arc::clone(self.target.as_ref()?.member());
-        OwnRequest { target, head, body: (body, Framing::Same), timeouts }.send(input, true, pools).await
+        LocalRequest { target, head, body: (body, Framing::Same), timeouts }.send(input, true, pools).await
     }
 
     fn grpc_request(&self, request: Option<Request>) -> (Vec<u8>, Vec<u8>) {
@@ -175,9 +190,12 @@ impl Check {
         let destination = Some(self.called.clone());
         let attributes = AttributeContext { source, destination, request, ..AttributeContext::default() };
         let message = CheckRequest { attributes: Some(attributes) }.encode_to_vec();
+
+        // gRPC's framing: a flag for "not compressed", and the length of the message.
         let mut input = vec![0];
         input.extend(u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes());
         input.extend(message);
+
         let head = format!(
             "POST /envoy.service.auth.v3.Authorization/Check HTTP/1.1\r\nhost: {}\r\ncontent-type: application/grpc\r\n\
              te: trailers\r\ncontent-length: {}\r\n\r\n",
@@ -187,28 +205,32 @@ impl Check {
         (head.into_bytes(), input)
     }
 
+    /// Describes the request with this head for a gRPC authorization service.
     fn attributes(&self, head: &[u8]) -> Request {
-        let text = |value: Option<&[u8]>| String::from_utf8_lossy(value.unwrap_or_default()).into_owned();
-        let of = |name: &str| text(Head(head).header(name));
+        let header = |name: &str| String::from_utf8_lossy(Head(head).header(name).unwrap_or_default()).into_owned();
+
+        // The service expects HTTP/2's form: pseudo-headers, names in lower case, and no `host`. The values of a
+        // repeated header are joined with commas.
         let mut headers: HashMap<String, String> = HashMap::new();
         for name in [":method", ":path", ":authority", ":scheme"] {
-            headers.insert(name.to_owned(), of(name));
+            headers.insert(name.to_owned(), header(name));
         }
         for (name, value) in lines(head) {
-            let known = headers.entry(name.to_ascii_lowercase()).or_default();
-            if !known.is_empty() {
-                known.push(',');
+            let joined = headers.entry(name.to_ascii_lowercase()).or_default();
+            if !joined.is_empty() {
+                joined.push(',');
             }
-            known.push_str(&text(Some(value)));
+            joined.push_str(&String::from_utf8_lossy(value));
         }
         headers.remove("host");
+
         let request = HttpRequest {
-            id: of("x-request-id"),
-            method: of(":method"),
-            path: of(":path"),
-            host: of(":authority"),
-            scheme: of(":scheme"),
-            size: of("content-length").parse().unwrap_or(-1),
+            id: header("x-request-id"),
+            method: header(":method"),
+            path: header(":path"),
+            host: header(":authority"),
+            scheme: header(":scheme"),
+            size: header("content-length").parse().unwrap_or(-1),
             protocol: self.protocol.to_owned(),
             headers,
             ..HttpRequest::default()
@@ -219,9 +241,13 @@ impl Check {
     /// The request to an HTTP service: the head without the body.
     fn http_request(&self, original: &[u8]) -> Vec<u8> {
         let mut head = original.to_vec();
-        let is_sent = |name: &str| is_among(name, &["host", "authorization"]) || self.service.sent.contains(name);
-        let names = lines(original).map(|(name, _)| name);
-        names.filter(|name| is_own(name) || !is_sent(name)).for_each(|name| remove(&mut head, name));
+        for (name, _) in lines(original) {
+            let is_wanted = is_among(name, &["host", "authorization"]) || self.service.sent.contains(name);
+            if is_hop_header(name) || !is_wanted {
+                remove(&mut head, name);
+            }
+        }
+
         // The client may get the body of the response, which has to be text.
         remove(&mut head, "accept-encoding");
         add(&mut head, "content-length", b"0");
@@ -229,57 +255,66 @@ impl Check {
         head
     }
 
-    /// The decision in the response of an HTTP service; `None`: the service has failed.
+    /// Interprets the response of an HTTP authorization service. Status 200 allows the request, and another status
+    /// below 500 denies it with the service's response as the reply. Returns `None` if the service has failed.
     fn http_decision(&self, done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>> {
         let service = &self.service;
-        let received = || lines(&done.head).filter(|(name, _)| !is_own(name));
-        let named = |names: &HeaderNames| {
-            let found = received().filter(|(name, _)| names.contains(name));
-            found.map(|(name, value)| (name.to_ascii_lowercase(), value.to_vec())).collect()
-        };
-        match done.status {
-            200 => Some(Ok(Allowed {
-                set: named(&service.replacing),
-                appended: named(&service.appended),
-                of_response: named(&service.of_approval),
+        if done.status >= 500 {
+            return None;
+        }
+
+        if done.status == 200 {
+            return Some(Ok(Allowed {
+                set: selected_headers(&done.head, &service.replacing),
+                appended: selected_headers(&done.head, &service.appended),
+                of_response: selected_headers(&done.head, &service.of_approval),
                 ..Allowed::default()
-            })),
-            500.. => None,
-            status => {
-                let mut headers = Vec::new();
-                let passes = |name: &str| {
-                    is_among(name, &["www-authenticate", "location"])
-                        || service.of_refusal.as_ref().is_none_or(|names| names.contains(name))
-                };
-                for (name, value) in received().filter(|(name, _)| passes(name)) {
-                    line(&mut headers, name, value);
-                }
-                Some(Err(LocalReply { headers, ..LocalReply::new(status, &String::from_utf8_lossy(body)) }))
+            }));
+        }
+
+        let mut headers = Vec::new();
+        for (name, value) in lines(&done.head) {
+            let is_for_client = is_among(name, &["www-authenticate", "location"])
+                || service.of_refusal.as_ref().is_none_or(|names| names.contains(name));
+            if is_for_client && !is_hop_header(name) {
+                line(&mut headers, name, value);
             }
         }
+        Some(Err(LocalReply { headers, ..LocalReply::new(done.status, &String::from_utf8_lossy(body)) }))
     }
 }
 
-/// The decision in the response of a gRPC service; `None`: the service has failed.
+/// Copies the headers with these names from a head, except for hop headers.
+fn selected_headers(head: &[u8], names: &HeaderNames) -> Vec<(String, Vec<u8>)> {
+    let selected = lines(head).filter(|(name, _)| !is_hop_header(name) && names.contains(name));
+    selected.map(|(name, value)| (name.to_ascii_lowercase(), value.to_vec())).collect()
+}
+
+/// Interprets the response of a gRPC authorization service: the header changes for an allowed request, or the reply
+/// to a denied one. Returns `None` if the service has failed.
 fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>> {
     if done.grpc_status() != Some(b"0") {
         return None;
     }
     let response = CheckResponse::from_slice(body.get(PREFIX..)?).ok()?;
-    if response.status.is_none_or(|status| status.code == 0) {
+
+    let is_allowed = response.status.is_none_or(|status| status.code == 0);
+    if is_allowed {
         let Some(HttpResponse::OkResponse(changes)) = response.http_response else {
             return Some(Ok(Allowed::default()));
         };
         let (added, set) = changes.headers.iter().partition(|header| appends(header));
-        let removed = changes.headers_to_remove;
+        let mut removed = changes.headers_to_remove;
+        removed.retain(|name| !is_hop_header(name) && !name.eq_ignore_ascii_case("host"));
         return Some(Ok(Allowed {
             set: values(set),
             added: values(added),
             appended: Vec::new(),
-            removed: removed.into_iter().filter(|name| !is_own(name) && !name.eq_ignore_ascii_case("host")).collect(),
+            removed,
             of_response: values(changes.response_headers_to_add.iter().collect()),
         }));
     }
+
     let denied = match response.http_response {
         Some(HttpResponse::DeniedResponse(denied)) => denied,
         Some(HttpResponse::ErrorResponse(_)) => return None,
@@ -293,13 +328,6 @@ fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>
     Some(Err(LocalReply { headers, ..LocalReply::new(status.unwrap_or(403), &denied.body) }))
 }
 
-/// A certificate in PEM, with the escapes of URLs.
-fn escaped_pem(certificate: &[u8]) -> String {
-    let lines: Vec<_> = certificate.chunks(48).map(|line| STANDARD.encode(line)).collect();
-    let body = lines.join("%0A").replace('+', "%2B").replace('/', "%2F").replace('=', "%3D");
-    format!("-----BEGIN%20CERTIFICATE-----%0A{body}%0A-----END%20CERTIFICATE-----%0A")
-}
-
 /// The headers in the lines of a head.
 fn lines(head: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
     head.split(|byte| *byte == b'\n').skip(1).filter_map(|line| {
@@ -308,8 +336,8 @@ fn lines(head: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
     })
 }
 
-fn is_own(name: &str) -> bool {
-    is_among(name, &OWN_HEADERS)
+fn is_hop_header(name: &str) -> bool {
+    is_among(name, &HOP_HEADERS)
 }
 
 fn is_among(name: &str, names: &[&str]) -> bool {
@@ -325,14 +353,15 @@ fn appends(header: &HeaderValueOption) -> bool {
 
 /// The names and values of headers. Those that could change the form of the message are left out.
 fn values(headers: Vec<&HeaderValueOption>) -> Vec<(String, Vec<u8>)> {
-    let of = |header: &HeaderValueOption| {
+    let name_and_value = |header: &HeaderValueOption| {
         let header = header.header.clone()?;
         let value = if header.raw_value.is_empty() { header.value.into_bytes() } else { header.raw_value };
-        let name = http::HeaderName::from_bytes(header.key.as_bytes()).ok().filter(|name| !is_own(name.as_str()))?;
+        let name =
+            http::HeaderName::from_bytes(header.key.as_bytes()).ok().filter(|name| !is_hop_header(name.as_str()))?;
         http::HeaderValue::from_bytes(&value).ok()?;
         Some((name.as_str().to_owned(), value))
     };
-    headers.into_iter().filter_map(of).collect()
+    headers.into_iter().filter_map(name_and_value).collect()
 }
 
 fn now() -> Timestamp {

@@ -23,9 +23,15 @@ impl BodyRate {
 
     /// `received` is the length of the body so far.
     pub(super) fn update(&mut self, received: u64, waits_for_client: bool, now: Instant) {
-        let new = u32::try_from(received - std::mem::replace(&mut self.received, received)).unwrap_or(u32::MAX);
+        let new_bytes = u32::try_from(received - self.received).unwrap_or(u32::MAX);
+        self.received = received;
+
         let latest = now + self.credit_max;
-        self.due = waits_for_client.then(|| self.due.map_or(latest, |due| latest.min(due + self.per_byte * new)));
+        self.due = match self.due {
+            _ if !waits_for_client => None,
+            Some(due) => Some(latest.min(due + self.per_byte * new_bytes)),
+            None => Some(latest),
+        };
     }
 }
 

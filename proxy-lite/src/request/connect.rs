@@ -15,29 +15,40 @@ use crate::upstream::{Choice, Client, ConnectError, PoolError, PooledConn, Want}
 const LITTLE_TIME: Duration = Duration::from_secs(5);
 
 impl Forwarding<'_> {
+    /// Gets a connection or HTTP/2 stream to an endpoint of the request's cluster. If none is ready, this waits until
+    /// one is, a timeout of the request expires, or the client disconnects.
     pub(super) async fn connect(&mut self, want: Want) -> Result<PooledConn, Failure> {
-        let Self { client, request, state, pools, outcome, caller, .. } = self;
-        let any = Choice {
+        let Self { client, request, state, pools, summary, caller, .. } = self;
+
+        // A route with state can prefer or avoid endpoints. Otherwise any endpoint will do.
+        let any_endpoint = Choice {
             client: caller.ends.map(|ends| Client { ends, has_identity: caller.peer.is_some(), port: None }),
             ..Choice::default()
         };
-        state.iter_mut().for_each(|state| state.choice.client = any.client);
-        let choice = state.as_ref().map_or(&any, |state| &state.choice);
-        let ready = std::future::poll_fn(|cx| {
-            Poll::Ready((want == Want::Any).then(|| pools.at_once(cx, &request.target, choice)).flatten())
-        });
-        if let Some(held) = ready.await {
-            return Ok(held);
+        if let Some(state) = state {
+            state.choice.client = any_endpoint.client;
         }
+        let choice = state.as_ref().map_or(&any_endpoint, |state| &state.choice);
+
+        // The fast path, which needs no timer: most requests find an open connection.
+        if want == Want::Any {
+            let ready = std::future::poll_fn(|cx| Poll::Ready(pools.at_once(cx, &request.target, choice)));
+            if let Some(pooled) = ready.await {
+                return Ok(pooled);
+            }
+        }
+
         let begun = clock::now();
         let timeouts = request.timeouts;
-        let of_retries = state.as_ref().and_then(|state| state.deadline(timeouts));
+        let deadline_of_all_attempts = state.as_ref().and_then(|state| state.deadline(timeouts));
+        let response_deadline = deadline_of_all_attempts.or(timeouts.response.map(|limit| begun + limit));
         let deadlines = [
             request.info.deadline,
-            of_retries.or(timeouts.response.map(|limit| begun + limit)).map(|until| (until, Expired::Response)),
+            response_deadline.map(|until| (until, Expired::Response)),
             timeouts.idle.map(|limit| (begun + limit, Expired::Idle)),
         ];
         let deadline = deadlines.into_iter().flatten().min_by_key(|(until, _)| *until);
+
         let is_urgent = want == Want::Any && deadline.is_some_and(|(until, _)| until < begun + LITTLE_TIME);
         let want = if is_urgent { Want::Soonest } else { want };
         let taking = Box::pin(before(deadline, pools.take(&request.target, want, choice)));
@@ -46,17 +57,20 @@ impl Forwarding<'_> {
                 request.target.stats.happened(UpstreamEvent::Timeout);
             }
         })?;
-        // The response timeout begins when the request is complete, and a body is only read once there is a connection.
-        if of_retries.is_none() && request.body.0.is_done() {
+
+        // The response timeout starts when the request is complete. A body is only read once there is a connection,
+        // so the wait counts against the timeout only for a request without one.
+        if deadline_of_all_attempts.is_none() && !request.has_body() {
             request.timeouts.response = timeouts.response.map(|limit| limit.saturating_sub(clock::now() - begun));
         }
+
         taken.map_err(|error| match error {
             PoolError::NoneHealthy => Failure::NoHealthyEndpoint,
             PoolError::Overflow => Failure::Overflow,
             PoolError::Failed(address, error) => {
                 let why = format!("{address}: {error}");
                 tracing::debug!(cluster = request.target.cluster.name, "no endpoint accepts a connection: {why}");
-                outcome.upstream_failure = Some(why.into());
+                summary.upstream_failure = Some(why.into());
                 if error == ConnectError::TimedOut { Failure::ConnectTimedOut } else { Failure::ConnectFailed }
             }
         })

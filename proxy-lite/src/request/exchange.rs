@@ -99,6 +99,24 @@ pub(crate) enum ExchangeError {
     },
 }
 
+impl ExchangeError {
+    /// What this error means once the client has a part of the response, and so cannot get an error response.
+    fn after_response_began(self, is_framed: bool) -> Self {
+        match self {
+            Self::TimedOut(expired) => Self::Truncated { cause: Ok(expired), is_framed },
+            Self::NoResponse(error) => Self::Truncated { cause: Err(error), is_framed },
+            Self::InvalidBody(error) => Self::ClientGone(io::Error::other(error)),
+            Self::Unprocessed
+            | Self::InvalidResponse(_)
+            | Self::Overtaken
+            | Self::Dropped { .. }
+            | Self::ClientGone(_)
+            | Self::Abandoned(_)
+            | Self::Truncated { .. } => self,
+        }
+    }
+}
+
 /// The body of a request or response that is being forwarded.
 struct Transfer {
     body: Body,
@@ -128,8 +146,10 @@ struct Request {
     sent: Option<Instant>,
     timeouts: Timeouts,
     deadline: Option<(Instant, Expired)>,
-    /// The number of forwarded bytes of the request's and the response's body together, and when a byte or a head last moved.
-    moved: (u64, Instant),
+    /// The number of forwarded bytes of both bodies together.
+    progress_bytes: u64,
+    /// When a byte or a head was last forwarded. The idle timeout counts from here.
+    progress_at: Instant,
     /// When the proxy itself asks the client for the body; `None`: the client does not wait for that.
     continues_at: Option<Instant>,
     /// The client has received `100 Continue`.
@@ -145,8 +165,8 @@ pub(super) fn source(conn: &Conn) -> Source {
     conn.stream().map_or(Source::Connection, |stream| Source::Stream { has_ended: stream.has_ended() })
 }
 
-/// Forwards the body of a request to the endpoint, and the response to the client. The head of the request was written
-/// before.
+/// Forwards the body of a request to the endpoint, and the response to the client. The caller has already written the
+/// head of the request. The upload continues during all steps, because an endpoint may respond before it is complete.
 ///
 /// # Errors
 /// There is no complete response.
@@ -158,82 +178,62 @@ pub(crate) async fn exchange(
     timeouts: Timeouts,
     mut hooks: Option<Hooks<'_>>,
 ) -> Result<Done, ExchangeError> {
-    let framing = if endpoint.stream().is_some() { Framing::Plain } else { framing };
-    let has_body = !body.is_done();
-    let may_be_refused = has_body && endpoint.stream().is_some() && hooks.as_mut().and_then(Hooks::replay).is_none();
-    let mut request = Request {
-        continues_at: (info.expects_continue && has_body).then(|| clock::now() + CONTINUE_AFTER),
-        is_continued: false,
-        rate: client.limits().filter(|_| has_body && !info.may_pause).and_then(BodyRate::new).map(Box::new),
-        kept: may_be_refused.then(|| Box::new(Replay::for_refusals())),
-        transfer: Transfer { stays_open: info.websocket.is_some(), ..Transfer::new(body, framing) },
-        received: None,
-        sent: None,
-        timeouts,
-        deadline: info.deadline,
-        moved: (0, clock::now()),
-    };
-    let mut interim = 0_usize;
+    let mut request = Request::new(client, endpoint, Transfer::new(body, framing), &info, timeouts, hooks.as_mut());
+
+    // Wait for the head of the final response. Several interim responses may precede it (RFC 9110, 15.2).
+    let mut interim_bytes = 0_usize;
     let (response, mut head) = loop {
         let mut head = buffer::take();
-        let response = std::future::poll_fn(|cx| {
-            request.poll(cx, client, endpoint, 0, hooks.as_mut())?;
-            // The rest of a request that the response overtakes would be taken for the next request.
-            let keeps_alive = info.keeps_alive && (info.is_on_stream || request.transfer.body.is_done());
-            let response = poll_head(cx, endpoint, RequestInfo { keeps_alive, ..info }, &mut head);
-            if response.is_pending() {
-                let kept = hooks.as_mut().and_then(Hooks::replay).or(request.kept.as_deref_mut());
-                client.charge_with(endpoint, kept.map_or(0, |kept| kept.memory()));
-            }
-            // The rest of the request's body must not stay in the client's input.
-            if response.is_pending()
-                && request.transfer.body.is_done()
-                && hooks.as_mut().is_some_and(|hooks| hooks.poll_overtaken(cx).is_ready())
-            {
-                return Poll::Ready(Err(ExchangeError::Overtaken));
-            }
-            response
-        });
+        let response =
+            std::future::poll_fn(|cx| request.poll_response_head(cx, client, endpoint, &info, &mut hooks, &mut head));
         let response = match response.await {
             Ok(response) => response,
             Err(error) => return Err(request.unanswered(error, client, hooks.as_mut())),
         };
         endpoint.consume(response.length);
-        request.moved.1 = clock::now();
+        request.progress_at = clock::now();
         if !client.accepts_head(&head) {
             return Err(ExchangeError::InvalidResponse("the head of the response is too large for the client"));
         }
-        // Several interim responses may precede the final one (RFC 9110, 15.2).
         if response.status >= 200 || response.status == 101 {
             break (response, head);
         }
-        let is_repeated = response.status == 100 && std::mem::replace(&mut request.is_continued, true);
-        interim = interim.saturating_add(head.len());
-        if !info.is_old && !is_repeated && interim <= INTERIM_MAX {
+
+        let is_repeated = response.status == 100 && request.is_continued;
+        request.is_continued |= response.status == 100;
+        interim_bytes = interim_bytes.saturating_add(head.len());
+        if !info.is_old && !is_repeated && interim_bytes <= INTERIM_MAX {
             client.write_head(&head, false);
             client.flush().await.map_err(ExchangeError::ClientGone)?;
         }
     };
-    (request.continues_at, request.kept, request.rate) = (None, None, None);
+    request.continues_at = None;
+    request.kept = None;
+    request.rate = None;
+
+    // The route may drop this response in order to retry the request.
     let client_stays = info.keeps_alive && request.transfer.body.is_done() && !response.ends_by_closing;
     if let Some(hooks) = &mut hooks
         && !hooks.accept(response.status, &mut head)
     {
-        let is_whole = request.sent.is_some() && request.transfer.body.is_done() && response.keeps_alive;
-        let endpoint_stays = is_whole && discard(endpoint, response.body);
+        let endpoint_stays = request.is_fully_sent() && response.keeps_alive && discard(endpoint, response.body);
         return Err(ExchangeError::Dropped { status: response.status, endpoint_stays });
     }
     request.timeouts.attempt = None;
+
+    // Forward the head, unless it has to wait for the gRPC status in the trailers.
     let is_upgraded = response.status == 101;
-    let transfer = Transfer::new(response.body, response.framing);
     let begun = clock::now();
-    let mut transfer = Transfer { stays_open: is_upgraded, ..transfer };
+    let mut transfer = Transfer::new(response.body, response.framing);
+    transfer.stays_open = is_upgraded;
     client.is_last_message = !client_stays;
     if info.is_bridged && !transfer.body.is_done() {
         transfer.held_back = Some(head.clone());
     } else {
         client.write_head(&head, transfer.body.is_done() && !is_upgraded);
     }
+
+    // Forward the body.
     let ended = std::future::poll_fn(|cx| {
         request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
         let forwarded = transfer.poll(cx, endpoint, client, None);
@@ -248,33 +248,25 @@ pub(crate) async fn exchange(
         })
     });
     let ended = ended.await;
-    client.interrupted =
-        (ended.is_err() && transfer.held_back.is_none()).then_some((response.status, transfer.carried));
     client.has_sent_all &= transfer.carried < buffer::MUCH as u64;
-    let is_framed = !response.ends_by_closing && client.stream().is_none();
-    let truncated = |cause| Err(ExchangeError::Truncated { cause, is_framed });
-    match ended {
-        Ok(()) => {}
-        // The client has received nothing of a response that is held back, so it can get an error response.
-        Err(broken) if transfer.held_back.is_some() => {
+    client.interrupted = None;
+
+    if let Err(error) = ended {
+        // The client has received nothing of a response that was held back, so it can still get an error response.
+        if transfer.held_back.is_some() {
             client.output.clear();
-            return Err(broken);
+            return Err(error);
         }
-        Err(ExchangeError::TimedOut(expired)) => return truncated(Ok(expired)),
-        Err(ExchangeError::NoResponse(error)) => return truncated(Err(error)),
-        Err(ExchangeError::InvalidBody(wrong)) => return Err(ExchangeError::ClientGone(io::Error::other(wrong))),
-        Err(broken) => return Err(broken),
+        client.interrupted = Some((response.status, transfer.carried));
+        let is_framed = !response.ends_by_closing && client.stream().is_none();
+        return Err(error.after_response_began(is_framed));
     }
-    // An endpoint that has not received the whole request would take the next one for its rest.
-    let is_whole = request.sent.is_some() && request.transfer.body.is_done();
+
+    let has_bridged_call_failed = info.is_bridged && grpc_bridge::has_failed(transfer.trailers.as_deref());
     Ok(Done {
         status: response.status,
         head,
-        status_sent: if info.is_bridged && grpc_bridge::has_failed(transfer.trailers.as_deref()) {
-            503
-        } else {
-            response.status
-        },
+        status_sent: if has_bridged_call_failed { 503 } else { response.status },
         waited: request.sent.map_or(Duration::ZERO, |sent| begun.saturating_duration_since(sent)),
         trailers: transfer.trailers,
         received: request.received,
@@ -283,11 +275,89 @@ pub(crate) async fn exchange(
         request_bytes: request.transfer.carried,
         answer_bytes: transfer.carried,
         client_stays,
-        endpoint_stays: is_whole && response.keeps_alive,
+        endpoint_stays: request.is_fully_sent() && response.keeps_alive,
     })
 }
 
 impl Request {
+    /// The state of a request whose head has just been written to the endpoint. `transfer` is its body.
+    #[inline]
+    fn new(
+        client: &Conn,
+        endpoint: &Conn,
+        mut transfer: Transfer,
+        info: &RequestInfo,
+        timeouts: Timeouts,
+        hooks: Option<&mut Hooks<'_>>,
+    ) -> Self {
+        let has_body = !transfer.body.is_done();
+        let is_http2 = endpoint.stream().is_some();
+        if is_http2 {
+            transfer.framing = Framing::Plain;
+        }
+        transfer.stays_open = info.websocket.is_some();
+
+        // An HTTP/2 endpoint may refuse the stream. Keep the body for another attempt, unless the route does so.
+        let keeps_body = has_body && is_http2 && hooks.and_then(Hooks::replay).is_none();
+        let rate = if has_body && !info.may_pause { client.limits().and_then(BodyRate::new) } else { None };
+
+        Self {
+            continues_at: (info.expects_continue && has_body).then(|| clock::now() + CONTINUE_AFTER),
+            is_continued: false,
+            rate: rate.map(Box::new),
+            kept: keeps_body.then(|| Box::new(Replay::for_refusals())),
+            transfer,
+            received: None,
+            sent: None,
+            timeouts,
+            deadline: info.deadline,
+            progress_bytes: 0,
+            progress_at: clock::now(),
+        }
+    }
+
+    /// Whether the whole request was forwarded. If not, the endpoint would take the next request for the rest of it.
+    #[inline]
+    fn is_fully_sent(&self) -> bool {
+        self.sent.is_some() && self.transfer.body.is_done()
+    }
+
+    /// Continues the upload until the endpoint has sent a response head, which is written to `head`. Fails with
+    /// `Overtaken` if an earlier attempt of a hedged request responds first.
+    #[inline]
+    fn poll_response_head(
+        &mut self,
+        cx: &mut Context<'_>,
+        client: &mut Conn,
+        endpoint: &mut Conn,
+        info: &RequestInfo,
+        hooks: &mut Option<Hooks<'_>>,
+        head: &mut Vec<u8>,
+    ) -> Poll<Result<Response, ExchangeError>> {
+        self.poll(cx, client, endpoint, 0, hooks.as_mut())?;
+
+        // An early response ends an HTTP/1.1 connection: the rest of the body would be taken for the next request.
+        let is_body_read = self.transfer.body.is_done();
+        let keeps_alive = info.keeps_alive && (info.is_on_stream || is_body_read);
+        let response = poll_head(cx, endpoint, RequestInfo { keeps_alive, ..*info }, head);
+        if response.is_ready() {
+            return response;
+        }
+
+        // While the request waits, its buffers count against the client's memory limit.
+        let kept = hooks.as_mut().and_then(Hooks::replay).or(self.kept.as_deref_mut());
+        client.charge_with(endpoint, kept.map_or(0, |kept| kept.memory()));
+
+        // Switching attempts any earlier would leave the rest of the body in the client's input.
+        if is_body_read
+            && let Some(hooks) = hooks
+            && hooks.poll_overtaken(cx).is_ready()
+        {
+            return Poll::Ready(Err(ExchangeError::Overtaken));
+        }
+        Poll::Pending
+    }
+
     /// The error for a request whose response has not begun.
     fn unanswered(&mut self, error: ExchangeError, client: &mut Conn, hooks: Option<&mut Hooks<'_>>) -> ExchangeError {
         match (error, self.sent) {
@@ -316,10 +386,12 @@ impl Request {
         if let Poll::Ready(Err(error)) = client.poll_flush(cx) { Err(error) } else { Ok(()) }
     }
 
-    fn note_progress(&mut self, answered: u64) {
-        let moved = self.transfer.carried + answered;
-        if moved != self.moved.0 {
-            self.moved = (moved, clock::now());
+    /// Restarts the idle timeout if either body has advanced.
+    fn note_progress(&mut self, response_bytes: u64) {
+        let total = self.transfer.carried + response_bytes;
+        if total != self.progress_bytes {
+            self.progress_bytes = total;
+            self.progress_at = clock::now();
         }
     }
 
@@ -331,13 +403,14 @@ impl Request {
             Body::Chunked(_) | Body::UntilEnd => client.stream()?.missing_bytes(),
         };
         let counts_as_arrived = is_blocked && rest().is_some_and(|rest| rest <= ENVOY_BUFFER);
-        let waits_since = self.sent.or(counts_as_arrived.then_some(self.moved.1));
+        let waits_since = self.sent.or(counts_as_arrived.then_some(self.progress_at));
+
         let idle = if is_blocked || self.received.is_some() { Expired::Idle } else { Expired::Upload };
         let limits = [
             (waits_since, self.timeouts.response, Expired::Response),
             // A hedged attempt goes on beside the next one, so it needs the whole request.
             (if hedges { self.sent } else { waits_since }, self.timeouts.attempt, Expired::Attempt),
-            (Some(self.moved.1), self.timeouts.idle, idle),
+            (Some(self.progress_at), self.timeouts.idle, idle),
         ];
         let limits = limits.into_iter().filter_map(|(since, limit, expired)| Some((since? + limit?, expired)));
         let of_rate = self.rate.as_ref().and_then(|rate| Some((rate.due?, Expired::Upload)));
@@ -351,7 +424,7 @@ impl Request {
         cx: &mut Context<'_>,
         client: &mut Conn,
         endpoint: &mut Conn,
-        answered: u64,
+        response_bytes: u64,
         hooks: Option<&mut Hooks<'_>>,
     ) -> Result<(), ExchangeError> {
         let hedges = hooks.as_ref().is_some_and(|hooks| hooks.state.hedges());
@@ -367,20 +440,22 @@ impl Request {
                 self.received = Some(clock::now());
             }
         }
-        self.note_progress(answered);
+        self.note_progress(response_bytes);
+
         let is_blocked = self.sent.is_none() && endpoint.is_blocked();
         if let Some(rate) = &mut self.rate {
             rate.update(self.transfer.carried, self.sent.is_none() && !is_blocked, clock::now());
         }
-        let next = self.next_timeout(client, is_blocked, hedges);
-        // Use the timer of a connection, and not of an HTTP/2 stream: only a connection can use it again for the next
-        // request.
-        let keeper = if client.stream().is_some() { endpoint } else { &mut *client };
-        if let Some((until, expired)) = next
-            && keeper.answer_deadline.poll(cx, until).is_ready()
+
+        // Prefer the timer of a connection to that of an HTTP/2 stream: a connection reuses it for the next request.
+        let next_timeout = self.next_timeout(client, is_blocked, hedges);
+        let timer_owner = if client.stream().is_some() { endpoint } else { &mut *client };
+        if let Some((until, expired)) = next_timeout
+            && timer_owner.answer_deadline.poll(cx, until).is_ready()
         {
             return Err(ExchangeError::TimedOut(expired));
         }
+
         // Until the request is complete, the input of a connection belongs to it, so only a reset shows that the client is gone.
         let gone = match self.sent {
             Some(_) => client.poll_gone(cx),
@@ -405,6 +480,7 @@ fn discard(endpoint: &mut Conn, mut body: Body) -> bool {
     }
 }
 
+/// Reads from the endpoint until its input has a complete response head, and writes the head for the client to `head`.
 fn poll_head(
     cx: &mut Context<'_>,
     endpoint: &mut Conn,
@@ -418,11 +494,9 @@ fn poll_head(
         {
             return Poll::Ready(Ok(response));
         }
-        let read = match ready!(endpoint.poll_fill(cx)) {
-            Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
-            other => other,
-        };
-        match read {
+
+        match ready!(endpoint.poll_fill(cx)) {
+            Ok(0) => return Poll::Ready(Err(ExchangeError::NoResponse(io::ErrorKind::UnexpectedEof.into()))),
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::InvalidData && endpoint.stream().is_some() => {
                 return Poll::Ready(Err(ExchangeError::InvalidResponse("the response is invalid or too large")));
@@ -447,16 +521,19 @@ impl Transfer {
         mut replay: Option<&mut Replay>,
     ) -> Poll<Result<(), Side>> {
         loop {
-            let most = if self.held_back.is_some() { grpc_bridge::BODY_MAX } else { GATHER_MAX };
-            let mut is_stuck = from.input.is_empty();
-            while !self.body.is_done() && !is_stuck && to.output.len() < most {
+            // Move what has been received to the output buffer.
+            let output_max = if self.held_back.is_some() { grpc_bridge::BODY_MAX } else { GATHER_MAX };
+            let mut needs_input = from.input.is_empty();
+            while !self.body.is_done() && !needs_input && to.output.len() < output_max {
                 let taken = self.take(from, to, replay.as_deref_mut()).map_err(Side::Invalid)?;
-                is_stuck = taken == 0 || from.input.is_empty();
+                needs_input = taken == 0 || from.input.is_empty();
             }
+
             // The last bytes of an HTTP/2 stream arrive together with its end, so there is nothing more to wait for.
-            if is_stuck && self.body == Body::UntilEnd && from.stream().is_some_and(http2::Stream::has_ended) {
+            if needs_input && self.body == Body::UntilEnd && from.stream().is_some_and(http2::Stream::has_ended) {
                 self.end(from, to, replay.as_deref_mut()).map_err(Side::Reader)?;
             }
+
             if self.body.is_done() {
                 if let Some(head) = self.held_back.take() {
                     to.output = grpc_bridge::response(&head, &to.output, self.trailers.as_deref().unwrap_or_default());
@@ -464,27 +541,34 @@ impl Transfer {
                 let written = if self.stays_open { to.poll_flush(cx) } else { to.poll_end(cx) };
                 return written.map_err(Side::Writer);
             }
+
+            // Write before reading more, so that a slow receiver slows down the sender. A body that is held back
+            // cannot be written yet, and has to fit into the buffer.
             if self.held_back.is_none() {
                 ready!(to.poll_flush(cx)).map_err(Side::Writer)?;
-            } else if to.output.len() >= most {
+            } else if to.output.len() >= output_max {
                 return Poll::Ready(Err(Side::Reader(io::ErrorKind::FileTooLarge.into())));
             }
-            if is_stuck && ready!(from.poll_fill(cx)).map_err(Side::Reader)? == 0 {
+            if needs_input && ready!(from.poll_fill(cx)).map_err(Side::Reader)? == 0 {
                 self.end(from, to, replay.as_deref_mut()).map_err(Side::Reader)?;
             }
         }
     }
 
-    /// Forwards the received part of a body, and returns its length.
+    /// Moves the received part of the body from the input of `from` to the output of `to`, in the framing that `to`
+    /// needs. `replay` gets a copy. Returns the number of input bytes that were consumed.
     fn take(&mut self, from: &mut Conn, to: &mut Conn, replay: Option<&mut Replay>) -> Result<usize, ParseError> {
         let length = from.input.len();
         if to.output.is_empty() && self.framing != Framing::Chunks && self.body.take_whole(length) {
-            // The buffer changes its owner, which saves a copy.
-            replay.into_iter().for_each(|replay| replay.keep(&from.input, self.body.is_done()));
+            // All of the input belongs to the body, so the buffer is handed over instead of copied.
+            if let Some(replay) = replay {
+                replay.keep(&from.input, self.body.is_done());
+            }
             buffer::put_back(std::mem::replace(&mut to.output, std::mem::take(&mut from.input)));
             self.carried += length as u64;
             return Ok(length);
         }
+
         buffer::prepare(&mut to.output);
         if self.framing == Framing::Chunks {
             // Writing to a vector cannot fail.
@@ -495,6 +579,7 @@ impl Transfer {
         if self.framing == Framing::Chunks {
             to.output.extend_from_slice(b"\r\n");
         }
+
         if let Some(replay) = replay {
             replay.keep(from.input.get(..taken).unwrap_or_default(), self.body.is_done());
         }
@@ -508,9 +593,11 @@ impl Transfer {
         if self.framing == Framing::Chunks {
             to.output.extend_from_slice(b"0\r\n\r\n");
         }
+
         // Only HTTP/2 gets trailers: in HTTP/1.1, they could hold headers that clients must not set.
         self.trailers = from.stream().and_then(http2::Stream::trailers);
-        to.trailers = self.trailers.clone().filter(|_| to.stream().is_some());
+        to.trailers = if to.stream().is_some() { self.trailers.clone() } else { None };
+
         match replay {
             // The stream does not deliver its trailers again.
             Some(replay) if self.trailers.is_some() => replay.lose(),

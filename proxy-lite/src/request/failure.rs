@@ -97,8 +97,11 @@ macro_rules! disconnected {
 }
 
 impl Failure {
+    /// The table of failures: for each one, who is at fault, the status and text of the local reply, how it is logged
+    /// and counted, and whether a retry policy can apply.
     fn effects(&self) -> Effects<'_> {
         use Origin::{Client, Endpoint, Proxy};
+
         let new = Effects::new;
         let invalid = |status, text| Effects { flags: Flags::DOWNSTREAM_PROTOCOL_ERROR, ..new(Client, status, text) };
         let reset = |reason| {
@@ -106,10 +109,14 @@ impl Failure {
             let effects = disconnected!(Endpoint, flags, "connection termination", "connection_termination");
             Effects { retry: Some(reason), event: Some(UpstreamEvent::Reset), ..effects }
         };
+
         match self {
+            // Reading the request.
             Self::InvalidRequest(wrong) => invalid(400, wrong),
             Self::HeadTooLarge => invalid(431, "the head of the request is too large"),
             Self::HeadTimedOut => invalid(408, "the request has timed out"),
+
+            // The listener's filters.
             Self::InvalidJwt(status, text) => Effects {
                 headers: b"www-authenticate: Bearer error=\"invalid_token\"\r\n",
                 ..new(Client, *status, text).logged(Flags::NONE, "jwt_authn_access_denied")
@@ -122,6 +129,8 @@ impl Failure {
             Self::LocalRateLimit => {
                 new(Client, 429, "local_rate_limited").logged(Flags::RATE_LIMITED, "local_rate_limited")
             }
+
+            // Routing.
             Self::NoRoute => {
                 new(Client, 404, "no route matches the request").logged(Flags::NO_ROUTE_FOUND, "route_not_found")
             }
@@ -129,6 +138,8 @@ impl Failure {
             Self::NoCluster => new(Proxy, 503, "the route has no cluster"),
             Self::UnknownCluster => new(Proxy, 503, "the cluster of the route is unknown")
                 .logged(Flags::NO_CLUSTER_FOUND, "cluster_not_found"),
+
+            // The external services that the proxy asks.
             Self::Unauthorized(reply) => Effects {
                 headers: &reply.headers,
                 ..new(Client, reply.status, &reply.text)
@@ -141,6 +152,8 @@ impl Failure {
                 headers: b"x-envoy-ratelimited: true\r\nretry-after: 1\r\n",
                 ..new(Client, 429, "").logged(Flags::RATE_LIMITED, "request_rate_limited")
             },
+
+            // Connecting to an endpoint.
             Self::NoHealthyEndpoint => {
                 new(Proxy, 503, "no healthy upstream").logged(Flags::NO_HEALTHY_UPSTREAM, "no_healthy_upstream")
             }
@@ -155,6 +168,8 @@ impl Failure {
                 let effects = disconnected!(Endpoint, flags, "connection timeout", "connection_timeout");
                 Effects { retry: Some(RetryReason::Connect), ..effects }
             }
+
+            // The exchange with the endpoint.
             Self::Reset => reset(RetryReason::Reset),
             Self::Refused => reset(RetryReason::Refused),
             Self::InvalidResponse => Effects {
@@ -174,6 +189,8 @@ impl Failure {
             },
             Self::TimedOut(expired @ (Expired::Caller | Expired::Upload)) => Effects::timed_out(Client, *expired),
             Self::TimedOut(expired) => Effects::timed_out(Proxy, *expired),
+
+            // It is too late for a reply, so the status and text are not used.
             Self::Truncated { expired: Some(expired), .. } => Effects::timed_out(Proxy, *expired),
             Self::Truncated { expired: None, .. } => Effects {
                 flags: Flags::UPSTREAM_REMOTE_RESET,
@@ -206,13 +223,13 @@ impl Failure {
 
     /// Counts the failure of an exchange for the cluster, and for outlier detection. The connection pools count the
     /// failures to connect.
-    pub(super) fn count(&self, stats: &ClusterStats, held: &PooledConn) {
+    pub(super) fn count(&self, stats: &ClusterStats, pooled: &PooledConn) {
         let Effects { origin, event, .. } = self.effects();
         if let Some(event) = event {
             stats.happened(event);
         }
         if origin == Origin::Endpoint {
-            held.report(false);
+            pooled.report(false);
         }
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::admit::Caller;
 use super::exchange::{ExchangeError, exchange};
 use super::failure::Failure;
-use super::record::{Outcome, Record, Upstream, protocol};
+use super::record::{Record, RequestSummary, Upstream, protocol};
 use super::reply::LocalReply;
 use super::retry::{Retry, Unanswered};
 use super::route_state::{Hooks, RouteState};
@@ -48,6 +48,12 @@ pub(super) struct ForwardRequest {
 }
 
 impl ForwardRequest {
+    #[inline]
+    pub(super) fn has_body(&self) -> bool {
+        let (body, _) = &self.body;
+        !body.is_done()
+    }
+
     /// The data of the request for command operators in response headers.
     pub(super) fn entry<'a>(&'a self, caller: &'a Caller, upstream: Option<&'a Upstream>) -> Entry<'a> {
         Entry {
@@ -59,7 +65,8 @@ impl ForwardRequest {
     }
 }
 
-/// Forwards an HTTP request to an endpoint, and its response to the client.
+/// Forwards an HTTP request to an endpoint and its response to the client, or sends an error reply. Records the result,
+/// and returns what is to happen to the client's connection.
 pub(super) async fn forward(
     client: &mut Conn,
     mut request: Box<ForwardRequest>,
@@ -69,7 +76,8 @@ pub(super) async fn forward(
 ) -> After {
     client.consume(request.length);
     let _memory = client.client().map(|client| client.charge(request.head.capacity()));
-    let mut outcome = Outcome::default();
+
+    let mut summary = RequestSummary::default();
     let mut state = request.state.take();
     let mut forwarding = Forwarding {
         client,
@@ -78,7 +86,7 @@ pub(super) async fn forward(
         caller,
         current,
         pools,
-        outcome: &mut outcome,
+        summary: &mut summary,
         unprocessed: 0,
     };
     let after = match forwarding.run().await {
@@ -86,17 +94,23 @@ pub(super) async fn forward(
         Err(failure) => {
             let is_framed = matches!(failure, Failure::Truncated { is_framed: true, .. });
             match forwarding.fail(failure) {
-                Some(reply) => reply.send(client, request.info.keeps_alive && request.body.0.is_done()).await,
+                // An unread body would be taken for the next request, so it ends the connection.
+                Some(reply) => reply.send(client, request.info.keeps_alive && !request.has_body()).await,
+                // The framing shows the client that the response is incomplete. Without it, only a reset does.
                 None if is_framed => After::Ends,
                 None => After::Breaks,
             }
         }
     };
-    outcome.flags = outcome.flags | state.map_or(Flags::NONE, |state| state.flags());
+
+    summary.flags = summary.flags | state.map_or(Flags::NONE, |state| state.flags());
     let ForwardRequest { record, head, .. } = *request;
-    record.end(client, caller, &outcome);
+    record.end(client, caller, &summary);
+
     buffer::put_back(head);
-    outcome.done.into_iter().for_each(|done| buffer::put_back(done.head));
+    if let Some(done) = summary.done {
+        buffer::put_back(done.head);
+    }
     after
 }
 
@@ -108,26 +122,29 @@ pub(super) struct Forwarding<'a> {
     pub(super) caller: &'a Caller,
     current: &'a ListenerHandle,
     pub(super) pools: &'a Rc<Pools>,
-    pub(super) outcome: &'a mut Outcome,
+    pub(super) summary: &'a mut RequestSummary,
     /// The number of attempts that an endpoint has not processed.
     unprocessed: u32,
 }
 
 impl Forwarding<'_> {
-    /// Sends the request until the client has the response of an endpoint.
+    /// Runs the phases before the first attempt, and then sends the request until the client has a response or no
+    /// retry is left.
     async fn run(&mut self) -> Result<After, Failure> {
         if self.state.is_some() {
             self.authorize().await?;
             self.limit().await?;
             self.prepare().await?;
         }
+
         let first = if self.request.info.websocket.is_some() { Want::Upgrade } else { Want::Any };
         let mut want = first;
         loop {
             if self.state.as_ref().is_none_or(|state| state.resumed.is_none()) {
-                self.outcome.attempts += 1;
+                self.summary.attempts += 1;
                 self.select_member();
             }
+
             let retry = match self.attempt(want).await {
                 Ok(after) => return Ok(after),
                 Err(unanswered) => self.retry(unanswered)?,
@@ -141,19 +158,23 @@ impl Forwarding<'_> {
 
     /// Records a failure as the result of the request, and returns its reply with the header changes of the route.
     fn fail(&mut self, failure: Failure) -> Option<Box<LocalReply>> {
-        let Self { request, state, caller, outcome, .. } = self;
+        let Self { request, state, caller, summary, .. } = self;
         if !failure.has_reply() {
-            outcome.flags = failure.flags();
+            summary.flags = failure.flags();
             return None;
         }
+
         let mut reply =
             Box::new(LocalReply { is_head: request.info.is_head, is_grpc: request.is_grpc, ..failure.reply() });
         let sent = Head(&request.head);
-        let entry = request.entry(caller, outcome.upstream.as_deref());
+        let entry = request.entry(caller, summary.upstream.as_deref());
         let entry = Entry { request: Some(&sent), ..entry };
-        reply.headers.extend(state.iter().flat_map(|state| state.changes.reply_headers(&entry)));
+        if let Some(state) = state {
+            reply.headers.extend(state.changes.reply_headers(&entry));
+        }
+
         request.target.stats.answered(reply.status);
-        outcome.set_reply(&reply);
+        summary.set_reply(&reply);
         Some(reply)
     }
 
@@ -169,49 +190,57 @@ impl Forwarding<'_> {
         }
     }
 
-    /// Sends the request to one endpoint: the phases `connect` and `exchange`.
+    /// Makes one attempt: gets a connection to an endpoint, sends the request, and forwards the response to the client.
+    /// Then updates the statistics, and returns the connection to its pool if it can be reused.
     async fn attempt(&mut self, want: Want) -> Result<After, Unanswered> {
+        // A hedged request may resume an earlier attempt, whose endpoint already has the request.
         let resumed = self.state.as_mut().and_then(|state| state.resumed.take());
         let is_sent = resumed.is_some();
-        let mut held = match resumed {
-            Some(held) => held,
+        let mut pooled = match resumed {
+            Some(pooled) => pooled,
             None => self.connect(want).await.map_err(Unanswered::Failed)?,
         };
-        let Self { client, request, state, caller, outcome, .. } = self;
-        let Ok(_socket) = client.admit_endpoint(&held.conn) else {
+
+        // The socket to the endpoint counts against the client's limits.
+        let Self { client, request, state, caller, summary, .. } = self;
+        let Ok(_socket) = client.admit_endpoint(&pooled.conn) else {
             if !is_sent {
-                held.give_back();
+                pooled.give_back();
             }
             return Err(Unanswered::Failed(Failure::Overflow));
         };
+
         if request.takes_endpoint_host
-            && let Some(host) = held.host()
+            && let Some(host) = pooled.host()
         {
             set(&mut request.head, "host", host.as_bytes());
             request.record.update_request(&request.head);
         }
         let request: &ForwardRequest = request;
-        if !held.conn.accepts_head(&request.head) {
+        if !pooled.conn.accepts_head(&request.head) {
             return Err(Unanswered::Failed(Failure::HeadTooLarge));
         }
+
         if request.record.is_logged() || state.is_some() {
-            outcome.upstream = Some(Box::new(request.record.upstream(&held)));
+            summary.upstream = Some(Box::new(request.record.upstream(&pooled)));
         }
-        let timeouts = state.as_mut().map_or(request.timeouts, |state| state.begin(held.address(), request.timeouts));
-        let hooks = state.as_mut().map(|state| Hooks { state, request, caller, upstream: outcome.upstream.as_deref() });
+        let timeouts = state.as_mut().map_or(request.timeouts, |state| state.begin(pooled.address(), request.timeouts));
+        let hooks = state.as_mut().map(|state| Hooks { state, request, caller, upstream: summary.upstream.as_deref() });
+
         let mut body = request.body.clone();
         if is_sent {
             body.0 = Body::Done;
         } else if request.info.websocket.is_some() {
-            held.conn.write_upgrade(&request.head);
+            pooled.conn.write_upgrade(&request.head);
         } else {
-            held.conn.write_head(&request.head, body.0.is_done());
+            pooled.conn.write_head(&request.head, body.0.is_done());
         }
         let begun = clock::now();
-        let exchanged = exchange(client, &mut held.conn, body, request.info, timeouts, hooks).await;
+        let exchanged = exchange(client, &mut pooled.conn, body, request.info, timeouts, hooks).await;
         let stats = &request.target.stats;
-        stats.received(std::mem::take(&mut held.conn.received));
-        stats.sent(std::mem::take(&mut held.conn.sent));
+        stats.received(std::mem::take(&mut pooled.conn.received));
+        stats.sent(std::mem::take(&mut pooled.conn.sent));
+
         let done = match exchanged {
             Ok(done) => done,
             Err(error) => {
@@ -219,12 +248,14 @@ impl Forwarding<'_> {
                 if let Some((status, _)) = client.interrupted {
                     stats.answered(status);
                     if matches!(error, ExchangeError::ClientGone(_)) {
-                        held.report_status(status);
+                        pooled.report_status(status);
                     }
                 }
-                return Err(self.unanswered(error, held, begun, !is_sent && want == Want::Any));
+                let may_be_stale = !is_sent && want == Want::Any;
+                return Err(self.unanswered(error, pooled, begun, may_be_stale));
             }
         };
+
         let status = done.status;
         let endpoint_stays = done.endpoint_stays;
         stats.answered(status);
@@ -233,88 +264,107 @@ impl Forwarding<'_> {
             stats.happened(UpstreamEvent::GrpcFailure);
         }
         if status < 500 {
-            held.answered_after(done.waited);
+            pooled.answered_after(done.waited);
         }
+
         let after = if done.client_stays { After::Stays } else { After::Ends };
-        outcome.done(done);
+        summary.done(done);
         if status == 101 {
             // The future that serves an upgraded connection is in a box, because it is large and rarely needed.
-            return Ok(Box::pin(self.upgraded(held)).await);
+            return Ok(Box::pin(self.upgraded(pooled)).await);
         }
-        held.report_status(status);
-        if outcome.attempts > 1 && status < 500 {
+
+        pooled.report_status(status);
+        if summary.attempts > 1 && status < 500 {
             stats.happened(UpstreamEvent::RetrySuccess);
         }
         if endpoint_stays {
-            held.give_back();
+            pooled.give_back();
         }
         Ok(after)
     }
 
     /// Forwards the bytes of an upgraded connection until it ends or is idle for too long, or the RBAC rules deny the client.
-    async fn upgraded(&mut self, mut held: PooledConn) -> After {
+    async fn upgraded(&mut self, mut pooled: PooledConn) -> After {
+        let idle = self.request.timeouts.idle;
         let unobserved = &mut ();
         let ended = tokio::select! {
-            ended = tunnel(self.client, &mut held.conn, self.request.timeouts.idle, HalfClose::Ends, unobserved) => ended,
+            ended = tunnel(self.client, &mut pooled.conn, idle, HalfClose::Ends, unobserved) => ended,
             () = self.caller.until_denied(self.current) => Ok(()),
         };
         if ended.is_ok() {
             return After::Ends;
         }
-        held.reset();
+        pooled.reset();
         After::Breaks
     }
 
-    /// Counts an exchange without a complete response, and keeps its connection if that is still of use. `may_be_stale`:
-    /// the request may have been written to an idle connection.
-    fn unanswered(&mut self, error: ExchangeError, held: PooledConn, begun: Instant, may_be_stale: bool) -> Unanswered {
+    /// Classifies a failed exchange for the phase `retry`, and counts it. The connection is closed, unless it can return
+    /// to its pool or a hedged request still waits on it. `may_be_stale` is set if the request may have been written to
+    /// an idle connection.
+    fn unanswered(
+        &mut self,
+        error: ExchangeError,
+        pooled: PooledConn,
+        begun: Instant,
+        may_be_stale: bool,
+    ) -> Unanswered {
         let Self { client, request, state, .. } = self;
         let stats = &request.target.stats;
         let cluster = &request.target.cluster.name;
+
         let failure = match error {
+            // The route has already decided to retry.
             ExchangeError::Dropped { status, endpoint_stays } => {
                 stats.dropped();
-                held.report_status(status);
+                pooled.report_status(status);
                 if endpoint_stays {
-                    held.give_back();
+                    pooled.give_back();
                 }
                 return Unanswered::Dropped;
             }
+
+            // Hedging: this attempt stays open beside another one.
             ExchangeError::Overtaken => {
                 if let Some(state) = state {
-                    state.waiting.push(held);
+                    state.waiting.push(pooled);
                 }
                 return Unanswered::Hedged;
             }
             ExchangeError::TimedOut(Expired::Attempt) if state.as_ref().is_some_and(|state| state.hedges()) => {
-                Failure::EndpointTimedOut(Expired::Attempt).count(stats, &held);
+                Failure::EndpointTimedOut(Expired::Attempt).count(stats, &pooled);
                 if let Some(state) = state {
-                    state.hedge(held, client, &request.target);
+                    state.hedge(pooled, client, &request.target);
                 }
                 return Unanswered::Hedged;
             }
+
             ExchangeError::TimedOut(expired) => {
                 if expired != Expired::Upload {
-                    held.abandoned_after(clock::now() - begun);
+                    pooled.abandoned_after(clock::now() - begun);
                 }
+                // A slow upload and a deadline that the client has chosen are not the endpoint's fault.
                 if matches!(expired, Expired::Caller | Expired::Upload) {
                     Failure::TimedOut(expired)
                 } else {
-                    if let Some(stream) = held.conn.stream() {
+                    if let Some(stream) = pooled.conn.stream() {
                         stream.on_timeout();
                     }
                     Failure::EndpointTimedOut(expired)
                 }
             }
+
+            // A request that the endpoint has not processed is safe to send again, even without a retry policy.
             ExchangeError::Unprocessed if self.unprocessed < UNPROCESSED_MAX => {
                 self.unprocessed += 1;
                 return Unanswered::Stale;
             }
             ExchangeError::Unprocessed => Failure::Refused,
             // The endpoint may have closed the idle connection before the request came.
-            ExchangeError::NoResponse(_) if may_be_stale && held.is_used && request.may_repeat => {
+            ExchangeError::NoResponse(_) if may_be_stale && pooled.is_used && request.may_repeat => {
                 return Unanswered::Stale;
             }
+
             ExchangeError::NoResponse(error) if error.kind() == io::ErrorKind::FileTooLarge => {
                 Failure::ResponseTooLarge
             }
@@ -328,7 +378,7 @@ impl Forwarding<'_> {
             }
             ExchangeError::InvalidBody(wrong) => Failure::InvalidRequest(wrong),
             ExchangeError::Abandoned(waited) => {
-                held.abandoned_after(waited);
+                pooled.abandoned_after(waited);
                 Failure::ClientGone
             }
             ExchangeError::Truncated { cause, is_framed } => {
@@ -340,7 +390,8 @@ impl Forwarding<'_> {
                 Failure::ClientGone
             }
         };
-        failure.count(stats, &held);
+
+        failure.count(stats, &pooled);
         Unanswered::Failed(failure)
     }
 }

@@ -22,14 +22,18 @@ pub(super) fn response(head: &[u8], body: &[u8], trailers: &[u8]) -> Vec<u8> {
         lines = &lines[first..];
     }
     out.extend_from_slice(lines);
+
     if value(lines, "content-length").is_none() {
         out.extend_from_slice(format!("content-length: {}\r\n", body.len()).as_bytes());
     }
     for name in ["grpc-status", "grpc-message"] {
         if let Some(value) = value(trailers, name) {
-            [name.as_bytes(), b": ", value, b"\r\n"].iter().for_each(|part| out.extend_from_slice(part));
+            for part in [name.as_bytes(), b": ", value, b"\r\n"] {
+                out.extend_from_slice(part);
+            }
         }
     }
+
     out.extend_from_slice(b"\r\n");
     out.extend_from_slice(body);
     out

@@ -51,25 +51,35 @@ pub(crate) fn serve(control_plane: watch::Receiver<Option<Channel>>) {
     if QUESTIONS.set(questions).is_err() {
         return;
     }
+
     weft_tasks::spawn(async move {
-        while let Some(Question { domain, mut answer }) = asked.recv().await {
-            // Without an answer, the request is allowed.
+        while let Some(question) = asked.recv().await {
+            // Dropping a question allows its request.
             let Some(channel) = control_plane.borrow().clone() else { continue };
-            weft_tasks::spawn(async move {
-                let entries = vec![Entry { key: "generic_key".to_owned(), value: "all".to_owned() }];
-                let descriptors = vec![RateLimitDescriptor { entries, ..RateLimitDescriptor::default() }];
-                let question = RateLimitRequest { domain, descriptors, ..RateLimitRequest::default() };
-                let mut client = RateLimitServiceClient::new(channel);
-                let reply = tokio::select! {
-                    reply = client.should_rate_limit(question) => reply,
-                    // The request does not wait any longer.
-                    () = answer.closed() => return,
-                };
-                match reply {
-                    Ok(reply) => drop(answer.send(reply.get_ref().overall_code != i32::from(Code::OverLimit))),
-                    Err(error) => tracing::debug!(%error, "the control plane does not decide about a rate limit"),
-                }
-            });
+            weft_tasks::spawn(ask_control_plane(channel, question));
         }
     });
+}
+
+/// Passes one question to the control plane's rate limit service, and its answer to the waiting request.
+async fn ask_control_plane(channel: Channel, question: Question) {
+    let Question { domain, mut answer } = question;
+    let entries = vec![Entry { key: "generic_key".to_owned(), value: "all".to_owned() }];
+    let descriptors = vec![RateLimitDescriptor { entries, ..RateLimitDescriptor::default() }];
+    let request = RateLimitRequest { domain, descriptors, ..RateLimitRequest::default() };
+
+    let mut client = RateLimitServiceClient::new(channel);
+    let reply = tokio::select! {
+        reply = client.should_rate_limit(request) => reply,
+        // The request has stopped waiting.
+        () = answer.closed() => return,
+    };
+
+    match reply {
+        Ok(reply) => {
+            let is_allowed = reply.get_ref().overall_code != i32::from(Code::OverLimit);
+            let _ = answer.send(is_allowed);
+        }
+        Err(error) => tracing::debug!(%error, "the control plane does not decide about a rate limit"),
+    }
 }

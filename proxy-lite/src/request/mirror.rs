@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::task::spawn_local;
 
-use super::own_request::OwnRequest;
+use super::local_request::LocalRequest;
 use super::replay::Reserved;
 use super::route_changes::{Message, change};
 use crate::access_log::Entry;
@@ -19,7 +19,7 @@ const COPY_BYTES: usize = 16 << 10;
 
 /// A copy of a request for one mirror.
 #[derive(Clone)]
-pub(super) struct MirroredRequest(OwnRequest);
+pub(super) struct MirroredRequest(LocalRequest);
 
 impl MirroredRequest {
     /// Copies a request with this head, as it is sent to the endpoint. `entry` has the data of the request for command
@@ -36,7 +36,7 @@ impl MirroredRequest {
         let mut head = head.to_vec();
         set(&mut head, "host", mirror.host(&host).as_bytes());
         change(&mut head, Message::Request, mirror.changes.iter().map(Arc::as_ref), entry);
-        Self(OwnRequest { target: Arc::clone(target), head, body, timeouts: timeouts.of_copy() })
+        Self(LocalRequest { target: Arc::clone(target), head, body, timeouts: timeouts.of_copy() })
     }
 
     /// Sends the copy with this body, which is in the form in which the client has sent it. If a slow mirror has caused

@@ -10,6 +10,7 @@ impl Forwarding<'_> {
     pub(super) async fn prepare(&mut self) -> Result<(), Failure> {
         let Some(state) = &mut self.state else { return Ok(()) };
         before(self.request.info.deadline, delayed(self.client, state.delay)).await??;
+
         let Some(replay) = &mut state.replay else { return Ok(()) };
         let mirrors = std::mem::take(&mut state.mirrors);
         let pools = Rc::clone(self.pools);
@@ -17,8 +18,9 @@ impl Forwarding<'_> {
             let copied = move |body: &[u8]| mirrors.into_iter().for_each(|copy| copy.send(body, &pools));
             replay.copied = Some(Box::new(copied));
         }
+
         // The timeout of the route begins after the delay.
-        if self.request.body.0.is_done() {
+        if !self.request.has_body() {
             replay.keep(&[], true);
         }
         Ok(())

@@ -18,14 +18,16 @@ use crate::listener::{ActiveListener, ListenerHandle, Service};
 /// A future that is ready once an idle client connection should be closed.
 type Gone<'a> = Option<Pin<Box<dyn Future<Output = ()> + 'a>>>;
 
-/// Waits for the next HTTP request of a client; `None`: the connection ends.
+/// Reads until the client's input has a complete request head, and decides what to do with the request. An invalid or
+/// slow head gets an error reply. Returns `None` if the connection should end: the client has closed it or was idle for
+/// too long, or the listener is gone. `gone` caches the future for the latter between requests.
 pub(super) async fn read<'a>(
     client: &mut Conn,
     caller: &Caller,
     current: &'a ListenerHandle,
     gone: &mut Gone<'a>,
 ) -> Option<Next> {
-    let mut until = None;
+    let mut head_deadline = None;
     loop {
         if !client.input.is_empty() {
             let live = current.get()?;
@@ -42,27 +44,33 @@ pub(super) async fn read<'a>(
                 Err(refusal) => return Some(refused(refusal, &live)),
             }
         }
-        let limit = if client.input.is_empty() { IDLE_MAX } else { client.header_timeout() };
-        // The timeout applies to the whole head of the request, not to each piece of it.
-        let deadline = if client.input.is_empty() {
-            clock::now() + limit
+
+        // The header timeout applies to the whole head, not to each piece of it.
+        let is_idle = client.input.is_empty();
+        let deadline = if is_idle {
+            clock::now() + IDLE_MAX
         } else {
-            *until.get_or_insert_with(|| clock::now() + limit)
+            *head_deadline.get_or_insert_with(|| clock::now() + client.header_timeout())
         };
         client.charge(0);
-        let is_resting = client.input.is_empty();
-        let read = std::future::poll_fn(|cx| match client.poll_fill(cx) {
-            Poll::Ready(read) => Poll::Ready(Some(read)),
-            Poll::Pending => {
-                let is_over = is_resting
-                    && gone.get_or_insert_with(|| Box::pin(current.until_gone())).as_mut().poll(cx).is_ready();
-                if is_over { Poll::Ready(None) } else { client.request_deadline.poll(cx, deadline).map(|()| None) }
+
+        // Wait for more input. The result is `None` if the wait is given up.
+        let read = std::future::poll_fn(|cx| {
+            if let Poll::Ready(read) = client.poll_fill(cx) {
+                return Poll::Ready(Some(read));
             }
+            if is_idle {
+                let listener_gone = gone.get_or_insert_with(|| Box::pin(current.until_gone()));
+                if listener_gone.as_mut().poll(cx).is_ready() {
+                    return Poll::Ready(None);
+                }
+            }
+            client.request_deadline.poll(cx, deadline).map(|()| None)
         });
         match read.await {
             Some(Ok(1..)) => {}
             Some(_) => return None,
-            None if is_resting => return None,
+            None if is_idle => return None,
             None => return current.get().map(|live| unread(Failure::HeadTimedOut.reply(), &live)),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
@@ -51,7 +51,7 @@ struct Logged {
 
 /// The result of an HTTP request, for the statistics and the access log.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct RequestSummary {
     /// The status of the response, if one began.
     pub(super) status: Option<u16>,
     pub(super) flags: Flags,
@@ -74,11 +74,11 @@ pub(super) struct Upstream {
     protocol: &'static str,
 }
 
-impl Outcome {
+impl RequestSummary {
     pub(super) fn of_reply(reply: &LocalReply) -> Self {
-        let mut outcome = Self::default();
-        outcome.set_reply(reply);
-        outcome
+        let mut summary = Self::default();
+        summary.set_reply(reply);
+        summary
     }
 
     pub(super) fn without_reply(flags: Flags) -> Self {
@@ -87,13 +87,16 @@ impl Outcome {
 
     /// Records a local reply as the result of the request.
     pub(super) const fn set_reply(&mut self, reply: &LocalReply) {
-        (self.status, self.flags, self.details) = (Some(reply.status), reply.flags, Some(reply.details));
+        self.status = Some(reply.status);
+        self.flags = reply.flags;
+        self.details = Some(reply.details);
         self.reply_bytes = reply.body().len() as u64;
     }
 
     /// Records the response of an endpoint as the result of the request.
     pub(super) fn done(&mut self, done: Done) {
-        (self.status, self.details) = (Some(done.status_sent), Some("via_upstream"));
+        self.status = Some(done.status_sent);
+        self.details = Some("via_upstream");
         self.done = Some(done);
     }
 }
@@ -107,8 +110,12 @@ impl Record {
     /// Begins to record a request for the statistics and the access log. `request` is `None` if the request could not
     /// be parsed.
     pub(super) fn begin(live: &Arc<ActiveListener>, request: Option<&ForwardedRequest<'_>>) -> Self {
-        let is_tapped = || live.logs.has_tap && agent::is_sampled(live.detected_cluster());
-        let tapped = request.filter(|_| is_tapped()).map(|request| RequestLine::of(request));
+        let tapped = match request {
+            Some(request) if live.logs.has_tap && agent::is_sampled(live.detected_cluster()) => {
+                Some(RequestLine::of(request))
+            }
+            _ => None,
+        };
         let logged = (live.logs.is_on() || tapped.is_some()).then(|| {
             let value = |name: &str| RequestAttributes::header(request?, name);
             let request = live.logs.request_headers(value);
@@ -123,6 +130,7 @@ impl Record {
                 shadow: None,
             })
         });
+
         let trace = match (&live.service, request) {
             (Service::Http(http), Some(request)) => Trace::begin(http, request),
             (Service::Http(_) | Service::Tcp(_), _) => None,
@@ -179,12 +187,12 @@ impl Record {
         self.logged.is_some()
     }
 
-    pub(super) fn upstream(&self, held: &PooledConn) -> Upstream {
-        let local = self.live.logs.has_upstream_local.then(|| held.conn.local_address()).flatten();
+    pub(super) fn upstream(&self, pooled: &PooledConn) -> Upstream {
+        let local = if self.live.logs.has_upstream_local { pooled.conn.local_address() } else { None };
         Upstream {
-            address: held.address().clone(),
+            address: pooled.address().clone(),
             local: local.map(NetAddr::Ip),
-            protocol: protocol(held.conn.stream().is_some()),
+            protocol: protocol(pooled.conn.stream().is_some()),
         }
     }
 
@@ -196,44 +204,48 @@ impl Record {
         Entry { remote: self.remote.as_deref().or(entry.remote), ..entry }
     }
 
-    pub(super) fn end(mut self, client: &mut Conn, caller: &Caller, outcome: &Outcome) {
+    /// Finishes the request: updates the listener's statistics, ends the trace span, and writes the access log entry.
+    pub(super) fn end(mut self, client: &mut Conn, caller: &Caller, summary: &RequestSummary) {
         let duration = clock::now() - self.begun;
-        if let Some(status) = outcome.status.or(client.interrupted.map(|(status, _)| status)) {
+        if let Some(status) = summary.status.or(client.interrupted.map(|(status, _)| status)) {
             self.live.stats.answered(status, duration);
         }
         self.live.stats.received(std::mem::take(&mut client.received));
         self.live.stats.sent(std::mem::take(&mut client.sent));
+
         if let Some(trace) = self.trace.take() {
-            trace.end(duration, outcome);
+            trace.end(duration, summary);
         }
-        let Some(logged) = &self.logged else { return };
+        if let Some(logged) = &self.logged {
+            self.log(logged, duration, client, caller, summary);
+        }
+    }
+
+    /// Writes the access log entry of a finished request, and sends it to the agent if the request is tapped.
+    fn log(&self, logged: &Logged, duration: Duration, client: &mut Conn, caller: &Caller, summary: &RequestSummary) {
         let logs = &self.live.logs;
-        let done = outcome.done.as_ref();
-        let upstream = outcome.upstream.as_ref();
-        let head = |name: &str| {
-            // Envoy sends the endpoint's response time to the client in the header `x-envoy-upstream-service-time`, so
-            // log formats refer to the time by this name.
-            let is_time = name == "x-envoy-upstream-service-time";
-            let time = is_time.then(|| done.map(|done| done.waited.as_millis().to_string().into_bytes().into()));
-            time.flatten().or_else(|| value(&done?.head, name).map(Cow::Borrowed))
-        };
-        let trailer = |name: &str| value(done?.trailers.as_deref()?, name);
-        let response = logs.response_headers(head);
-        let trailers = logs.trailers(trailer);
-        let (status, bytes) = client.interrupted.take().unzip();
-        let since = |time: Instant| time.saturating_duration_since(self.begun);
+        let done = summary.done.as_ref();
+        let upstream = summary.upstream.as_ref();
+
+        // Only the headers and trailers that a log format refers to are copied.
+        let response = logs.response_headers(|name: &str| response_header(done?, name));
+        let trailers = logs.trailers(|name: &str| value(done?.trailers.as_deref()?, name));
+
+        // A response that broke off is logged with its status and the bytes that were forwarded.
+        let (partial_status, partial_bytes) = client.interrupted.take().unzip();
+        let since_start = |time: Instant| time.saturating_duration_since(self.begun);
         let entry = Entry {
             duration,
-            request_duration: done.and_then(|done| done.received).map(since),
-            request_tx_duration: done.and_then(|done| done.sent).map(since),
-            response_duration: done.map(|done| since(done.begun)),
+            request_duration: done.and_then(|done| done.received).map(since_start),
+            request_tx_duration: done.and_then(|done| done.sent).map(since_start),
+            response_duration: done.map(|done| since_start(done.begun)),
             bytes_received: done.map_or(0, |done| done.request_bytes),
-            bytes_sent: done.map_or(bytes.unwrap_or(outcome.reply_bytes), |done| done.answer_bytes),
+            bytes_sent: done.map_or(partial_bytes.unwrap_or(summary.reply_bytes), |done| done.answer_bytes),
             protocol: Some(protocol(client.stream().is_some())),
             upstream_protocol: upstream.map(|upstream| upstream.protocol),
-            status: outcome.status.or(status),
-            details: outcome.details,
-            flags: outcome.flags | logged.flags,
+            status: summary.status.or(partial_status),
+            details: summary.details,
+            flags: summary.flags | logged.flags,
             request: Some(&logged.request),
             response: Some(&response),
             trailers: Some(&trailers),
@@ -241,16 +253,27 @@ impl Record {
             cluster: logged.target.as_ref().map(|target| target.cluster.name.as_str()),
             upstream: upstream.map(|upstream| &upstream.address),
             upstream_local: upstream.and_then(|upstream| upstream.local.as_ref()),
-            attempts: outcome.attempts,
-            upstream_failure: outcome.upstream_failure.as_deref(),
+            attempts: summary.attempts,
+            upstream_failure: summary.upstream_failure.as_deref(),
             ..self.entry(caller)
         };
         logs.write(&entry);
+
         if let Some(request) = &logged.tapped {
-            let of_endpoint = || str::from_utf8(value(&done?.head, agent::RULE_HEADER)?).ok();
-            agent::tapped(&entry, request, logged.rule.as_deref().or_else(of_endpoint), logged.shadow.as_ref());
+            // The rule that has refused the request is either this proxy's, or named in the endpoint's response.
+            let rule_of_endpoint = || str::from_utf8(value(&done?.head, agent::RULE_HEADER)?).ok();
+            agent::tapped(&entry, request, logged.rule.as_deref().or_else(rule_of_endpoint), logged.shadow.as_ref());
         }
     }
+}
+
+/// The value of a response header for the access log.
+fn response_header<'a>(done: &'a Done, name: &str) -> Option<Cow<'a, [u8]>> {
+    // Envoy sends the endpoint's response time in this header, so log formats refer to the time by this name.
+    if name == "x-envoy-upstream-service-time" {
+        return Some(done.waited.as_millis().to_string().into_bytes().into());
+    }
+    value(&done.head, name).map(Cow::Borrowed)
 }
 
 /// The protocol of an HTTP message in Envoy's form. `is_on_stream`: it came on an HTTP/2 stream.

@@ -36,11 +36,11 @@ impl Reserved {
 
     /// Reserves more bytes; `false`: the thread keeps too much already.
     pub(super) fn grow(&mut self, bytes: usize) -> bool {
-        let all = self.counter.get() + bytes;
-        let fits = all <= ALL_MAX;
+        let total = self.counter.get() + bytes;
+        let fits = total <= ALL_MAX;
         if fits {
             self.bytes += bytes;
-            self.counter.set(all);
+            self.counter.set(total);
         }
         fits
     }
@@ -114,8 +114,10 @@ impl Replay {
 
     /// Frees the kept body: the request is not sent again.
     pub(super) fn lose(&mut self) {
-        (self.bytes, self.reserved) = Default::default();
-        (self.copied, self.is_lost) = (None, true);
+        self.bytes = Vec::new();
+        self.reserved = Reserved::default();
+        self.copied = None;
+        self.is_lost = true;
     }
 
     /// Whether the request can be sent again: either nothing of its body has been read, or all of it is kept.

@@ -60,27 +60,29 @@ impl LocalReply {
         }
     }
 
+    /// Writes the head and body of the reply to the client's output buffer. `stays` keeps the connection open.
     fn write(&self, client: &mut Conn, stays: bool) {
         let Self { status, text, .. } = self;
-        let reason = http::StatusCode::from_u16(*status).ok().and_then(|status| status.canonical_reason());
+        // Writing to a vector cannot fail, so the results of `write!` are ignored.
         let mut head = Vec::with_capacity(256);
-        // Writing to a vector cannot fail.
-        let _ = if self.is_grpc {
-            write!(
-                head,
-                "HTTP/1.1 200 OK\r\ngrpc-status: {}\r\ngrpc-message: {}\r\n",
-                self.grpc_status.unwrap_or_else(|| grpc(*status)),
-                percent_encoded(text)
-            )
+
+        if self.is_grpc {
+            // gRPC reports errors in the headers of an empty response with status 200.
+            let grpc_status = self.grpc_status.unwrap_or_else(|| grpc(*status));
+            let message = percent_encoded(text);
+            let _ = write!(head, "HTTP/1.1 200 OK\r\ngrpc-status: {grpc_status}\r\ngrpc-message: {message}\r\n");
+            head.extend_from_slice(b"content-length: 0\r\n");
         } else {
-            write!(head, "HTTP/1.1 {status} {}\r\n", reason.unwrap_or(""))
-        };
-        if self.is_grpc || !is_bodiless(*status) {
-            let _ = write!(head, "content-length: {}\r\n", if self.is_grpc { 0 } else { text.len() });
+            let reason = http::StatusCode::from_u16(*status).ok().and_then(|status| status.canonical_reason());
+            let _ = write!(head, "HTTP/1.1 {status} {}\r\n", reason.unwrap_or(""));
+            if !is_bodiless(*status) {
+                let _ = write!(head, "content-length: {}\r\n", text.len());
+            }
         }
-        let kind = if self.is_grpc { "application/grpc" } else { "text/plain" };
+
         if (self.is_grpc || !text.is_empty()) && value(&self.headers, "content-type").is_none() {
-            let _ = write!(head, "content-type: {kind}\r\n");
+            let content_type = if self.is_grpc { "application/grpc" } else { "text/plain" };
+            let _ = write!(head, "content-type: {content_type}\r\n");
         }
         if let Some(path) = &self.location {
             let _ = write!(head, "location: {path}\r\n");
@@ -90,6 +92,7 @@ impl LocalReply {
         }
         head.extend_from_slice(&self.headers);
         head.extend_from_slice(if stays { b"connection: keep-alive\r\n\r\n" } else { b"connection: close\r\n\r\n" });
+
         client.write_head(&head, self.body().is_empty());
         client.output.extend_from_slice(self.body().as_bytes());
     }

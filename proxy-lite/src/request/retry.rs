@@ -34,25 +34,33 @@ pub(super) enum Retry {
 }
 
 impl Forwarding<'_> {
-    /// The error is the failure that ends the request.
+    /// Decides how the request continues after an attempt without a response. An error ends the request.
     pub(super) fn retry(&mut self, unanswered: Unanswered) -> Result<Retry, Failure> {
         let Self { client, request, state, .. } = self;
         match unanswered {
             Unanswered::Failed(failure) if !failure.has_reply() => Err(failure),
             Unanswered::Stale => {
                 request.target.stats.happened(UpstreamEvent::Retry);
-                state.iter_mut().for_each(|state| state.forget_attempt());
+                if let Some(state) = state {
+                    state.forget_attempt();
+                }
                 Ok(Retry::OnNewConnection)
             }
             Unanswered::Hedged => Ok(Retry::AtOnce),
+
+            // If a hedged attempt is still waiting for its response, continue with that one instead of a new one.
             Unanswered::Dropped | Unanswered::Failed(_) if state.as_mut().is_some_and(|state| state.resume(client)) => {
                 Ok(Retry::AtOnce)
             }
             Unanswered::Dropped => Ok(Retry::AfterPause),
             Unanswered::Failed(failure) => {
-                let asked = state.as_mut().zip(failure.retry_reason());
-                let is_retried = asked.is_some_and(|(state, reason)| state.retries(reason, &request.target));
-                if is_retried { Ok(Retry::AfterPause) } else { Err(failure) }
+                if let Some(state) = state
+                    && let Some(reason) = failure.retry_reason()
+                    && state.retries(reason, &request.target)
+                {
+                    return Ok(Retry::AfterPause);
+                }
+                Err(failure)
             }
         }
     }

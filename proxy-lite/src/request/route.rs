@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use weft_names::detection::Detected;
 
 use super::admit::Caller;
@@ -42,12 +43,15 @@ pub(super) struct Incoming<'r> {
 }
 
 impl Incoming<'_> {
-    /// Decides by its route what happens to the request.
+    /// Applies the matched route: the request is forwarded to one of its clusters, redirected, or answered directly.
+    /// A missing route, a forbidden WebSocket upgrade and an injected fault get an error reply instead.
     pub(super) fn route(mut self, route: Option<&Arc<Route>>, random: &Random) -> Next {
         let Some(route) = route else {
             return self.reply(Failure::NoRoute.reply());
         };
         self.record.set_route(route);
+
+        // A route's own setting for WebSockets overrides the listener's.
         let takes_websockets = match &route.action {
             Action::Forward(forward) => forward.takes_websockets,
             Action::Redirect(_) | Action::Respond(_) => None,
@@ -55,9 +59,11 @@ impl Incoming<'_> {
         if self.request.is_upgrade() && !takes_websockets.unwrap_or(self.http.settings.takes_websockets) {
             return self.reply(Failure::UpgradeRefused.reply());
         }
+
         if let Some(reply) = self.inject(route) {
             return self.respond(route, reply);
         }
+
         match &route.action {
             Action::Forward(forward) => {
                 let hash = match forward.hash_policies.as_slice() {
@@ -65,7 +71,7 @@ impl Incoming<'_> {
                     policies => HashPolicy::hash(policies, self.sent, self.source(), rand::random::<u64>),
                 };
                 match forward.clusters.select(hash.hash, random) {
-                    Some(cluster) => self.forward(route, forward, (cluster, hash), random),
+                    Some(cluster) => self.forward(route, forward, cluster, hash, random),
                     None => self.reply_for(Some(route), Failure::NoCluster.reply()),
                 }
             }
@@ -79,7 +85,11 @@ impl Incoming<'_> {
 
     /// Injects the faults of a route. Returns the reply if the request is aborted.
     fn inject(&mut self, route: &Route) -> Option<LocalReply> {
-        let faults = route.faults.as_ref().filter(|_| self.http.settings.has_faults)?;
+        if !self.http.settings.has_faults {
+            return None;
+        }
+
+        let faults = route.faults.as_ref()?;
         let (delay, abort) = faults.inject(self.sent, rand::random::<u64>);
         if let Some(delay) = delay {
             self.delay = delay;
@@ -93,27 +103,34 @@ impl Incoming<'_> {
         })
     }
 
+    /// Prepares the request for forwarding to `cluster`: writes the head for the endpoint, and collects what the later
+    /// phases need. Replies with an error if the cluster is unknown or cannot take the request's host.
     fn forward(
         mut self,
         route: &Arc<Route>,
         forward: &Forward,
-        (cluster, hash): (&WeightedCluster, RequestHash),
+        cluster: &WeightedCluster,
+        hash: RequestHash,
         random: &Random,
     ) -> Next {
-        let Some(whole) = self.http.target(cluster.index) else {
+        let Some(configured) = self.http.target(cluster.index) else {
             return self.reply_for(Some(route), Failure::UnknownCluster.reply());
         };
-        let target = whole.member();
+        // For an aggregate cluster, this selects the member that gets the first attempt.
+        let target = configured.member();
         self.record.set_target(target);
+
+        // An Envoy endpoint would close the whole HTTP/2 connection, with all other requests on it.
         let request = self.request;
-        // Envoy would end its connection with all other requests.
         if target.speaks() == Protocol::Http2 && !request.has_valid_authority() {
             return self.reply_for(Some(route), Failure::InvalidRequest("the host is not valid for HTTP/2").reply());
         }
+
         let upgrades = request.is_upgrade();
         let mut head = buffer::take();
         self.sent.write(upgrades, &mut head);
         self.record.propagate(target, &mut head);
+
         let is_head = request.method == "HEAD";
         let is_grpc = request.is_grpc();
         let is_on_stream = request.is_on_stream();
@@ -122,27 +139,20 @@ impl Incoming<'_> {
         }
         let is_bridged = is_grpc && !is_on_stream && target.speaks() == Protocol::Http2;
         let timeouts = forward.timeouts;
-        let of_caller = request.deadline().and_then(|callers| Some((timeouts.of_caller(callers)?, Expired::Caller)));
-        let limit = of_caller.or_else(|| Some((timeouts.of_call()?, Expired::Call)));
-        let deadline = limit.and_then(|(limit, expired)| Some((clock::now().checked_add(limit)?, expired)));
+        let deadline = self.deadline(timeouts);
         let body = (request.body.clone(), request.framing);
+
+        // Most routes only forward. State is allocated for those that change, authorize, retry or mirror requests.
         let checks = self.checks();
         let shared_limit = self.http.shared_limit().cloned();
-        let state = (!route.is_plain || !checks.is_empty() || shared_limit.is_some()).then(|| {
+        let needs_state = !route.is_plain || !checks.is_empty() || shared_limit.is_some();
+        let state = needs_state.then(|| {
             let changes = RouteChanges::new(route, cluster);
             changes.change_request(&mut head, forward, cluster, &self.entry());
             self.record.update_request(&head);
+
             let retries = forward.retries.as_ref().filter(|policy| policy.applies(self.sent)).map(Retries::new);
-            let mirrors = forward
-                .mirrors
-                .iter()
-                .filter(|mirror| !upgrades && mirror.share.is_none_or(|share| share.includes(**random)));
-            let mirrors: Vec<_> = mirrors
-                .filter_map(|mirror| {
-                    let target = self.http.target(mirror.cluster)?.member();
-                    Some(MirroredRequest::new(mirror, target, &head, body.clone(), timeouts, &self.entry()))
-                })
-                .collect();
+            let mirrors = if upgrades { Vec::new() } else { self.mirrored_requests(forward, &head, random) };
             Box::new(RouteState {
                 changes,
                 delay: self.delay,
@@ -151,7 +161,7 @@ impl Incoming<'_> {
                 authorized: Vec::new(),
                 cookies: hash.cookies,
                 choice: Choice { hash: hash.hash, ..Choice::default() },
-                aggregate: (!Arc::ptr_eq(whole, target)).then(|| Arc::clone(whole)),
+                aggregate: (!Arc::ptr_eq(configured, target)).then(|| Arc::clone(configured)),
                 attempt_timeout: timeouts.attempt,
                 replay: (retries.is_some() || !mirrors.is_empty()).then(Replay::default),
                 retries,
@@ -160,6 +170,7 @@ impl Incoming<'_> {
                 resumed: None,
             })
         });
+
         let websocket = upgrades.then(|| Handshake::begin(&mut head));
         let Request { is_old, keeps_alive, .. } = *request;
         Next::Forward(Box::new(ForwardRequest {
@@ -189,6 +200,30 @@ impl Incoming<'_> {
         }))
     }
 
+    /// When the whole call must end: at the deadline that a gRPC client has sent, or else at the route's limit.
+    #[inline]
+    fn deadline(&self, timeouts: Timeouts) -> Option<(Instant, Expired)> {
+        let limit_of_caller = self.request.deadline().and_then(|requested| timeouts.of_caller(requested));
+        let (limit, expired) = match limit_of_caller {
+            Some(limit) => (limit, Expired::Caller),
+            None => (timeouts.of_call()?, Expired::Call),
+        };
+        Some((clock::now().checked_add(limit)?, expired))
+    }
+
+    /// Copies the request for each mirror that samples it and whose cluster is known.
+    fn mirrored_requests(&self, forward: &Forward, head: &[u8], random: &Random) -> Vec<MirroredRequest> {
+        let mut copies = Vec::new();
+        for mirror in &forward.mirrors {
+            let is_sampled = mirror.share.is_none_or(|share| share.includes(**random));
+            if is_sampled && let Some(target) = self.http.target(mirror.cluster) {
+                let body = (self.request.body.clone(), self.request.framing);
+                copies.push(MirroredRequest::new(mirror, target.member(), head, body, forward.timeouts, &self.entry()));
+            }
+        }
+        copies
+    }
+
     /// The address of the client: the one that trusted proxies have named, or that of the connection.
     fn source(&self) -> Option<IpAddr> {
         if let Some(NetAddr::Ip(named)) = self.record.remote.as_deref() {
@@ -214,10 +249,17 @@ impl Incoming<'_> {
     fn respond(self, route: &Arc<Route>, reply: LocalReply) -> Next {
         let checks = self.checks();
         let sent = self.sent;
-        let shared_limit = self.http.shared_limit().filter(|_| matches!(route.action, Action::Forward(_))).cloned();
+        let shared_limit = match route.action {
+            Action::Forward(_) => self.http.shared_limit().cloned(),
+            Action::Redirect(_) | Action::Respond(_) => None,
+        };
+        let needs_guard = !checks.is_empty() || shared_limit.is_some();
+
         let mut next = self.reply_for(Some(route), reply);
-        if let (Next::Reply(reply), false) = (&mut next, checks.is_empty() && shared_limit.is_none()) {
-            sent.write(false, &mut reply.guard.insert(Guard { checks, shared_limit, head: Vec::new() }).head);
+        if needs_guard && let Next::Reply(reply) = &mut next {
+            let mut head = Vec::new();
+            sent.write(false, &mut head);
+            reply.guard = Some(Guard { checks, shared_limit, head });
         }
         next
     }
@@ -228,8 +270,10 @@ impl Incoming<'_> {
             // Command operators in the new headers can refer to headers of the request.
             let mut head = buffer::take();
             self.sent.write(false, &mut head);
-            if let Action::Redirect(redirect) = &route.action {
-                redirect.rewrite().into_iter().for_each(|path| rewrite(&mut head, path));
+            if let Action::Redirect(redirect) = &route.action
+                && let Some(path) = redirect.rewrite()
+            {
+                rewrite(&mut head, path);
             }
             let entry = Entry { request: Some(&Head(&head)), ..self.entry() };
             reply.headers.extend(RouteChanges::of_route(route).reply_headers(&entry));

@@ -23,8 +23,8 @@ impl RouteChanges {
         Self { route: Arc::clone(route), of_cluster: None }
     }
 
-    /// Changes the head of a request that the proxy has written for an endpoint. `entry` has the data of the request
-    /// for command operators.
+    /// Applies the route's header changes, host rewrite and path rewrite to the head for the endpoint. `entry` supplies
+    /// the values of command operators such as `%PROTOCOL%`.
     pub(super) fn change_request(
         &self,
         head: &mut Vec<u8>,
@@ -35,20 +35,19 @@ impl RouteChanges {
         // The changes of the cluster come first, even if the most specific changes win, as in Envoy.
         let changes = cluster.request_changes.iter().chain(&self.route.request_changes).map(Arc::as_ref);
         change(head, Message::Request, changes, &Entry { route: Some(self.route.name.as_str()), ..*entry });
-        if let Some(new) = &forward.host {
-            let former = Head(head).header(":authority").unwrap_or_default().to_vec();
-            if new.tells_former {
-                let hosts = Head(head).header("x-forwarded-host").unwrap_or_default();
-                let is_known = hosts.rsplit(|byte| *byte == b',').next() == Some(&former);
-                let hosts = if hosts.is_empty() { former.clone() } else { [hosts, b",", &former].concat() };
-                if !is_known {
-                    set(head, "x-forwarded-host", &hosts);
-                }
+
+        if let Some(host_rewrite) = &forward.host {
+            let original_host = Head(head).header(":authority").unwrap_or_default().to_vec();
+            if host_rewrite.tells_former {
+                append_forwarded_host(head, &original_host);
             }
-            set(head, "x-envoy-original-host", &former);
-            set(head, "host", new.host.as_bytes());
+            set(head, "x-envoy-original-host", &original_host);
+            set(head, "host", host_rewrite.host.as_bytes());
         }
-        forward.path.iter().for_each(|path| rewrite(head, path));
+
+        if let Some(path) = &forward.path {
+            rewrite(head, path);
+        }
     }
 
     /// Changes the head of a response before the client gets it.
@@ -65,6 +64,17 @@ impl RouteChanges {
         let lines = head.strip_prefix(FIRST).and_then(|rest| rest.strip_suffix(b"\r\n"));
         lines.unwrap_or_default().to_vec()
     }
+}
+
+/// Appends a host to `x-forwarded-host`, unless it is already the last one there.
+fn append_forwarded_host(head: &mut Vec<u8>, host: &[u8]) {
+    let hosts = Head(head).header("x-forwarded-host").unwrap_or_default();
+    if hosts.rsplit(|byte| *byte == b',').next() == Some(host) {
+        return;
+    }
+
+    let hosts = if hosts.is_empty() { host.to_vec() } else { [hosts, b",", host].concat() };
+    set(head, "x-forwarded-host", &hosts);
 }
 
 /// Rewrites the path of a request. The former path goes to a header, as in Envoy.
@@ -94,24 +104,39 @@ pub(super) fn change<'c>(
     use weft_proto::envoy::core::header_value_option::HeaderAppendAction::{
         AddIfAbsent, AppendIfExistsOrAdd, OverwriteIfExists, OverwriteIfExistsOrAdd,
     };
+
     for changes in changes {
-        changes.removed.iter().for_each(|name| remove(head, name));
-        let own = Head(head);
+        for name in &changes.removed {
+            remove(head, name);
+        }
+
+        // Compute all new values before the first one is written.
+        let current = Head(head);
         let entry = match message {
-            Message::Request => Entry { request: Some(&own), ..*entry },
-            Message::Response => Entry { response: Some(&own), ..*entry },
+            Message::Request => Entry { request: Some(&current), ..*entry },
+            Message::Response => Entry { response: Some(&current), ..*entry },
         };
-        let applies = |action, name| match action {
-            AppendIfExistsOrAdd | OverwriteIfExistsOrAdd => true,
-            AddIfAbsent => own.header(name).is_none(),
-            OverwriteIfExists => own.header(name).is_some(),
-        };
-        let new = changes.added.iter().filter(|added| applies(added.action, &added.name));
-        let new = new.map(|added| (added, added.value.value(&entry)));
-        let new: Vec<_> = new.filter(|(added, value)| added.keeps_empty || !value.is_empty()).collect();
-        let (set_first, add_then): (Vec<_>, Vec<_>) =
-            new.into_iter().partition(|(added, _)| matches!(added.action, OverwriteIfExists | OverwriteIfExistsOrAdd));
-        set_first.iter().for_each(|(added, value)| set(head, &added.name, value));
-        add_then.iter().for_each(|(added, value)| add(head, &added.name, value));
+        let mut to_set = Vec::new();
+        let mut to_add = Vec::new();
+        for added in &changes.added {
+            let list = match added.action {
+                OverwriteIfExistsOrAdd => &mut to_set,
+                OverwriteIfExists if current.header(&added.name).is_some() => &mut to_set,
+                AppendIfExistsOrAdd => &mut to_add,
+                AddIfAbsent if current.header(&added.name).is_none() => &mut to_add,
+                OverwriteIfExists | AddIfAbsent => continue,
+            };
+            let value = added.value.value(&entry);
+            if added.keeps_empty || !value.is_empty() {
+                list.push((&added.name, value));
+            }
+        }
+
+        for (name, value) in &to_set {
+            set(head, name, value);
+        }
+        for (name, value) in &to_add {
+            add(head, name, value);
+        }
     }
 }

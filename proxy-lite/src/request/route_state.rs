@@ -83,14 +83,17 @@ impl RouteState {
     }
 
     /// Handles an attempt whose endpoint takes long: the request is also sent to another one, or only the attempt goes on.
-    pub(super) fn hedge(&mut self, held: PooledConn, client: &mut Conn, target: &Target) {
-        let is_whole = self.replay.as_ref().is_some_and(Replay::is_whole);
-        if is_whole && self.retries.as_mut().is_some_and(|retries| retries.hedge(target)) {
-            self.replay.iter_mut().for_each(|replay| replay.restore(client));
-            self.waiting.push(held);
+    pub(super) fn hedge(&mut self, pooled: PooledConn, client: &mut Conn, target: &Target) {
+        if let Some(replay) = &mut self.replay
+            && replay.is_whole()
+            && let Some(retries) = &mut self.retries
+            && retries.hedge(target)
+        {
+            replay.restore(client);
+            self.waiting.push(pooled);
         } else {
             self.attempt_timeout = None;
-            self.resumed = Some(held);
+            self.resumed = Some(pooled);
         }
     }
 
@@ -102,8 +105,10 @@ impl RouteState {
     /// Goes on with an attempt that waits for its response, if there is one.
     pub(super) fn resume(&mut self, client: &mut Conn) -> bool {
         self.resumed = self.resumed.take().or_else(|| self.waiting.pop());
-        if self.resumed.is_some() {
-            self.replay.iter_mut().for_each(|replay| replay.take_back(client));
+        if self.resumed.is_some()
+            && let Some(replay) = &mut self.replay
+        {
+            replay.take_back(client);
         }
         self.resumed.is_some()
     }
@@ -118,7 +123,10 @@ impl RouteState {
         if deadline.is_some_and(|deadline| until >= deadline) {
             return Err(Failure::TimedOut(Expired::Response));
         }
-        self.replay.iter_mut().for_each(|replay| replay.restore(client));
+
+        if let Some(replay) = &mut self.replay {
+            replay.restore(client);
+        }
         Ok(())
     }
 
@@ -144,8 +152,8 @@ impl Hooks<'_> {
     /// Ready once an earlier attempt has a response, with which the request goes on.
     pub(super) fn poll_overtaken(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut next = 0;
-        while let Some(held) = self.state.waiting.get_mut(next) {
-            match held.conn.poll_fill(cx) {
+        while let Some(pooled) = self.state.waiting.get_mut(next) {
+            match pooled.conn.poll_fill(cx) {
                 Poll::Pending => next += 1,
                 Poll::Ready(Ok(1..)) => {
                     self.state.resumed = Some(self.state.waiting.swap_remove(next));
@@ -166,16 +174,26 @@ impl Hooks<'_> {
             grpc: value(head, "grpc-status").and_then(number),
             is_rate_limited: value(head, "x-envoy-ratelimited").is_some(),
         };
+
         // While another attempt waits for its response, no new one is needed.
         let is_covered = |retries: &Retries| retries.policy.covers(failure);
         let others_wait = !self.state.waiting.is_empty() && self.state.retries.as_ref().is_some_and(is_covered);
         if others_wait || self.state.retries(failure, &self.request.target) {
             return false;
         }
+
+        // This response is final, so the other attempts and the kept body are no longer needed.
         self.state.waiting.clear();
-        self.state.replay.iter_mut().for_each(Replay::end_retries);
-        self.state.authorized.iter().for_each(|(name, value)| add(head, name, value));
-        self.state.cookies.iter().for_each(|cookie| add(head, "set-cookie", cookie.as_bytes()));
+        if let Some(replay) = &mut self.state.replay {
+            replay.end_retries();
+        }
+
+        for (name, value) in &self.state.authorized {
+            add(head, name, value);
+        }
+        for cookie in &self.state.cookies {
+            add(head, "set-cookie", cookie.as_bytes());
+        }
         let sent = Head(&self.request.head);
         let entry = self.request.entry(self.caller, self.upstream);
         self.state.changes.change_response(head, &Entry { status: Some(status), request: Some(&sent), ..entry });

@@ -11,7 +11,7 @@ use super::admit::Caller;
 use super::authorize::Guard;
 use super::forward::{ForwardRequest, forward};
 use super::read::read;
-use super::record::{Outcome, Record};
+use super::record::{Record, RequestSummary};
 use super::reply::LocalReply;
 use super::wait::delayed;
 use crate::conn::{Conn, Connection};
@@ -56,45 +56,60 @@ pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: Listene
         WorkerStats::called();
         let after = match next {
             Next::Forward(request) => forward(&mut client, request, &caller, &current, &pools).await,
-            Next::Reply(reply) => {
-                let Reply { mut reply, length, record, guard } = *reply;
-                // A stream has no further request, and may have to wait long for its client to take the reply.
-                client.consume(if client.stream().is_some() { client.input.len() } else { length });
-                client.charge(
-                    reply.location.as_ref().map_or(0, String::len) + guard.as_ref().map_or(0, |it| it.head.capacity()),
-                );
-                if let Some(guard) = guard
-                    && let Err(failure) = Box::pin(guard.ask(&pools)).await
-                {
-                    reply = LocalReply { is_head: reply.is_head, is_grpc: reply.is_grpc, ..failure.reply() };
-                }
-                let (after, outcome) = match delayed(&mut client, reply.delay).await.map_err(|failure| failure.flags())
-                {
-                    Ok(()) => (reply.send(&mut client, length > 0).await, Outcome::of_reply(&reply)),
-                    Err(flags) => (After::Breaks, Outcome::without_reply(flags)),
-                };
-                record.end(&mut client, &caller, &outcome);
-                after
-            }
+            Next::Reply(reply) => send_reply(&mut client, reply, &caller, &pools).await,
         };
+
         if after == After::Breaks {
             return client.reset();
         }
         if let Some(stream) = client.stream() {
-            // Some clients only read the response once they have sent their whole request. Other proxies stop at a reset.
-            if stream.has_ended() || caller.peer.is_some() {
-                return;
+            // A stream carries one request. Some clients only read the response after their whole upload, so the rest
+            // of it is discarded. Other proxies of the mesh stop at a reset.
+            if !stream.has_ended() && caller.peer.is_none() {
+                let _ = timeout(LATE_UPLOAD_MAX, Box::pin(discard_upload(&mut client))).await;
             }
-            return drop(timeout(LATE_UPLOAD_MAX, Box::pin(discard_upload(&mut client))).await);
+            return;
         }
         if after == After::Ends {
             break;
         }
     }
+
+    // A stream only gets here if no request was read from it.
     if let Some(stream) = client.stream() {
         return stream.refuse();
     }
+    // Closing a socket with unread input would reset it, and the client could lose the last response.
     let _ = timeout(LINGER_MAX, Box::pin(client.linger())).await;
+}
+
+/// Sends a local reply, and records the request. If an authorization service or a shared rate limit refuses the
+/// request, that refusal is sent instead.
+async fn send_reply(client: &mut Conn, pending: Box<Reply>, caller: &Caller, pools: &Rc<Pools>) -> After {
+    let Reply { mut reply, length, record, guard } = *pending;
+
+    // A stream has no further request, and may wait long for its client to take the reply, so all input is freed.
+    client.consume(if client.stream().is_some() { client.input.len() } else { length });
+    let location_bytes = reply.location.as_ref().map_or(0, String::len);
+    let guard_bytes = guard.as_ref().map_or(0, |guard| guard.head.capacity());
+    client.charge(location_bytes + guard_bytes);
+
+    if let Some(guard) = guard
+        && let Err(failure) = Box::pin(guard.ask(pools)).await
+    {
+        reply = LocalReply { is_head: reply.is_head, is_grpc: reply.is_grpc, ..failure.reply() };
+    }
+
+    // The client may disconnect during an injected delay.
+    if let Err(failure) = delayed(client, reply.delay).await {
+        record.end(client, caller, &RequestSummary::without_reply(failure.flags()));
+        return After::Breaks;
+    }
+
+    let stays_open = length > 0;
+    let after = reply.send(client, stays_open).await;
+    record.end(client, caller, &RequestSummary::of_reply(&reply));
+    after
 }
 
 async fn discard_upload(client: &mut Conn) {

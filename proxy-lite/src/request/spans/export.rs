@@ -23,7 +23,7 @@ use super::headers::b3_trace_id;
 use crate::config::{TraceProtocol, Tracer};
 use crate::control_plane::node_name;
 use crate::http1::body::{Body, Framing};
-use crate::request::own_request::OwnRequest;
+use crate::request::local_request::LocalRequest;
 use crate::routes::Timeouts;
 use crate::upstream::Pools;
 
@@ -49,19 +49,23 @@ pub(super) fn enqueue(span: Span) {
 pub(crate) async fn export(node: Node, pools: Rc<Pools>) {
     let (sender, mut queue) = mpsc::channel(QUEUE_MAX);
     QUEUE.with(|queue| drop(queue.set(sender)));
+
     let mut waiting = Vec::new();
     let mut has_failed = false;
     while queue.recv_many(&mut waiting, BATCH_MAX).await > 0 {
-        let own = [("node_id", node.id.clone()), ("host.name", node_name(&node).to_owned())];
+        let of_node = [("node_id", node.id.clone()), ("host.name", node_name(&node).to_owned())];
         for span in &mut waiting {
-            span.attributes.extend(own.iter().filter(|(_, text)| !text.is_empty()).cloned());
+            span.attributes.extend(of_node.iter().filter(|(_, text)| !text.is_empty()).cloned());
         }
-        for batch in waiting.chunk_by(|one, next| Arc::ptr_eq(&one.collector, &next.collector)) {
+
+        for batch in waiting.chunk_by(|span, next| Arc::ptr_eq(&span.collector, &next.collector)) {
             let is_lost = send(&node.cluster, batch, &pools).await.is_none();
-            if !std::mem::replace(&mut has_failed, is_lost) && is_lost {
+            if is_lost && !has_failed {
                 tracing::warn!("spans are lost: the collector {} does not answer", batch[0].tracer.host);
             }
+            has_failed = is_lost;
         }
+
         if std::mem::take(&mut waiting).len() < BATCH_MAX {
             tokio::time::sleep(PAUSE).await;
         }
@@ -78,7 +82,7 @@ async fn send(service: &str, batch: &[Span], pools: &Rc<Pools>) -> Option<()> {
     let length = input.len();
     let head =
         format!("POST {path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: {content}\r\ncontent-length: {length}\r\n\r\n");
-    let request = OwnRequest {
+    let request = LocalRequest {
         target: Arc::clone(collector.member()),
         head: head.into_bytes(),
         body: (Body::Length(length as u64), Framing::Same),
@@ -87,7 +91,7 @@ async fn send(service: &str, batch: &[Span], pools: &Rc<Pools>) -> Option<()> {
     request.send(input, false, pools).await.map(drop)
 }
 
-/// The gRPC message of a batch.
+/// Encodes a batch of spans as the body of an OTLP export call.
 fn otlp(service: &str, batch: &[Span]) -> Vec<u8> {
     let attribute = |key: &str, text: &str| KeyValue {
         key: key.to_owned(),
@@ -95,6 +99,7 @@ fn otlp(service: &str, batch: &[Span]) -> Vec<u8> {
         ..KeyValue::default()
     };
     let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+
     let spans = batch.iter().map(|span| wire::Span {
         trace_id: span.trace_id.to_be_bytes().into(),
         span_id: span.id.to_be_bytes().into(),
@@ -107,12 +112,15 @@ fn otlp(service: &str, batch: &[Span]) -> Vec<u8> {
         status: span.has_failed.then(|| Status { code: StatusCode::Error.into(), message: String::new() }),
         ..wire::Span::default()
     });
+
     let resource_spans = vec![ResourceSpans {
         resource: Some(Resource { attributes: vec![attribute("service.name", service)], ..Resource::default() }),
         scope_spans: vec![ScopeSpans { spans: spans.collect(), ..ScopeSpans::default() }],
         ..ResourceSpans::default()
     }];
     let message = ExportTraceServiceRequest { resource_spans }.encode_to_vec();
+
+    // gRPC's framing: a flag for "not compressed", and the length of the message.
     [&[0][..], &u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes(), &message].concat()
 }
 

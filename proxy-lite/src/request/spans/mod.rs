@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use weft_metrics::TraceParent;
 
-use super::record::Outcome;
+use super::record::RequestSummary;
 use crate::clock;
 use crate::config::{TraceProtocol, Tracer};
 use crate::http1::request::ForwardedRequest;
@@ -56,6 +56,48 @@ struct Span {
     attributes: Vec<(&'static str, String)>,
 }
 
+impl Span {
+    /// Starts the span of a sampled request. `context` has its trace id and span id.
+    fn begin(
+        tracer: &Arc<Tracer>,
+        collector: &Arc<Target>,
+        request: &ForwardedRequest<'_>,
+        context: TraceParent,
+        parent_id: Option<u64>,
+    ) -> Self {
+        let header = |name| text(&request.header(name).unwrap_or_default());
+        let url = format!("{}://{}{}", header(":scheme"), header(":authority"), header(":path"));
+        let mut attributes = vec![
+            ("http.url", url.chars().take(URL_MAX).collect()),
+            ("http.method", header(":method")),
+            ("guid:x-request-id", header("x-request-id")),
+        ];
+
+        // The caller's SPIFFE id is the `URI` field of `x-forwarded-client-cert`.
+        if let Some(certificate) = request.caller
+            && let Some((_, fields)) = certificate.rsplit_once(";URI=")
+            && let Some(id) = fields.split(';').next()
+        {
+            attributes.push(("peer.identity", id.to_owned()));
+        }
+
+        let is_server = request.is_secured || tracer.has_upstream_span;
+        Self {
+            tracer: Arc::clone(tracer),
+            collector: Arc::clone(collector),
+            trace_id: context.trace_id,
+            id: context.id,
+            parent_id,
+            name: if is_server { "ingress".to_owned() } else { format!("egress {}", header(":authority")) },
+            is_server,
+            start: clock::since_1970(),
+            duration: Duration::ZERO,
+            has_failed: false,
+            attributes,
+        }
+    }
+}
+
 impl Trace {
     /// Continues or begins the trace of a request. `None`: the trace headers pass unchanged, because the listener has no
     /// tracer or the caller does not record its trace.
@@ -65,37 +107,16 @@ impl Trace {
         if caller.is_sampled == Some(false) {
             return None;
         }
+
+        // The trace id and the sampling decision are the caller's, if it has sent them.
         let (trace_id, parent_id) = caller.span.unzip();
         let own = TraceParent {
             trace_id: trace_id.unwrap_or_else(|| rand::random::<NonZeroU128>().get()),
             id: rand::random::<NonZeroU64>().get(),
             is_sampled: caller.is_sampled.unwrap_or_else(|| tracer.share.includes(rand::random())),
         };
-        let span = own.is_sampled.then(|| {
-            let text = |name| text(&request.header(name).unwrap_or_default());
-            let is_server = request.is_secured || tracer.has_upstream_span;
-            let url = format!("{}://{}{}", text(":scheme"), text(":authority"), text(":path"));
-            let mut attributes = vec![
-                ("http.url", url.chars().take(URL_MAX).collect()),
-                ("http.method", text(":method")),
-                ("guid:x-request-id", text("x-request-id")),
-            ];
-            let caller = request.caller.and_then(|certificate| certificate.rsplit_once(";URI=")?.1.split(';').next());
-            attributes.extend(caller.map(|id| ("peer.identity", id.to_owned())));
-            Span {
-                tracer: Arc::clone(tracer),
-                collector: Arc::clone(collector),
-                trace_id: own.trace_id,
-                id: own.id,
-                parent_id,
-                name: if is_server { "ingress".to_owned() } else { format!("egress {}", text(":authority")) },
-                is_server,
-                start: clock::since_1970(),
-                duration: Duration::ZERO,
-                has_failed: false,
-                attributes,
-            }
-        });
+
+        let span = own.is_sampled.then(|| Span::begin(tracer, collector, request, own, parent_id));
         Some(Box::new(Self {
             protocol: tracer.protocol,
             own,
@@ -111,7 +132,8 @@ impl Trace {
         if let Some(span) = &mut self.span {
             span.attributes.push(("upstream_cluster.name", target.cluster.name.clone()));
             if span.tracer.has_upstream_span {
-                (self.parent_id, self.own.id) = (Some(span.id), rand::random::<NonZeroU64>().get());
+                self.parent_id = Some(span.id);
+                self.own.id = rand::random::<NonZeroU64>().get();
                 let id = self.own.id;
                 let name = format!("router {} egress", target.cluster.name);
                 self.upstream = Some(Span { id, parent_id: self.parent_id, name, is_server: false, ..span.clone() });
@@ -122,12 +144,12 @@ impl Trace {
         }
     }
 
-    pub(super) fn end(self, duration: Duration, outcome: &Outcome) {
+    pub(super) fn end(self, duration: Duration, summary: &RequestSummary) {
         // As in Envoy, a request without a response has the status 0.
-        let status = outcome.status.unwrap_or_default();
+        let status = summary.status.unwrap_or_default();
         for mut span in self.upstream.into_iter().chain(self.span) {
             span.attributes.push(("http.status_code", status.to_string()));
-            span.attributes.push(("response_flags", outcome.flags.short()));
+            span.attributes.push(("response_flags", summary.flags.short()));
             export::enqueue(Span { duration, has_failed: status == 0 || status >= 500, ..span });
         }
     }

@@ -17,33 +17,36 @@ use crate::upstream::{Choice, Pools, Target, Want};
 
 /// A request without a client.
 #[derive(Clone)]
-pub(super) struct OwnRequest {
+pub(super) struct LocalRequest {
     pub(super) target: Arc<Target>,
     pub(super) head: Vec<u8>,
     pub(super) body: (Body, Framing),
     pub(super) timeouts: Timeouts,
 }
 
-impl OwnRequest {
-    /// Sends the request with the body `input`. Returns the response, whose body is discarded unless `keeps_body`; `None`:
-    /// there is no complete response. The statistics of the cluster have the reason.
+impl LocalRequest {
+    /// Sends the request with the body `input`, without retries. Returns the response and, if `keeps_body`, its body.
+    /// Returns `None` if there is no complete response; the cluster's statistics then show the reason.
     pub(super) async fn send(self, input: Vec<u8>, keeps_body: bool, pools: &Rc<Pools>) -> Option<(Done, Vec<u8>)> {
+        // `exchange` needs a client, so a connection in memory supplies the body and collects the response.
         let response = keeps_body.then(Vec::new);
         let mut client = Conn::new(Stream::Own(OwnClient { has_end: self.body.0 == Body::UntilEnd, response }));
         client.input = input;
-        // The timeout also applies to a new connection.
+
+        // The time that it takes to connect counts against the response timeout.
         let deadline = self.timeouts.response.map(|limit| clock::now() + limit);
-        let any = Choice::default();
+        let any_endpoint = Choice::default();
         let stats = &self.target.stats;
-        let taking = pools.take(&self.target, Want::Any, &any);
+        let taking = pools.take(&self.target, Want::Any, &any_endpoint);
         let taken = match deadline {
             Some(deadline) => timeout_at(deadline, taking).await.inspect_err(|_| stats.answered(504)).ok()?,
             None => taking.await,
         };
-        let mut held = taken.inspect_err(|_| stats.answered(503)).ok()?;
-        let left = deadline.map(|deadline| deadline.saturating_duration_since(clock::now()));
-        let timeouts = Timeouts { response: left, ..self.timeouts };
-        held.conn.write_head(&self.head, self.body.0.is_done());
+        let mut pooled = taken.inspect_err(|_| stats.answered(503)).ok()?;
+
+        let time_left = deadline.map(|deadline| deadline.saturating_duration_since(clock::now()));
+        let timeouts = Timeouts { response: time_left, ..self.timeouts };
+        pooled.conn.write_head(&self.head, self.body.0.is_done());
         let info = RequestInfo {
             is_head: Head(&self.head).header(":method") == Some(b"HEAD"),
             websocket: None,
@@ -57,18 +60,21 @@ impl OwnRequest {
             deadline: None,
         };
         let begun = clock::now();
-        let exchanged = exchange(&mut client, &mut held.conn, self.body, info, timeouts, None).await;
-        stats.received(std::mem::take(&mut held.conn.received));
-        stats.sent(std::mem::take(&mut held.conn.sent));
-        held.report(match &exchanged {
+        let exchanged = exchange(&mut client, &mut pooled.conn, self.body, info, timeouts, None).await;
+
+        stats.received(std::mem::take(&mut pooled.conn.received));
+        stats.sent(std::mem::take(&mut pooled.conn.sent));
+        let is_endpoint_healthy = match &exchanged {
             Ok(done) => done.status < 500,
             // A stream that lasts longer than its copy may take is no failure of the endpoint.
             Err(ExchangeError::Truncated { cause, .. }) => cause.is_ok(),
             Err(_) => false,
-        });
+        };
+        pooled.report(is_endpoint_healthy);
         if exchanged.as_ref().is_err_and(|error| !matches!(error, ExchangeError::Truncated { .. })) {
             stats.answered(503);
         }
+
         let done = exchanged.ok()?;
         if done.grpc_status().is_some_and(|status| status != b"0") {
             stats.happened(UpstreamEvent::GrpcFailure);
@@ -76,12 +82,13 @@ impl OwnRequest {
         stats.answered(done.status);
         stats.took(done.status, clock::now() - begun);
         if done.endpoint_stays {
-            held.give_back();
+            pooled.give_back();
         }
+
+        // Keep only the body, which follows the heads.
         let mut response = client.into_response();
-        // The response begins with heads.
-        let begin = response.len().saturating_sub(usize::try_from(done.answer_bytes).unwrap_or(usize::MAX));
-        response.drain(..begin);
+        let body_start = response.len().saturating_sub(usize::try_from(done.answer_bytes).unwrap_or(usize::MAX));
+        response.drain(..body_start);
         Some((done, response))
     }
 }
