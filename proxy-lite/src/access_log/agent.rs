@@ -129,8 +129,10 @@ pub(crate) fn set_tap(Taps { percent, of_clusters }: Taps) {
 
 /// Whether the next request is tapped. `cluster` is that of a request whose protocol was detected.
 pub(crate) fn is_sampled(cluster: Option<&str>) -> bool {
-    let cluster = cluster.filter(|_| HAS_TAPPED_CLUSTERS.load(Ordering::Relaxed));
-    let of_cluster = cluster.and_then(|cluster| TAPPED_CLUSTERS.read().get(cluster).copied());
+    let of_cluster = match cluster {
+        Some(cluster) if HAS_TAPPED_CLUSTERS.load(Ordering::Relaxed) => TAPPED_CLUSTERS.read().get(cluster).copied(),
+        _ => None,
+    };
     let percent = TAP_PERCENT.load(Ordering::Relaxed).max(of_cluster.unwrap_or(0));
     percent > 0 && rand::random_range(0..100) < percent
 }
@@ -169,18 +171,18 @@ pub(crate) async fn plain_caller(remote: SocketAddr) {
 
 /// What has happened to a connection to a host outside the mesh.
 #[derive(Clone, Copy)]
-pub(crate) enum Outcome {
+pub(crate) enum EgressEvent {
     Opened,
     StillOpen,
     Refused,
 }
 
-/// Reports such a connection, with the types of entries that Envoy has for the same outcomes.
-pub(crate) fn outside(called: SocketAddr, name: Option<&str>, outcome: Outcome) {
-    let kind = match outcome {
-        Outcome::Opened => AccessLogType::TcpUpstreamConnected,
-        Outcome::StillOpen => AccessLogType::TcpPeriodic,
-        Outcome::Refused => AccessLogType::TcpConnectionEnd,
+/// Reports such a connection, with the types of entries that Envoy has for the same events.
+pub(crate) fn outside(called: SocketAddr, name: Option<&str>, event: EgressEvent) {
+    let kind = match event {
+        EgressEvent::Opened => AccessLogType::TcpUpstreamConnected,
+        EgressEvent::StillOpen => AccessLogType::TcpPeriodic,
+        EgressEvent::Refused => AccessLogType::TcpConnectionEnd,
     };
     let common = || AccessLogCommon {
         access_log_type: kind.into(),
@@ -311,7 +313,8 @@ impl Sender {
         let mut batch = Vec::new();
         let mut connection = self.connection.clone();
         while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
-            let Some(channel) = connection.wait_for(Option::is_some).await.ok().and_then(|it| it.clone()) else {
+            let Some(channel) = connection.wait_for(Option::is_some).await.ok().and_then(|channel| channel.clone())
+            else {
                 return;
             };
             let message = StreamAccessLogsMessage {

@@ -71,8 +71,9 @@ impl Connection {
         (connection.clone(), Task::new(connection, conn, on_event).run())
     }
 
-    /// Passes each HTTP/2 stream that the client opens to `serve`, until the connection ends. Once `gone` is ready, the
-    /// connection is drained. Other proxies are told the number of worker `threads`.
+    /// Runs the server side of an HTTP/2 connection until it ends, and passes each new stream to `serve`. The
+    /// connection is drained with GOAWAY once `gone` is ready, or after a long idle time. Clients with TLS, which may
+    /// be other proxies, are told the number of worker `threads`.
     pub(crate) async fn accept(
         conn: Conn,
         threads: usize,
@@ -87,7 +88,8 @@ impl Connection {
             }
         };
         let mut running = Box::pin(Task::new(connection.clone(), conn, on_event).run());
-        let gone = async {
+
+        let must_drain = async {
             tokio::select! {
                 () = gone => {}
                 () = connection.until_idle(IDLE_MAX) => {}
@@ -95,7 +97,7 @@ impl Connection {
         };
         let ended = tokio::select! {
             ended = &mut running => ended,
-            () = gone => {
+            () = must_drain => {
                 connection.drain();
                 match timeout(END_MAX, &mut running).await {
                     Ok(ended) => ended,
@@ -108,6 +110,7 @@ impl Connection {
                 }
             }
         };
+
         if let Err(error) = ended {
             tracing::debug!(%error, "the connection of a client has failed");
         }
@@ -181,6 +184,7 @@ impl<F: FnMut(Event)> Task<F> {
         // A server has read the preface to recognize the protocol, and perhaps all that the client sends.
         self.receive();
         let ended = std::future::poll_fn(|cx| self.poll(cx)).await;
+
         if ended.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::TimedOut) {
             // A write may have failed because the peer has closed the connection after whole responses.
             let rest = async {
@@ -190,6 +194,7 @@ impl<F: FnMut(Event)> Task<F> {
             };
             let _ = timeout(END_MAX, rest).await;
         }
+
         self.connection.0.borrow_mut().break_all();
         if ended.is_ok() {
             let _ = timeout(END_MAX, self.conn.linger()).await;
@@ -197,30 +202,36 @@ impl<F: FnMut(Event)> Task<F> {
         ended
     }
 
+    /// Drives the connection: reads frames, checks timeouts and limits, and writes the output of all streams. Ready
+    /// when the peer has closed the socket, or the session has failed or is fully drained.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // The streams that this task wakes run after it, and then wake it again.
         self.connection.0.borrow_mut().writer = None;
+
         loop {
             // Several reads come before a write, so that the responses on several streams are sent together.
             let mut reads = 0;
-            let mut is_read = false;
-            while reads < READS_MAX && !is_read && self.connection.0.borrow().wants_input() {
+            let mut is_input_exhausted = false;
+            while reads < READS_MAX && !is_input_exhausted && self.connection.0.borrow().wants_input() {
                 match self.conn.poll_fill(cx)? {
                     Poll::Ready(0) => return Poll::Ready(Ok(())),
                     Poll::Ready(_) => self.receive(),
-                    Poll::Pending => is_read = true,
+                    Poll::Pending => is_input_exhausted = true,
                 }
                 reads += 1;
             }
-            // Input that has arrived counts before the time limit of a ping.
-            if is_read {
+
+            // Only check for a missing answer to a ping when no unread input could hold it.
+            if is_input_exhausted {
                 self.check_liveness(cx)?;
             }
             if self.conn.is_near_key_limit() {
                 self.connection.drain();
             }
+
             let is_written = self.poll_write(cx)?.is_ready();
             self.check_limits(cx)?;
+
             let session = &mut *self.connection.0.borrow_mut();
             if session.is_over && !is_written {
                 // The rest of the output holds a GOAWAY with the reason why the connection ends.
@@ -229,7 +240,8 @@ impl<F: FnMut(Event)> Task<F> {
             if session.is_over || (is_written && session.is_done()) {
                 return Poll::Ready(Ok(()));
             }
-            if is_read || !session.wants_input() {
+
+            if is_input_exhausted || !session.wants_input() {
                 session.writer = Some(cx.waker().clone());
                 return Poll::Pending;
             }
@@ -261,17 +273,17 @@ impl<F: FnMut(Event)> Task<F> {
         if self.conn.limits().is_none() && self.conn.listener_header_timeout.is_none() {
             return Ok(());
         }
+
         let limit = self.conn.header_timeout();
         let session = self.connection.0.borrow();
         self.conn.charge(session.memory() + session.streams.len() * BASE_MEMORY);
+
         if !session.is_incomplete(&self.conn.input) {
             self.incomplete_since = None;
-        } else if self
-            .conn
-            .request_deadline
-            .poll(cx, *self.incomplete_since.get_or_insert_with(clock::now) + limit)
-            .is_ready()
-        {
+            return Ok(());
+        }
+        let since = *self.incomplete_since.get_or_insert_with(clock::now);
+        if self.conn.request_deadline.poll(cx, since + limit).is_ready() {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the head of a request has timed out"));
         }
         Ok(())
@@ -298,6 +310,7 @@ impl<F: FnMut(Event)> Task<F> {
         if taken > 0 && (!shared.borrow().is_incomplete(&[]) || !shared.borrow().opened.is_empty()) {
             self.incomplete_since = None;
         }
+
         if !had_settings && shared.borrow().has_settings {
             (self.on_event)(Event::Ready);
         }

@@ -57,6 +57,7 @@ pub(crate) fn prepare(socket: &SockRef<'_>, address: &NetAddr, keepalive: Option
     socket.set_tcp_nodelay(true)?;
     // Some sandboxes lack the option, and the connection works without it.
     let _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
+
     let Keepalive { time, interval, probes } = *keepalive.unwrap_or(&KEEPALIVE);
     let mut options = TcpKeepalive::new();
     if let Some(time) = time {
@@ -77,11 +78,11 @@ pub(crate) enum Stream {
     Unix(UnixStream),
     Http2(http2::Stream),
     /// The proxy itself has made the request, so there is no client connection.
-    Own(OwnClient),
+    Local(LocalClient),
 }
 
 /// The client's side of a request that the proxy itself has made.
-pub(crate) struct OwnClient {
+pub(crate) struct LocalClient {
     /// The input has an end, which was not read yet.
     pub(crate) has_end: bool,
     /// The received response; `None`: the response is discarded.
@@ -136,6 +137,7 @@ pub(crate) struct Conn {
 }
 
 impl Conn {
+    /// Wraps a socket or stream. The buffers are only allocated once there is data.
     pub(crate) fn new(stream: Stream) -> Self {
         Self {
             stream,
@@ -189,14 +191,20 @@ impl Conn {
 
     /// Counts the connection to an endpoint for the limits of a gateway's client, if it is for one stream of the client.
     pub(crate) fn admit_endpoint(&self, endpoint: &Self) -> Result<Option<Rc<Client>>, Exceeded> {
-        let is_further = self.stream().is_some() && endpoint.stream().is_none();
-        self.client().filter(|_| is_further).map(|client| client.further_socket()).transpose()
+        let needs_further_socket = self.stream().is_some() && endpoint.stream().is_none();
+        match self.client() {
+            Some(client) if needs_further_socket => client.further_socket().map(Some),
+            _ => Ok(None),
+        }
     }
 
     /// How long the head of a request may take.
     pub(crate) fn header_timeout(&self) -> Duration {
-        let of_listener = self.listener_header_timeout.filter(|_| self.limits().is_none());
-        of_listener.map_or_else(|| self.limits().copied().unwrap_or_default().header_timeout, |time| time.min(IDLE_MAX))
+        match (self.limits(), self.listener_header_timeout) {
+            (Some(limits), _) => limits.header_timeout,
+            (None, Some(of_listener)) => of_listener.min(IDLE_MAX),
+            (None, None) => ClientLimits::default().header_timeout,
+        }
     }
 
     /// Charges the client of a gateway with the buffers of this connection, and with `more` bytes.
@@ -250,11 +258,14 @@ impl Conn {
             Stream::Unix(stream) => reader.poll_read(cx, stream, &[], input),
             Stream::Tls(stream) => stream.poll_fill(cx, reader, input),
             Stream::Http2(stream) => stream.poll_fill(cx, input),
-            Stream::Own(client) => match std::mem::take(&mut client.has_end) {
-                true => Poll::Ready(Ok(0)),
-                false => Poll::Pending,
-            },
+            Stream::Local(client) =>
+                if std::mem::take(&mut client.has_end) {
+                    Poll::Ready(Ok(0))
+                } else {
+                    Poll::Pending
+                },
         })?;
+
         if read == 0 && self.was_reset && matches!(self.stream, Stream::Tcp(_) | Stream::Unix(_)) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
@@ -274,7 +285,7 @@ impl Conn {
         match &self.stream {
             Stream::Tcp(stream) => Some(stream),
             Stream::Tls(stream) => Some(&stream.tcp),
-            Stream::Unix(_) | Stream::Http2(_) | Stream::Own(_) => None,
+            Stream::Unix(_) | Stream::Http2(_) | Stream::Local(_) => None,
         }
     }
 
@@ -293,7 +304,7 @@ impl Conn {
 
     /// The response to a request that the proxy itself has made.
     pub(crate) fn into_response(self) -> Vec<u8> {
-        if let Stream::Own(client) = self.stream { client.response.unwrap_or_default() } else { Vec::new() }
+        if let Stream::Local(client) = self.stream { client.response.unwrap_or_default() } else { Vec::new() }
     }
 
     /// The HTTP/2 stream, if this `Conn` is a stream and not a whole connection.
@@ -313,7 +324,7 @@ impl Conn {
                 stream.write_head(head, is_whole);
                 self.sent += head.len() as u64;
             }
-            Stream::Tcp(_) | Stream::Tls(_) | Stream::Unix(_) | Stream::Own(_) => {
+            Stream::Tcp(_) | Stream::Tls(_) | Stream::Unix(_) | Stream::Local(_) => {
                 buffer::prepare(&mut self.output);
                 self.output.extend_from_slice(head);
             }
@@ -335,29 +346,40 @@ impl Conn {
     /// Writes the whole output buffer, and ends the request or response with it.
     pub(crate) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_write_all(cx, self.trailers.is_none()))?;
-        if let (Some(lines), Some(stream)) = (self.trailers.take(), self.stream()) {
+        if let Some(lines) = self.trailers.take()
+            && let Some(stream) = self.stream()
+        {
             stream.write_trailers(&lines);
         }
         Poll::Ready(Ok(()))
     }
 
+    /// Writes and flushes all pending output. `is_last` says that it ends the current request or response.
     fn poll_write_all(&mut self, cx: &mut Context<'_>, is_last: bool) -> Poll<io::Result<()>> {
+        // An HTTP/2 stream hands its buffer to its connection.
         if let Stream::Http2(stream) = &self.stream {
             let length = self.output.len();
             let sent = stream.poll_send(cx, &mut self.output, is_last);
             self.sent += (length - self.output.len()) as u64;
             return sent;
         }
-        while let (Some(spliced), Stream::Tcp(socket)) = (&mut self.spliced, &self.stream) {
-            let written = ready!(spliced.poll_write(cx, socket));
-            self.sent +=
-                written.inspect_err(|error| self.was_reset |= error.kind() != io::ErrorKind::BrokenPipe)? as u64;
-            self.spliced.take_if(|spliced| spliced.length == 0);
+
+        // Bytes that were spliced into a pipe precede those in the buffer.
+        while let Some(spliced) = &mut self.spliced
+            && let Stream::Tcp(socket) = &self.stream
+        {
+            let result = ready!(spliced.poll_write(cx, socket));
+            let written = result.inspect_err(|error| self.was_reset |= is_reset(error))?;
+            self.sent += written as u64;
+            if spliced.length == 0 {
+                self.spliced = None;
+            }
         }
+
+        let is_closing = is_last && self.is_last_message;
         while self.written < self.output.len() {
-            let written =
-                ready!(self.stream.poll_write(cx, &self.output[self.written..], is_last && self.is_last_message));
-            let written = written.inspect_err(|error| self.was_reset |= error.kind() != io::ErrorKind::BrokenPipe)?;
+            let result = ready!(self.stream.poll_write(cx, &self.output[self.written..], is_closing));
+            let written = result.inspect_err(|error| self.was_reset |= is_reset(error))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -365,6 +387,8 @@ impl Conn {
             self.sent += written as u64;
             self.is_flushed = false;
         }
+
+        // Recycle the buffer, so that an idle connection holds none.
         if self.written > 0 {
             buffer::put_back(std::mem::take(&mut self.output));
             self.written = 0;
@@ -413,15 +437,16 @@ impl Conn {
             Stream::Tls(stream) => SockRef::from(&stream.tcp),
             Stream::Unix(stream) => SockRef::from(stream),
             Stream::Http2(stream) => return stream.poll_broken(cx),
-            Stream::Own(_) => return Poll::Pending,
+            Stream::Local(_) => return Poll::Pending,
         };
+
         // A socket with unread input is always ready, so its readiness does not show the reset.
         let due = self.next_check.get_or_insert_with(|| clock::now() + CHECK_EVERY);
         loop {
             ready!(self.request_deadline.poll(cx, *due));
             *due = Instant::now() + CHECK_EVERY;
             if let Ok(Some(error)) = socket.take_error() {
-                self.was_reset |= error.kind() != io::ErrorKind::BrokenPipe;
+                self.was_reset |= is_reset(&error);
                 return Poll::Ready(error);
             }
         }
@@ -465,7 +490,7 @@ impl Conn {
         let _ = match &self.stream {
             Stream::Tcp(stream) => linger(SockRef::from(stream)),
             Stream::Tls(stream) => linger(SockRef::from(&stream.tcp)),
-            Stream::Unix(_) | Stream::Own(_) => Ok(()),
+            Stream::Unix(_) | Stream::Local(_) => Ok(()),
             Stream::Http2(stream) => {
                 stream.reset();
                 Ok(())
@@ -488,11 +513,16 @@ impl Conn {
     }
 }
 
+/// Whether a socket error means that the peer has aborted the connection. `BrokenPipe` follows an orderly close.
+fn is_reset(error: &io::Error) -> bool {
+    error.kind() != io::ErrorKind::BrokenPipe
+}
+
 impl Stream {
     /// Writes some of `bytes` to the connection, and returns their number. `is_closing`: the connection is closed next.
     fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8], is_closing: bool) -> Poll<io::Result<usize>> {
         match self {
-            // The kernel keeps the last segment until the connection is closed, and then sends it with the FIN.
+            // With `MSG_MORE`, the kernel holds the last segment back and sends it with the FIN, which saves a packet.
             Self::Tcp(stream) if is_closing => loop {
                 ready!(stream.poll_write_ready(cx))?;
                 let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
@@ -501,12 +531,15 @@ impl Stream {
                     written => return Poll::Ready(written),
                 }
             },
+
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Tls(stream) => stream.poll_write(cx, bytes),
             Self::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
+
             // `Conn::poll_write_all` hands its output to HTTP/2 streams directly, without this function.
             Self::Http2(_) => Poll::Ready(Ok(0)),
-            Self::Own(client) => {
+            // The response to a request of the proxy itself is collected in memory, or discarded.
+            Self::Local(client) => {
                 if let Some(response) = &mut client.response {
                     if response.len() + bytes.len() > RESPONSE_MAX {
                         return Poll::Ready(Err(io::ErrorKind::FileTooLarge.into()));
@@ -521,7 +554,7 @@ impl Stream {
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Tls(stream) => stream.poll_flush(cx),
-            Self::Tcp(_) | Self::Unix(_) | Self::Http2(_) | Self::Own(_) => Poll::Ready(Ok(())),
+            Self::Tcp(_) | Self::Unix(_) | Self::Http2(_) | Self::Local(_) => Poll::Ready(Ok(())),
         }
     }
 
@@ -531,7 +564,7 @@ impl Stream {
             Self::Tls(stream) => stream.poll_shutdown(cx),
             Self::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
             // The end of the message has already closed the sending direction of the HTTP/2 stream.
-            Self::Http2(_) | Self::Own(_) => Poll::Ready(Ok(())),
+            Self::Http2(_) | Self::Local(_) => Poll::Ready(Ok(())),
         }
     }
 }

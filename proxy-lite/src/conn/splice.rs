@@ -61,8 +61,9 @@ impl Spliced {
 
 impl Drop for Spliced {
     fn drop(&mut self) {
-        // The bytes of one connection must not reach another.
-        FREE.with_borrow_mut(|free| free.push(self.pipe.take().filter(|_| self.length == 0)));
+        // A pipe that still holds bytes is closed, because they must not reach another connection.
+        let reusable = if self.length == 0 { self.pipe.take() } else { None };
+        FREE.with_borrow_mut(|free| free.push(reusable));
     }
 }
 

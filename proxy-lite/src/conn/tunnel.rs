@@ -4,7 +4,7 @@ use std::io;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Conn;
 use super::deadline::Deadline;
@@ -72,50 +72,77 @@ enum Side {
     Writer,
 }
 
-/// Copies bytes between the connections of a client and an endpoint. After `idle` without any bytes, both are closed.
+/// Why a tunnel has stopped without an error.
+#[derive(PartialEq, Eq)]
+enum Stop {
+    Finished,
+    TakenOver,
+    Idle,
+}
+
+/// When a tunnel last changed. Its timeouts count from then.
+struct Progress {
+    bytes: u64,
+    is_broken: bool,
+    at: Instant,
+}
+
+/// Copies bytes between a client and a server until both directions have ended, or the observer takes over. After
+/// `idle` without any bytes, both connections are closed.
 ///
 /// # Errors
 /// One of the connections has failed.
 pub(crate) async fn tunnel(
-    one: &mut Conn,
-    other: &mut Conn,
+    client: &mut Conn,
+    server: &mut Conn,
     idle: Option<Duration>,
     half_close: HalfClose,
     observer: &mut dyn Observer,
 ) -> io::Result<()> {
-    let mut there = Half::Open;
-    let mut back = Half::Open;
+    let mut upload = Half::Open;
+    let mut download = Half::Open;
     let mut deadline = Deadline::default();
-    let mut moved = ((0, false), clock::now());
-    let was_idle = std::future::poll_fn(|cx| {
+    let mut progress = Progress { bytes: 0, is_broken: false, at: clock::now() };
+
+    let stopped = std::future::poll_fn(|cx| -> Poll<io::Result<Stop>> {
         for sender in [Sender::Client, Sender::Server] {
             match sender {
-                Sender::Client => there.carry(cx, one, other, (sender, observer)),
-                Sender::Server => back.carry(cx, other, one, (sender, observer)),
-            }?;
-            if (there, back) == (Half::Open, Half::Open) && !one.is_blocked() && observer.takes_over() {
-                return Poll::Ready(Ok(false));
+                Sender::Client => upload.carry(cx, client, server, sender, observer)?,
+                Sender::Server => download.carry(cx, server, client, sender, observer)?,
+            }
+            if upload == Half::Open && download == Half::Open && !client.is_blocked() && observer.takes_over() {
+                return Poll::Ready(Ok(Stop::TakenOver));
             }
         }
-        there.watch(cx, back, other, one);
-        back.watch(cx, there, one, other);
-        if there.is_over() && back.is_over() {
-            return Poll::Ready(io::Result::Ok(false));
+
+        // Notice the reset of a connection that is not being read.
+        upload.watch(cx, download, server, client);
+        download.watch(cx, upload, client, server);
+        if upload.is_over() && download.is_over() {
+            return Poll::Ready(Ok(Stop::Finished));
         }
-        one.charge_with(other, 0);
-        let is_last = |half| half == Half::Failed || (half == Half::Ended && half_close == HalfClose::Ends);
-        let is_broken = is_last(there) || is_last(back);
-        let Some(limit) = is_broken.then_some(REST_MAX).or(idle) else { return Poll::Pending };
-        let state = (one.received + other.received + one.sent + other.sent, is_broken);
-        if state != moved.0 {
-            moved = (state, clock::now());
+        client.charge_with(server, 0);
+
+        // Once a peer is gone, a short timeout for delivering its last bytes replaces the idle timeout.
+        let has_failed = upload == Half::Failed || download == Half::Failed;
+        let is_half_closed = upload == Half::Ended || download == Half::Ended;
+        let is_broken = has_failed || (is_half_closed && half_close == HalfClose::Ends);
+        let limit = if is_broken { Some(REST_MAX) } else { idle };
+        let Some(limit) = limit else { return Poll::Pending };
+
+        let bytes = client.received + server.received + client.sent + server.sent;
+        if bytes != progress.bytes || is_broken != progress.is_broken {
+            progress = Progress { bytes, is_broken, at: clock::now() };
         }
-        let has_failed = there == Half::Failed || back == Half::Failed;
-        let result = |()| if has_failed { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(!is_broken) };
-        deadline.poll(cx, moved.1 + limit).map(result)
+        ready!(deadline.poll(cx, progress.at + limit));
+        if has_failed {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        Poll::Ready(Ok(if is_broken { Stop::Finished } else { Stop::Idle }))
     });
-    if was_idle.await? {
-        let closing = Box::pin(async { tokio::join!(one.finish(), other.finish()) });
+
+    if stopped.await? == Stop::Idle {
+        let closing = Box::pin(async { tokio::join!(client.finish(), server.finish()) });
         // The time limit is for a peer that does not read, which would delay closing the connection forever.
         let _ = timeout(CLOSING_MAX, closing).await;
     }
@@ -134,9 +161,10 @@ impl Half {
         cx: &mut Context<'_>,
         from: &mut Conn,
         to: &mut Conn,
-        observing: (Sender, &mut dyn Observer),
+        sender: Sender,
+        observer: &mut dyn Observer,
     ) -> io::Result<()> {
-        match self.poll(cx, from, to, observing) {
+        match self.poll(cx, from, to, sender, observer) {
             Poll::Ready(Err(Side::Writer)) => *self = Self::Failed,
             Poll::Ready(Err(Side::Reader(error))) => return Err(error),
             Poll::Ready(Ok(())) => {}
@@ -153,33 +181,39 @@ impl Half {
     /// Ends this direction if the connection `to` is reset while the `opposite` direction does not read it. After a reset that
     /// follows an ordinary end, all received bytes are still delivered, however slowly they are read.
     fn watch(&mut self, cx: &mut Context<'_>, opposite: Self, to: &mut Conn, from: &Conn) {
-        let is_gone = match opposite.is_over() {
-            true => !self.is_over() && to.poll_reset(cx).is_ready(),
-            false if to.stream().is_none() && from.is_blocked() => {
-                matches!(to.poll_reset(cx), Poll::Ready(error) if error.kind() != io::ErrorKind::BrokenPipe)
-            }
-            false => false,
+        let is_gone = if opposite.is_over() {
+            !self.is_over() && to.poll_reset(cx).is_ready()
+        } else if to.stream().is_none() && from.is_blocked() {
+            matches!(to.poll_reset(cx), Poll::Ready(error) if super::is_reset(&error))
+        } else {
+            false
         };
         if is_gone {
             *self = Self::Failed;
         }
     }
 
+    /// Copies bytes until `from` ends, and then shuts down the sending side of `to`. Nothing is read before the
+    /// previous bytes are written, so a slow receiver slows down the sender.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
         from: &mut Conn,
         to: &mut Conn,
-        (sender, observer): (Sender, &mut dyn Observer),
+        sender: Sender,
+        observer: &mut dyn Observer,
     ) -> Poll<Result<(), Side>> {
-        let writer = |_: io::Error| Side::Writer;
+        let write_failed = |_: io::Error| Side::Writer;
         while *self == Self::Open {
+            // Swap the input with the emptied output buffer instead of copying it.
             if !from.input.is_empty() {
-                ready!(to.poll_flush(cx)).map_err(writer)?;
+                ready!(to.poll_flush(cx)).map_err(write_failed)?;
                 ready!(observer.poll_see(cx, sender, &from.input));
                 std::mem::swap(&mut from.input, &mut to.output);
             }
-            ready!(to.poll_flush(cx)).map_err(writer)?;
+            ready!(to.poll_flush(cx)).map_err(write_failed)?;
+
+            // Bytes that the observer does not need can be spliced within the kernel.
             let read = if observer.needs_bytes() { from.poll_fill(cx) } else { from.poll_fill_for(cx, to) };
             let read = ready!(read).map_err(Side::Reader);
             if !matches!(read, Ok(1..)) {
@@ -189,8 +223,9 @@ impl Half {
                 *self = Self::Ending;
             }
         }
+
         if *self == Self::Ending {
-            ready!(to.poll_finish(cx)).map_err(writer)?;
+            ready!(to.poll_finish(cx)).map_err(write_failed)?;
             *self = Self::Ended;
         }
         Poll::Ready(Ok(()))

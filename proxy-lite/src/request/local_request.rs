@@ -7,7 +7,7 @@ use tokio::time::timeout_at;
 
 use super::exchange::{Done, ExchangeError, exchange};
 use crate::clock;
-use crate::conn::{Conn, OwnClient, Stream};
+use crate::conn::{Conn, LocalClient, Stream};
 use crate::http1::body::{Body, Framing};
 use crate::http1::head::Head;
 use crate::http1::response::RequestInfo;
@@ -30,7 +30,7 @@ impl LocalRequest {
     pub(super) async fn send(self, input: Vec<u8>, keeps_body: bool, pools: &Rc<Pools>) -> Option<(Done, Vec<u8>)> {
         // `exchange` needs a client, so a connection in memory supplies the body and collects the response.
         let response = keeps_body.then(Vec::new);
-        let mut client = Conn::new(Stream::Own(OwnClient { has_end: self.body.0 == Body::UntilEnd, response }));
+        let mut client = Conn::new(Stream::Local(LocalClient { has_end: self.body.0 == Body::UntilEnd, response }));
         client.input = input;
 
         // The time that it takes to connect counts against the response timeout.

@@ -31,8 +31,8 @@ struct Host {
 /// The addresses of the last minutes, without a lookup.
 pub(super) fn known(name: &str) -> Vec<IpAddr> {
     let hosts = HOSTS.lock();
-    let all = hosts.get(name).into_iter().flat_map(|host| &host.addresses);
-    all.filter(|(_, seen)| seen.elapsed() < KEPT).map(|(address, _)| *address).collect()
+    let addresses = hosts.get(name).into_iter().flat_map(|host| &host.addresses);
+    addresses.filter(|(_, seen)| seen.elapsed() < KEPT).map(|(address, _)| *address).collect()
 }
 
 pub(super) fn was_asked(name: &str, within: Duration) -> bool {
@@ -44,16 +44,22 @@ pub(super) async fn resolve(name: &str, wanted: IpAddr, within: Duration) -> Vec
     let is_due = || !known(name).contains(&wanted) && !was_asked(name, within);
     let lookup = async {
         let place = name.bytes().fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % LOOKUPS.len());
-        let turn = Some(LOOKUPS[place].acquire().await.ok()?).filter(|_| is_due())?;
+        let permit = LOOKUPS[place].acquire().await.ok()?;
+        // Another connection may have looked the name up in the meantime.
+        if !is_due() {
+            return None;
+        }
+
+        // The permit moves to the blocking thread, which continues after a timeout.
         let name = name.to_owned();
-        // The turn stays with the thread, which a timeout does not end.
         let lookup = move || {
-            let found = std::net::ToSocketAddrs::to_socket_addrs(&(name.as_str(), 0)).into_iter().flatten();
-            keep(name, found.map(|socket| socket.ip().to_canonical()).collect());
-            drop(turn);
+            let resolved = std::net::ToSocketAddrs::to_socket_addrs(&(name.as_str(), 0)).into_iter().flatten();
+            keep(name, resolved.map(|socket| socket.ip().to_canonical()).collect());
+            drop(permit);
         };
         tokio::task::spawn_blocking(lookup).await.ok()
     };
+
     if is_due() {
         // Without an answer, the earlier addresses count.
         let _ = timeout(LOOKUP_MAX, lookup).await;
@@ -61,15 +67,18 @@ pub(super) async fn resolve(name: &str, wanted: IpAddr, within: Duration) -> Vec
     known(name)
 }
 
-fn keep(name: String, found: Vec<IpAddr>) {
+fn keep(name: String, resolved: Vec<IpAddr>) {
     let now = Instant::now();
     let mut hosts = HOSTS.lock();
     let earlier = hosts.remove(&name).into_iter().flat_map(|host| host.addresses);
-    let earlier = earlier.filter(|(address, _)| !found.contains(address));
-    let addresses = found.iter().map(|address| (*address, now)).chain(earlier).take(ADDRESSES_MAX).collect();
+    let earlier = earlier.filter(|(address, _)| !resolved.contains(address));
+    let addresses = resolved.iter().map(|address| (*address, now)).chain(earlier).take(ADDRESSES_MAX).collect();
+
     if hosts.len() >= HOSTS_MAX {
         let oldest = hosts.iter().min_by_key(|(_, host)| host.asked).map(|(name, _)| name.clone());
-        oldest.map(|name| hosts.remove(&name));
+        if let Some(oldest) = oldest {
+            hosts.remove(&oldest);
+        }
     }
     hosts.insert(name, Host { asked: now, addresses });
 }
@@ -78,8 +87,8 @@ fn keep(name: String, found: Vec<IpAddr>) {
 /// to the mesh, and the owner of a name can choose any.
 pub(super) fn is_outside(address: IpAddr) -> bool {
     let is_special = match address {
-        IpAddr::V4(own) => own.is_link_local() || matches!(own.octets(), [0 | 224.., ..]),
-        IpAddr::V6(own) => own.is_unicast_link_local() || own.is_multicast() || own.is_unspecified(),
+        IpAddr::V4(ip) => ip.is_link_local() || matches!(ip.octets(), [0 | 224.., ..]),
+        IpAddr::V6(ip) => ip.is_unicast_link_local() || ip.is_multicast() || ip.is_unspecified(),
     };
     !is_special && !address.is_loopback()
 }

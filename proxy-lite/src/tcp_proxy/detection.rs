@@ -39,8 +39,16 @@ pub(super) struct Detection<'a> {
     carries_http: Option<&'a Cell<bool>>,
     state: State,
     is_taken_over: bool,
-    /// The side that has ended first, with the time, and whether a request was counted as failed then.
-    first_end: Option<(Sender, Instant, bool)>,
+    first_end: Option<FirstEnd>,
+}
+
+/// Which side of a connection has ended first, and when.
+#[derive(Clone, Copy)]
+struct FirstEnd {
+    sender: Sender,
+    at: Instant,
+    /// The connection carried HTTP/1 requests, so its unanswered ones are already counted as failed.
+    is_counted: bool,
 }
 
 enum State {
@@ -83,14 +91,19 @@ impl<'a> Detection<'a> {
         let begun = clock::now();
         let received = up.received;
         let ended = tunnel(down, up, idle, HalfClose::Allowed, self).await;
-        if let Some((Sender::Server, at, is_counted)) = self.first_end
-            && (at - begun < AT_ONCE && up.received == received && self.target.cluster.transport.is_some())
+
+        // A sidecar that refuses a connection closes it immediately, without sending a byte.
+        if let Some(FirstEnd { sender: Sender::Server, at, is_counted }) = self.first_end
+            && at - begun < AT_ONCE
+            && up.received == received
+            && self.target.cluster.transport.is_some()
         {
             self.target.stats.happened(UpstreamEvent::Closed);
             if !is_counted {
                 self.not_forwarded();
             }
         }
+
         match ended {
             Ok(()) if self.is_taken_over && !self.current.is_outdated() => Next::Streams,
             Ok(()) if self.is_taken_over => Next::Requests,
@@ -99,6 +112,7 @@ impl<'a> Detection<'a> {
         }
     }
 
+    /// Classifies the connection by its first bytes, as in the table of this module. `Pending` holds the bytes back.
     fn poll_first(&mut self, cx: &mut Context<'_>, sender: Sender, bytes: &[u8]) -> Poll<()> {
         let may_serve = self.carries_http.is_some() && self.target.cluster.transport.is_some();
         match (sender, &mut self.state) {
@@ -109,8 +123,11 @@ impl<'a> Detection<'a> {
             (Sender::Server, State::Silent(_)) if is_settings(bytes) => self.state = State::Greeted,
             (Sender::Server, State::Greeted) => {}
             (Sender::Server, _) => self.end(Some(Detected::Tcp)),
+
             (Sender::Client, State::Silent(_)) if may_serve && is_preface(bytes) == Some(true) => {
-                self.carries_http.iter().for_each(|flag| flag.set(true));
+                if let Some(flag) = self.carries_http {
+                    flag.set(true);
+                }
                 self.state = State::Http2;
                 return Poll::Pending;
             }
@@ -124,6 +141,8 @@ impl<'a> Detection<'a> {
         Poll::Ready(())
     }
 
+    /// Counts the HTTP/1 requests and responses in these bytes. The observation ends if they are not HTTP/1, or after
+    /// the first request if the protocol is only reported.
     fn see_http1(&mut self, sender: Sender, bytes: &[u8]) {
         let Self { state: State::Http1(http1), target, carries_http, .. } = self else { return };
         let Http1 { exchanges, has_request, .. } = &mut **http1;
@@ -131,13 +150,16 @@ impl<'a> Detection<'a> {
             Sender::Client => exchanges.of_client(bytes, |method, path| {
                 *has_request = true;
                 target.stats.detected(Detected::Http);
-                carries_http.iter().for_each(|flag| flag.set(true));
+                if let Some(flag) = carries_http {
+                    flag.set(true);
+                }
                 let is_tapped = agent::is_sampled(Some(&target.cluster.name));
                 let tapped = is_tapped.then(|| Box::new(RequestLine::new(method.as_bytes(), path.as_bytes())));
                 Request { begun: clock::now(), tapped }
             }),
             Sender::Server => exchanges.of_server(bytes, |request, status| request.end(target, status)),
         };
+
         let has_request = *has_request;
         if read.is_err() || (has_request && carries_http.is_none()) {
             self.end((!has_request).then_some(Detected::Tcp));
@@ -148,14 +170,18 @@ impl<'a> Detection<'a> {
     fn take_unanswered(&mut self) -> usize {
         let State::Http1(http1) = std::mem::replace(&mut self.state, State::Unobserved) else { return 0 };
         let (begun, unanswered) = http1.exchanges.end();
-        begun.into_iter().for_each(|(request, status)| request.end(self.target, status));
+        if let Some((request, status)) = begun {
+            request.end(self.target, status);
+        }
         // A server may end the connection because its client has given up.
         if http1.has_client_ended { 0 } else { unanswered }
     }
 
     fn end(&mut self, detected: Option<Detected>) {
         self.take_unanswered();
-        detected.into_iter().for_each(|protocol| self.target.stats.detected(protocol));
+        if let Some(protocol) = detected {
+            self.target.stats.detected(protocol);
+        }
     }
 }
 
@@ -171,11 +197,15 @@ impl Observer for Detection<'_> {
     }
 
     fn see_end(&mut self, sender: Sender) {
-        self.first_end.get_or_insert((sender, clock::now(), matches!(self.state, State::Http1(_))));
+        let is_counted = matches!(self.state, State::Http1(_));
+        self.first_end.get_or_insert(FirstEnd { sender, at: clock::now(), is_counted });
+
         match (sender, &mut self.state) {
             (Sender::Client, State::Http1(http1)) => http1.has_client_ended = true,
             (Sender::Client | Sender::Server, _) => {
-                (0..self.take_unanswered()).for_each(|_| self.target.stats.happened(UpstreamEvent::Unanswered));
+                for _ in 0..self.take_unanswered() {
+                    self.target.stats.happened(UpstreamEvent::Unanswered);
+                }
             }
         }
     }

@@ -40,7 +40,7 @@ pub(crate) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current:
         spawn_local(async move {
             down.ends = ends;
             if is_tunnel(&mut down).await {
-                serve(down, caller, None, (current, &Cell::default()), pools).await;
+                serve(down, caller, None, current, &Cell::default(), pools).await;
             }
         });
     };
@@ -57,7 +57,8 @@ async fn is_tunnel(down: &mut Conn) -> bool {
     down.consume(end + 4);
     down.write_head(b"HTTP/1.1 200 OK\r\n\r\n", false);
     // Count only the bytes of the tunnelled connection, and not the heads of the `CONNECT` request and its response.
-    (down.received, down.sent) = (down.input.len() as u64, 0);
+    down.received = down.input.len() as u64;
+    down.sent = 0;
     true
 }
 
@@ -70,32 +71,37 @@ pub(crate) async fn serve(
     mut down: Conn,
     caller: Option<Rc<Peer>>,
     selected: Option<Arc<Target>>,
-    (current, carries_http): (ListenerHandle, &Cell<bool>),
+    current: ListenerHandle,
+    carries_http: &Cell<bool>,
     pools: Rc<Pools>,
 ) -> Option<Box<Conn>> {
     let live = current.get()?;
     let Service::Tcp(tcp) = &live.service else { return None };
-    let whole = selected.as_ref().or_else(|| tcp.target())?;
-    let target = if selected.is_some() { whole } else { whole.member() };
+    // If the listener's cluster is an aggregate one, `target` is the member that gets this connection.
+    let cluster = selected.as_ref().or_else(|| tcp.target())?;
+    let target = if selected.is_some() { cluster } else { cluster.member() };
+
     WorkerStats::called();
     let log = Log::begin(&live, target, down.ends, caller.as_deref());
     let detection = Detection::new(target, &current, tcp.proxy.detects_protocol.then_some(carries_http));
     let next = if tcp.proxy.outside.is_some() {
-        Box::pin(serve_outside(&mut down, (&log, target), tcp, (&current, &pools))).await
+        Box::pin(serve_outside(&mut down, &log, target, tcp, &current, &pools)).await
     } else if matches!(target.cluster.discovery, Discovery::Called) {
-        serve_called(&mut down, (&log, target), tcp, &current, detection).await
+        serve_called(&mut down, &log, target, tcp, &current, detection).await
     } else {
-        serve_balanced(&mut down, (&log, target), tcp, (&current, &pools), detection).await
+        serve_balanced(&mut down, &log, target, tcp, &current, &pools, detection).await
     };
+
     match next {
         Next::Close => {}
         // The client has to see that data may be missing.
         Next::Reset => down.reset(),
         Next::Requests => return Some(Box::new(down)),
+        // HTTP/2 was detected, so the proxy serves the client itself and balances each stream.
         Next::Streams => {
             let _connection = target.request();
             tokio::select! {
-                () = Box::pin(streams::serve(down, whole, &current, pools)) => {}
+                () = Box::pin(streams::serve(down, cluster, &current, pools)) => {}
                 () = until_denied(&current, tcp, None) => {}
             }
         }
@@ -103,14 +109,16 @@ pub(crate) async fn serve(
     None
 }
 
-/// Applies the filters of a listener to a connection. The error is the entry of the access log.
+/// Checks a connection against the listener's RBAC rules, connection limit, rate limits and authorization services.
+/// Returns a guard that counts the connection against the limit, or the access log entry for its refusal.
 async fn admit<'a>(log: &'a Log<'_>, tcp: &Tcp, pools: &Rc<Pools>) -> Result<Active<ListenerStats>, Box<Entry<'a>>> {
     let Log { live, caller, .. } = *log;
     // Only the chain in which a transparent proxy closes denied connections has this log.
     if live.logs.has_refusals {
         crate::access_log::agent::refused_connection(&log.entry());
     }
-    let is_admitted = may(tcp, caller);
+
+    let is_admitted = rbac_allows(tcp, caller);
     if tcp.rules.is_some() {
         live.stats.judged(is_admitted);
     }
@@ -122,6 +130,7 @@ async fn admit<'a>(log: &'a Log<'_>, tcp: &Tcp, pools: &Rc<Pools>) -> Result<Act
         }
         return Err(Box::new(Entry { termination, ..log.entry() }));
     }
+
     let Some(admitted) = live.stats.admit(live.admission.connections_max) else {
         return Err(Box::new(Entry { flags: Flags::RATE_LIMITED, ..log.entry() }));
     };
@@ -129,6 +138,7 @@ async fn admit<'a>(log: &'a Log<'_>, tcp: &Tcp, pools: &Rc<Pools>) -> Result<Act
         live.stats.limited(true);
         return Err(Box::new(Entry { flags: Flags::RATE_LIMITED, ..log.entry() }));
     }
+
     for authorizer in tcp.authorizers() {
         let check = Check::new(authorizer, live, log.ends.as_ref(), caller, "");
         if !Box::pin(check.allows_connection(pools)).await {
@@ -138,39 +148,57 @@ async fn admit<'a>(log: &'a Log<'_>, tcp: &Tcp, pools: &Rc<Pools>) -> Result<Act
     Ok(admitted)
 }
 
-/// Forwards a connection to a host outside the mesh: that of the application, or at a terminating gateway that of a caller.
+/// Forwards a connection to a host outside the mesh. It comes from the application, or at a terminating gateway from
+/// a sidecar.
 async fn serve_outside(
     down: &mut Conn,
-    (log, target): (&Log<'_>, &Target),
+    log: &Log<'_>,
+    target: &Target,
     tcp: &Tcp,
-    (current, pools): (&ListenerHandle, &Rc<Pools>),
+    current: &ListenerHandle,
+    pools: &Rc<Pools>,
 ) -> Next {
+    // The application connects without TLS. The egress rules may send its connection through a terminating gateway.
     if log.live.secured.is_none() {
-        return match outside::serve(down, (log, target), tcp, current).await {
-            Break(next) => next,
-            Continue(gateway) => {
-                let log = Log::begin(log.live, &gateway, down.ends, None);
-                serve_balanced(down, (&log, &gateway), tcp, (current, pools), Detection::new(&gateway, current, None))
-                    .await
-            }
+        let gateway = match outside::serve(down, log, target, tcp, current).await {
+            Break(next) => return next,
+            Continue(gateway) => gateway,
         };
+        let log = Log::begin(log.live, &gateway, down.ends, None);
+        let detection = Detection::new(&gateway, current, None);
+        return serve_balanced(down, &log, &gateway, tcp, current, pools, detection).await;
     }
+
+    // At the gateway, the calling sidecar has to pass the listener's filters first.
     let _admitted = match admit(log, tcp, pools).await {
         Ok(admitted) => admitted,
         Err(entry) => return log.write(down, &entry),
     };
     tokio::select! {
-        next = outside::serve_caller(down, (log, target), tcp, current) => next,
+        next = outside::serve_caller(down, log, target, tcp, current) => next,
         () = until_denied(current, tcp, log.caller) => Next::Close,
     }
 }
 
-/// Forwards a connection to an endpoint of a cluster, if the filters of its listener allow it.
+/// What the load balancer and the pools need to know about the client of a connection.
+fn choice_for(down: &Conn, log: &Log<'_>, tcp: &Tcp) -> Choice {
+    let Some(ends @ (remote, _)) = down.ends else { return Choice::default() };
+
+    let hash = tcp.proxy.hashes_source.then(|| hash_of_source(remote.ip()));
+    let port = if log.live.admission.keeps_called_port { down.called.map(|called| called.port()) } else { None };
+    let client = Client { ends, has_identity: log.caller.is_some(), port };
+    Choice { hash, client: Some(client), ..Choice::default() }
+}
+
+/// Forwards a connection to a load-balanced endpoint of `target`, if the listener's filters allow it. Every way out
+/// writes an access log entry.
 async fn serve_balanced(
     down: &mut Conn,
-    (log, target): (&Log<'_>, &Arc<Target>),
+    log: &Log<'_>,
+    target: &Arc<Target>,
     tcp: &Tcp,
-    (current, pools): (&ListenerHandle, &Rc<Pools>),
+    current: &ListenerHandle,
+    pools: &Rc<Pools>,
     mut detection: Detection<'_>,
 ) -> Next {
     let Log { live, caller, .. } = *log;
@@ -178,12 +206,10 @@ async fn serve_balanced(
         Ok(admitted) => admitted,
         Err(entry) => return log.write(down, &entry),
     };
-    let hash = down.ends.filter(|_| tcp.proxy.hashes_source).map(|(remote, _)| hash_of_source(remote.ip()));
-    let port = down.called.filter(|_| live.admission.keeps_called_port).map(|called| called.port());
-    let client = down.ends.map(|ends| Client { ends, has_identity: caller.is_some(), port });
-    let choice = Choice { hash, client, ..Choice::default() };
-    let tries_max = tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize);
-    // HTTP servers get a connection without requests of others.
+
+    // Connect to an endpoint. If that is an HTTP server, the connection must not be shared with other requests.
+    let choice = choice_for(down, log, tcp);
+    let tries_max = tcp.proxy.tries_max.map_or(TRIES_MAX, |tries| tries as usize);
     let want = if target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
     let mut up = match pools.take_within(target, want, &choice, tries_max).await {
         Ok(up) => up,
@@ -198,12 +224,15 @@ async fn serve_balanced(
             return log.write(down, &Entry { flags, ..log.entry() });
         }
     };
-    // Outlier detection counts consecutive failures to connect, and this connection may last long.
+
+    // Report the success now: outlier detection counts consecutive failures, and this connection may last long.
     up.report(true);
     target.stats.forwarded();
     let Ok(_socket) = down.admit_endpoint(&up.conn) else {
         return log.write(down, &Entry { flags: Flags::UPSTREAM_OVERFLOW, ..log.entry() });
     };
+
+    // Copy bytes in both directions.
     let next = tokio::select! {
         next = detection.forward(down, &mut up.conn, tcp.proxy.idle) => next,
         () = until_denied(current, tcp, caller) => {
@@ -211,6 +240,7 @@ async fn serve_balanced(
             Next::Close
         }
     };
+
     target.stats.sent(up.conn.sent);
     target.stats.received(up.conn.received);
     log.write(down, &Entry { upstream: Some(up.address()), attempts: 1, ..log.entry() });
@@ -220,19 +250,20 @@ async fn serve_balanced(
     next
 }
 
-/// Forwards a connection of the application to the address that it has called.
+/// Forwards a redirected connection of the application to its original destination, without load balancing.
 async fn serve_called(
     down: &mut Conn,
-    (log, target): (&Log<'_>, &Target),
+    log: &Log<'_>,
+    target: &Target,
     tcp: &Tcp,
     current: &ListenerHandle,
     mut detection: Detection<'_>,
 ) -> Next {
     let Some(address) = down.called.map(NetAddr::Ip) else { return Next::Close };
-    let connected = connect(target, (&address, None), Want::Raw, None).await;
+    let connected = connect(target, &address, None, Want::Raw, None).await;
     target.stats.connected(connected.is_ok());
     let mut up = match connected {
-        Ok(Connected::Single(up) | Connected::Shared(up, _)) => up,
+        Ok(Connected::Single(conn) | Connected::Shared { conn, .. }) => conn,
         Err(why) => {
             tracing::debug!(listener = log.live.name, "a connection to {address} cannot be forwarded: {why}");
             detection.not_forwarded();
@@ -241,11 +272,13 @@ async fn serve_called(
             return Next::Reset;
         }
     };
+
     let next = tokio::select! {
         next = detection.forward(down, &mut up, tcp.proxy.idle) => next,
         // Outside the mesh, no sidecar closes the connection when an intention denies it.
         () = until_denied(current, tcp, None), if target.cluster.transport.is_none() => Next::Reset,
     };
+
     target.stats.sent(up.sent);
     target.stats.received(up.received);
     log.write(down, &Entry { upstream: Some(&address), attempts: 1, ..log.entry() });
@@ -296,7 +329,7 @@ impl<'a> Log<'a> {
         }
     }
 
-    /// Ends the record of the connection.
+    /// Counts the connection's bytes, and writes its access log entry. Returns [`Next::Close`].
     fn write(&self, down: &mut Conn, entry: &Entry<'_>) -> Next {
         let bytes_received = std::mem::take(&mut down.received);
         let bytes_sent = std::mem::take(&mut down.sent);
@@ -309,7 +342,7 @@ impl<'a> Log<'a> {
     }
 }
 
-fn may(tcp: &Tcp, caller: Option<&Peer>) -> bool {
+fn rbac_allows(tcp: &Tcp, caller: Option<&Peer>) -> bool {
     match (&tcp.rules, caller) {
         (None, _) => true,
         (Some(rules), Some(caller)) => rules.allows_connection(&caller.id),
@@ -325,11 +358,12 @@ async fn until_denied(current: &ListenerHandle, first: &Tcp, caller: Option<&Pee
     loop {
         let Some(live) = current.get().filter(|live| !live.closes_connections()) else { return };
         let Service::Tcp(tcp) = &live.service else { return };
-        // The end is read first, so that none can pass unnoticed.
-        let end = tcp.rules.as_ref().zip(caller).and_then(|(rules, caller)| rules.next_end(&caller.id));
-        if !may(tcp, caller) || !tcp.proxy.authorizers.iter().all(|one| was_asked(&one.cluster)) {
+
+        // Look up the next expiry of a rule before the verdict, so that none can pass unnoticed in between.
+        let next_expiry = tcp.rules.as_ref().zip(caller).and_then(|(rules, caller)| rules.next_end(&caller.id));
+        if !rbac_allows(tcp, caller) || !tcp.proxy.authorizers.iter().all(|authorizer| was_asked(&authorizer.cluster)) {
             return;
         }
-        current.changed_within(end).await;
+        current.changed_within(next_expiry).await;
     }
 }

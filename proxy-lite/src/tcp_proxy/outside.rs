@@ -21,7 +21,7 @@ use weft_names::outside::{Called, Pattern, Rule, Rules};
 
 use super::addresses::{self, RECENT, URGENT};
 use super::{Log, Next};
-use crate::access_log::agent::{self, Outcome};
+use crate::access_log::agent::{self, EgressEvent};
 use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
@@ -41,7 +41,7 @@ const HEADER_MAX: Duration = Duration::from_secs(10);
 const TRIES_MAX: usize = 3;
 
 /// What the first bytes of a connection say.
-enum First {
+enum FirstBytes {
     Name(String),
     NoName,
     /// The client has sent nothing, or not enough.
@@ -50,106 +50,151 @@ enum First {
     Failed,
 }
 
-/// Serves the connection of a sidecar at a terminating gateway.
+/// A connection to the called address that is opened before the rules have decided, for servers that speak first.
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each connection")]
+enum EarlyConnection {
+    NotTried,
+    Failed,
+    Open(Conn),
+}
+
+impl EarlyConnection {
+    fn into_open(self) -> Option<Conn> {
+        if let Self::Open(conn) = self { Some(conn) } else { None }
+    }
+}
+
+/// Reports connections to the agent, unless another proxy does so.
+#[derive(Clone, Copy)]
+struct Reporter {
+    is_enabled: bool,
+}
+
+impl Reporter {
+    fn report(self, called: SocketAddr, name: Option<&str>, event: EgressEvent) {
+        if self.is_enabled {
+            agent::outside(called, name, event);
+        }
+    }
+}
+
+/// Serves the connection of a sidecar at a terminating gateway. It begins with a PROXY protocol header, which has the
+/// address that the sidecar's application has called.
 pub(super) async fn serve_caller(
     down: &mut Conn,
-    to: (&Log<'_>, &Target),
+    log: &Log<'_>,
+    target: &Target,
     tcp: &Tcp,
     current: &ListenerHandle,
 ) -> Next {
-    let header = async {
+    let read_header = async {
         loop {
             match proxy_header::read(&down.input) {
                 Err(Unparsed::Incomplete) if down.input.len() < INSPECTED_MAX => {}
                 header => return header.ok(),
             }
-            down.fill().await.ok().filter(|read| *read > 0)?;
+            if down.fill().await.ok()? == 0 {
+                return None;
+            }
         }
     };
-    let Ok(Some(header)) = timeout(HEADER_MAX, header).await else { return to.0.write(down, &to.0.entry()) };
+    let Ok(Some(header)) = timeout(HEADER_MAX, read_header).await else { return log.write(down, &log.entry()) };
     down.consume(header.length);
-    // No network lets a caller reach the gateway's own machine, or the metadata service of its cloud.
+
+    // A rule for a network must not let a caller reach the gateway's own machine or its cloud's metadata service.
+    // Such an address is dropped, which closes the connection, unless only a host name could allow it.
     let is_safe = |called: &SocketAddr| {
         addresses::is_outside(called.ip().to_canonical())
-            || newest(current).is_some_and(|rules| !rules.allows(about(*called, None)))
+            || current_rules(current).is_some_and(|rules| !rules.allows(destination(*called, None)))
     };
     down.called = header.ends.map(|(_, called)| called).filter(is_safe);
-    serve(down, to, tcp, current).await.break_value().unwrap_or(Next::Close)
+
+    match serve(down, log, target, tcp, current).await {
+        Break(next) => next,
+        // A gateway passes no connection on to another one.
+        Continue(_) => Next::Close,
+    }
 }
 
-/// `Continue`: the connection goes to this cluster of a terminating gateway.
+/// Applies the egress rules to a connection, and forwards it if they allow it. Returns `Break` when the connection is
+/// finished, or `Continue` with the cluster of a terminating gateway to which the caller has to forward it.
 pub(super) async fn serve(
     down: &mut Conn,
-    (log, target): (&Log<'_>, &Target),
+    log: &Log<'_>,
+    target: &Target,
     tcp: &Tcp,
     current: &ListenerHandle,
 ) -> ControlFlow<Next, Arc<Target>> {
-    let Some((called, rules)) = down.called.zip(newest(current)) else { return Break(Next::Close) };
+    let Some((called, rules)) = down.called.zip(current_rules(current)) else { return Break(Next::Close) };
     let called = SocketAddr::new(called.ip().to_canonical(), called.port());
-    // The caller's own sidecar reports a connection that passes a gateway.
-    let tell: Tell = if log.caller.is_some() { |_, _, _| {} } else { agent::outside };
-    let mut early = None;
-    let first = if gateway(&rules, called, None).is_some() && !rules.at(called.port()).any(|it| it.pattern.is_name()) {
-        First::NoName
-    } else if is_open(&rules, called) {
-        early = Some(open(target, called).await);
-        match early.as_mut().and_then(Option::as_mut) {
-            Some(up) => tokio::select! {
-                biased;
-                first = first_bytes(down, !rules.allows_all()) => first,
-                read = up.fill() => read.map_or(First::Failed, |_| First::NoName),
-                () = sleep(agent::REPORT_AGAIN) => First::NoName,
-            },
-            None => within(Duration::ZERO, down).await,
+    // A connection that passes a gateway is reported by the caller's own sidecar.
+    let reporter = Reporter { is_enabled: log.caller.is_none() };
+
+    // Find the host name that the client means.
+    let mut early = EarlyConnection::NotTried;
+    let first = inspect(down, target, &rules, called, &mut early).await;
+    if matches!(first, FirstBytes::Failed) {
+        if let EarlyConnection::Open(up) = early {
+            up.reset();
         }
-    } else {
-        within(SILENCE, down).await
-    };
-    if matches!(first, First::Failed) {
-        early.flatten().into_iter().for_each(Conn::reset);
         log.write(down, &log.entry());
         return Break(Next::Reset);
     }
-    // A silent client may have waited long.
-    let rules = newest(current).unwrap_or(rules);
-    let name = name(down, first, (&rules, called), early.is_some()).await;
+    // The rules may have changed while a silent client was waited for.
+    let rules = current_rules(current).unwrap_or(rules);
+    let has_connected_early = !matches!(early, EarlyConnection::NotTried);
+    let name = host_name(down, first, &rules, called, has_connected_early).await;
+
+    // A rule may lead through a gateway. An exact host has a cluster of its own, which tells the gateway where to
+    // connect and counts the connection. For a range, that takes a PROXY protocol header and a report.
     if let Some(cluster) = gateway(&rules, called, name.as_deref()) {
-        // The cluster of an exact host tells the gateway where to connect, and counts the connection as any upstream does.
-        if rules.deciding(about(called, name.as_deref())).is_some_and(|rule| rule.pattern.is_range()) {
-            tell(called, name.as_deref(), Outcome::Opened);
+        if rules.deciding(destination(called, name.as_deref())).is_some_and(|rule| rule.pattern.is_range()) {
+            reporter.report(called, name.as_deref(), EgressEvent::Opened);
             down.input.splice(..0, proxy_header::write(true, Some((called, called))));
         }
         return gateway_cluster(current, cluster).map_or(Break(Next::Reset), Continue);
     }
+
     let candidates = candidates(&rules, called, name.as_deref()).await;
     if candidates.is_empty() {
         tracing::debug!(listener = log.live.name, name, "a connection to {called} is refused");
-        tell(called, name.as_deref(), Outcome::Refused);
+        reporter.report(called, name.as_deref(), EgressEvent::Refused);
         log.write(down, &Entry { termination: Some("outside_denied"), ..log.entry() });
         return Break(Next::Reset);
     }
+    // Any other address than the called one comes from the proxy's own lookup, so it belongs to the name.
     let is_verified = Rc::new(Cell::new(candidates != [called.ip()]));
-    spawn_local(report(tell, Arc::clone(&rules), called, name.clone(), Rc::clone(&is_verified)));
-    let mut opened = early.filter(|_| candidates[0] == called.ip());
+    spawn_local(report_opened(reporter, Arc::clone(&rules), called, name.clone(), Rc::clone(&is_verified)));
+
+    // Try the allowed addresses in order. The early connection counts as the attempt for the called one.
+    let is_first_tried = has_connected_early && candidates[0] == called.ip();
+    let mut opened = early.into_open();
+    if !is_first_tried {
+        opened = None;
+    }
     let mut address = called;
-    for other in &candidates[usize::from(opened.is_some())..] {
-        if opened.as_ref().is_none_or(Option::is_none) {
-            address.set_ip(*other);
-            opened = Some(open(target, address).await);
+    for candidate in &candidates[usize::from(is_first_tried)..] {
+        if opened.is_some() {
+            break;
         }
+        address.set_ip(*candidate);
+        opened = open(target, address).await;
     }
     let address = NetAddr::Ip(address);
     let entry = Entry { upstream: Some(&address), attempts: 1, ..log.entry() };
-    let Some(mut up) = opened.flatten() else {
+    let Some(mut up) = opened else {
         log.write(down, &Entry { flags: Flags::UPSTREAM_CONNECTION_FAILURE, ..entry });
         return Break(Next::Reset);
     };
+
+    // Copy bytes in both directions, for as long as the rules allow the connection.
     let mut unobserved = ();
     let has_failed = tokio::select! {
         biased;
-        () = until_denied((current, tell), (called, name), rules, &is_verified) => true,
+        () = until_denied(current, reporter, called, name, rules, &is_verified) => true,
         ended = tunnel(down, &mut up, tcp.proxy.idle, HalfClose::Allowed, &mut unobserved) => ended.is_err(),
     };
+
     target.stats.sent(up.sent);
     target.stats.received(up.received);
     log.write(down, &entry);
@@ -160,12 +205,36 @@ pub(super) async fn serve(
     Break(Next::Close)
 }
 
-/// Reports a connection to the agent.
-type Tell = fn(SocketAddr, Option<&str>, Outcome);
+/// Looks for a host name in the client's first bytes. If the rules permit, it connects to the called address first and
+/// leaves the result in `early`, so that the wait also ends when the server speaks.
+async fn inspect(
+    down: &mut Conn,
+    target: &Target,
+    rules: &Rules,
+    called: SocketAddr,
+    early: &mut EarlyConnection,
+) -> FirstBytes {
+    // The address leads to a gateway, and no name could change that.
+    if gateway(rules, called, None).is_some() && !rules.at(called.port()).any(|rule| rule.pattern.is_name()) {
+        return FirstBytes::NoName;
+    }
+    if !may_connect_early(rules, called) {
+        return first_bytes_within(SILENCE, down).await;
+    }
+
+    *early = open(target, called).await.map_or(EarlyConnection::Failed, EarlyConnection::Open);
+    let EarlyConnection::Open(up) = early else { return first_bytes_within(Duration::ZERO, down).await };
+    tokio::select! {
+        biased;
+        first = first_bytes(down, !rules.allows_all()) => first,
+        read = up.fill() => if read.is_ok() { FirstBytes::NoName } else { FirstBytes::Failed },
+        () = sleep(agent::REPORT_AGAIN) => FirstBytes::NoName,
+    }
+}
 
 /// The cluster of the terminating gateway that an allowed connection has to pass.
 fn gateway<'a>(rules: &'a Rules, called: SocketAddr, name: Option<&str>) -> Option<&'a str> {
-    rules.deciding(about(called, name)).filter(|rule| rule.is_allowed)?.via.as_deref()
+    rules.deciding(destination(called, name)).filter(|rule| rule.is_allowed)?.via.as_deref()
 }
 
 fn gateway_cluster(current: &ListenerHandle, name: &str) -> Option<Arc<Target>> {
@@ -173,12 +242,12 @@ fn gateway_cluster(current: &ListenerHandle, name: &str) -> Option<Arc<Target>> 
     tcp.target_named(name).filter(|target| target.cluster.name == name).map(|target| Arc::clone(target.member()))
 }
 
-const fn about(called: SocketAddr, name: Option<&str>) -> Called<'_> {
+const fn destination(called: SocketAddr, name: Option<&str>) -> Called<'_> {
     Called { name, address: Some(called.ip()), port: called.port() }
 }
 
 /// The rules of the listener, without the grants that have ended.
-fn newest(current: &ListenerHandle) -> Option<Arc<Rules>> {
+fn current_rules(current: &ListenerHandle) -> Option<Arc<Rules>> {
     let Service::Tcp(tcp) = &current.get()?.service else { return None };
     let rules = tcp.proxy.outside.as_ref()?;
     let now = u64::try_from(clock::since_1970().as_millis()).ok()?;
@@ -186,12 +255,12 @@ fn newest(current: &ListenerHandle) -> Option<Arc<Rules>> {
 }
 
 async fn open(target: &Target, address: SocketAddr) -> Option<Conn> {
-    let connected = connect(target, (&NetAddr::Ip(address), None), Want::Raw, None).await;
+    let connected = connect(target, &NetAddr::Ip(address), None, Want::Raw, None).await;
     target.stats.connected(connected.is_ok());
     let connected =
         connected.inspect_err(|why| tracing::debug!("a connection to {address} cannot be forwarded: {why}"));
-    let (Connected::Single(up) | Connected::Shared(up, _)) = connected.ok()?;
-    Some(up)
+    let (Connected::Single(conn) | Connected::Shared { conn, .. }) = connected.ok()?;
+    Some(conn)
 }
 
 /// The exact hosts of the rules at a port, and whether each is allowed.
@@ -207,106 +276,126 @@ fn restricts_name(rules: &Rules, port: u16) -> bool {
 }
 
 /// Whether the proxy may connect to an address before it knows a name, so that a server that speaks first does not wait.
-fn is_open(rules: &Rules, called: SocketAddr) -> bool {
+fn may_connect_early(rules: &Rules, called: SocketAddr) -> bool {
     // A firewall may drop the packets that go around a gateway.
     let has_gateway = |rule: &Rule| rule.via.is_some() && rule.pattern.is_name();
     if gateway(rules, called, None).is_some() || rules.at(called.port()).any(has_gateway) {
         return false;
     }
+
+    // Either the address is allowed and no denied host is known to have it, or an allowed host has it.
     let has_address = |name| addresses::known(name).contains(&called.ip());
     let is_harmless = |(name, is_allowed)| is_allowed || (addresses::was_asked(name, RECENT) && !has_address(name));
-    (rules.allows(about(called, None)) && hosts(rules, called.port()).all(is_harmless))
+    (rules.allows(destination(called, None)) && hosts(rules, called.port()).all(is_harmless))
         || hosts(rules, called.port()).any(|(name, is_allowed)| is_allowed && has_address(name))
 }
 
 /// Reads until the bytes show a name or that there is none. Unless it `waits`, the first bytes decide.
-async fn first_bytes(down: &mut Conn, waits: bool) -> First {
+async fn first_bytes(down: &mut Conn, waits: bool) -> FirstBytes {
     loop {
         match host::name(&down.input) {
-            Ok(name) => return First::Name(name),
+            Ok(name) => return FirstBytes::Name(name),
             Err(Unparsed::Incomplete) if down.input.is_empty() || (waits && down.input.len() < INSPECTED_MAX) => {}
-            Err(_) => return First::NoName,
+            Err(_) => return FirstBytes::NoName,
         }
         let limit = if down.input.is_empty() { Duration::MAX } else { NAME_MAX };
         match timeout(limit, down.fill()).await {
             Ok(Ok(1..)) => {}
-            Ok(Err(_)) => return First::Failed,
-            Ok(Ok(0)) | Err(_) => return First::NoName,
+            Ok(Err(_)) => return FirstBytes::Failed,
+            Ok(Ok(0)) | Err(_) => return FirstBytes::NoName,
         }
     }
 }
 
-async fn within(limit: Duration, down: &mut Conn) -> First {
-    timeout(limit, first_bytes(down, true)).await.unwrap_or(First::Silent)
+async fn first_bytes_within(limit: Duration, down: &mut Conn) -> FirstBytes {
+    timeout(limit, first_bytes(down, true)).await.unwrap_or(FirstBytes::Silent)
 }
 
 /// The name that the client has given, or else that of a rule whose host has the called address.
-async fn name(down: &mut Conn, first: First, (rules, called): (&Rules, SocketAddr), is_open: bool) -> Option<String> {
-    let is_allowed = rules.allows(about(called, None));
+async fn host_name(
+    down: &mut Conn,
+    first: FirstBytes,
+    rules: &Rules,
+    called: SocketAddr,
+    has_connected_early: bool,
+) -> Option<String> {
+    let is_allowed = rules.allows(destination(called, None));
     let claim = match first {
-        First::Name(name) => name,
-        _ if is_open && is_allowed => return None,
-        First::NoName | First::Failed => return host_at(rules, called).await,
-        First::Silent => {
+        FirstBytes::Name(name) => name,
+        _ if has_connected_early && is_allowed => return None,
+        FirstBytes::NoName | FirstBytes::Failed => return host_at(rules, called).await,
+        FirstBytes::Silent => {
             let host = host_at(rules, called).await;
             let limit = if host.is_none() && !is_allowed { NAME_MAX } else { Duration::ZERO };
-            let First::Name(name) = within(limit, down).await else { return host };
+            let FirstBytes::Name(name) = first_bytes_within(limit, down).await else { return host };
             name
         }
     };
-    Some(if is_open { claim } else { unhidden(rules, called, claim).await })
+    Some(if has_connected_early { claim } else { effective_name(rules, called, claim).await })
 }
 
 /// The name by which a claim is judged. A name that no rule has must not hide the address of a restricted host.
-async fn unhidden(rules: &Rules, called: SocketAddr, claim: String) -> String {
-    let is_unlisted = rules.deciding(about(called, Some(&claim))).is_none_or(|rule| !rule.pattern.is_name());
-    let may_hide = is_unlisted && rules.allows(about(called, None)) && restricts_name(rules, called.port());
+async fn effective_name(rules: &Rules, called: SocketAddr, claim: String) -> String {
+    let is_unlisted = rules.deciding(destination(called, Some(&claim))).is_none_or(|rule| !rule.pattern.is_name());
+    let may_hide = is_unlisted && rules.allows(destination(called, None)) && restricts_name(rules, called.port());
     if may_hide && !addresses::resolve(&claim, called.ip(), URGENT).await.contains(&called.ip()) {
         return host_at(rules, called).await.unwrap_or(claim);
     }
     claim
 }
 
-/// The host of a rule that has this address. An allowed one goes first.
+/// Finds an exact host of the rules that resolves to the called address, preferring an allowed one.
 async fn host_at(rules: &Rules, called: SocketAddr) -> Option<String> {
-    let all = Vec::from_iter(hosts(rules, called.port()));
-    let find = || {
-        let matching = all.iter().filter(|(name, _)| addresses::known(name).contains(&called.ip()));
+    let hosts: Vec<_> = hosts(rules, called.port()).collect();
+    let best_match = || {
+        let matching = hosts.iter().filter(|(name, _)| addresses::known(name).contains(&called.ip()));
         matching.max_by_key(|(_, is_allowed)| *is_allowed)
     };
-    let is_found = || find().is_some_and(|(_, is_allowed)| *is_allowed);
+    let has_allowed_match = || best_match().is_some_and(|(_, is_allowed)| *is_allowed);
+
+    // Refresh outdated DNS answers in parallel. They must be fresher if the connection depends on a match.
     let mut lookups = JoinSet::new();
-    let needs_host = !rules.allows(about(called, None));
-    for (name, is_allowed) in if is_found() { &[][..] } else { &all } {
-        let name = (*name).to_owned();
-        let within = if *is_allowed && needs_host { URGENT } else { RECENT };
-        if !addresses::was_asked(&name, within) {
-            lookups.spawn_local(async move { addresses::resolve(&name, called.ip(), within).await });
+    if !has_allowed_match() {
+        let needs_host = !rules.allows(destination(called, None));
+        for (name, is_allowed) in &hosts {
+            let name = (*name).to_owned();
+            let age_max = if *is_allowed && needs_host { URGENT } else { RECENT };
+            if !addresses::was_asked(&name, age_max) {
+                lookups.spawn_local(async move { addresses::resolve(&name, called.ip(), age_max).await });
+            }
         }
     }
-    while lookups.join_next().await.is_some() && !is_found() {}
-    find().map(|(name, _)| (*name).to_owned())
+
+    while lookups.join_next().await.is_some() {
+        if has_allowed_match() {
+            break;
+        }
+    }
+    best_match().map(|(name, _)| (*name).to_owned())
 }
 
 /// The addresses that a connection may reach, in the order in which they are tried; none if it is refused.
 async fn candidates(rules: &Rules, called: SocketAddr, name: Option<&str>) -> Vec<IpAddr> {
-    if !rules.allows(about(called, name)) {
+    if !rules.allows(destination(called, name)) {
         return Vec::new();
     }
-    let is_direct = rules.allows(about(called, None)) && gateway(rules, called, None).is_none();
+
+    let is_direct = rules.allows(destination(called, None)) && gateway(rules, called, None).is_none();
     let needs_name = !is_direct || restricts_name(rules, called.port());
-    let rule = rules.deciding(about(called, name)).filter(|rule| needs_name && rule.pattern.is_name());
+    let rule = rules.deciding(destination(called, name)).filter(|rule| needs_name && rule.pattern.is_name());
     let Some((name, rule)) = name.zip(rule) else { return vec![called.ip()] };
-    let mut all = addresses::resolve(name, called.ip(), URGENT).await;
+
+    // The name is only the client's claim, so the connection goes to an address that the name really has.
+    let mut resolved = addresses::resolve(name, called.ip(), URGENT).await;
     // An operator has chosen an exact host, but anybody may have chosen a name below a wildcard.
-    all.retain(|address| {
+    resolved.retain(|address| {
         addresses::is_outside(*address) || (*address == called.ip() && matches!(rule.pattern, Pattern::Host(_)))
     });
-    if all.contains(&called.ip()) {
+    if resolved.contains(&called.ip()) {
         return vec![called.ip()];
     }
-    all.truncate(TRIES_MAX);
-    all
+    resolved.truncate(TRIES_MAX);
+    resolved
 }
 
 /// The name under which a rule could allow a connection: its own, if that can be resolved, or that of a host with its address.
@@ -320,9 +409,9 @@ async fn reported_name(
         if is_verified.get() {
             return Some(name);
         }
-        let all = addresses::resolve(&name, called.ip(), RECENT).await;
-        is_verified.set(all.contains(&called.ip()));
-        if is_verified.get() || all.into_iter().any(addresses::is_outside) {
+        let resolved = addresses::resolve(&name, called.ip(), RECENT).await;
+        is_verified.set(resolved.contains(&called.ip()));
+        if is_verified.get() || resolved.into_iter().any(addresses::is_outside) {
             return Some(name);
         }
     }
@@ -330,39 +419,54 @@ async fn reported_name(
 }
 
 /// Reports a new connection, which does not wait for the lookups.
-async fn report(tell: Tell, rules: Arc<Rules>, called: SocketAddr, name: Option<String>, is_verified: Rc<Cell<bool>>) {
-    tell(called, reported_name(&rules, called, name, &is_verified).await.as_deref(), Outcome::Opened);
+async fn report_opened(
+    reporter: Reporter,
+    rules: Arc<Rules>,
+    called: SocketAddr,
+    name: Option<String>,
+    is_verified: Rc<Cell<bool>>,
+) {
+    let name = reported_name(&rules, called, name, &is_verified).await;
+    reporter.report(called, name.as_deref(), EgressEvent::Opened);
 }
 
-/// Reports a connection every minute, and returns when the rules deny it. A name allows it only if it `is_verified` that the
-/// connection has reached an address of that name.
+/// Checks and reports an open connection every minute, and whenever the rules differ from those that `judged` it last.
+/// Returns when they deny it or demand a gateway for it, or when the listener is gone.
+///
+/// `claim` is the connection's host name. `is_verified` says that the connection has reached an address of that name.
 async fn until_denied(
-    (current, tell): (&ListenerHandle, Tell),
-    (called, claim): (SocketAddr, Option<String>),
+    current: &ListenerHandle,
+    reporter: Reporter,
+    called: SocketAddr,
+    claim: Option<String>,
     mut judged: Arc<Rules>,
     is_verified: &Cell<bool>,
 ) {
-    let mut pause = std::pin::pin!(sleep(agent::REPORT_AGAIN));
-    while let Some(rules) = newest(current) {
-        if rules == judged && !pause.is_elapsed() {
+    let mut next_report = std::pin::pin!(sleep(agent::REPORT_AGAIN));
+    while let Some(rules) = current_rules(current) {
+        // Sleep until the next report, a new configuration, or the end of a temporary grant.
+        if rules == judged && !next_report.is_elapsed() {
             let end = rules.next_end().map(|end| Duration::from_millis(end).saturating_sub(clock::since_1970()));
             tokio::select! {
                 () = current.changed_within(end) => {}
-                () = &mut pause => {}
+                () = &mut next_report => {}
             }
             continue;
         }
-        pause.set(sleep(agent::REPORT_AGAIN));
+        next_report.set(sleep(agent::REPORT_AGAIN));
+
         let name = match reported_name(&rules, called, claim.clone(), is_verified).await {
-            Some(name) if !is_verified.get() => Some(unhidden(&rules, called, name).await),
+            Some(name) if !is_verified.get() => Some(effective_name(&rules, called, name).await),
             name => name,
         };
-        let is_proven = name != claim || is_verified.get() || rules.allows(about(called, None));
+        // An unverified claim alone does not keep the connection open.
+        let is_proven = name != claim || is_verified.get() || rules.allows(destination(called, None));
         let has_gateway = gateway(&rules, called, name.as_deref()).is_some();
-        if !rules.allows(about(called, name.as_deref())) || !is_proven || has_gateway {
-            return tell(called, name.as_deref(), Outcome::Refused);
+        if !rules.allows(destination(called, name.as_deref())) || !is_proven || has_gateway {
+            return reporter.report(called, name.as_deref(), EgressEvent::Refused);
         }
-        tell(called, name.as_deref(), Outcome::StillOpen);
+
+        reporter.report(called, name.as_deref(), EgressEvent::StillOpen);
         judged = rules;
     }
 }

@@ -25,38 +25,49 @@ pub(crate) struct Client {
     pub(crate) port: Option<u16>,
 }
 
-/// Connects to `application` for a client. With [`Source::Caller`], the application may listen on the address that the
-/// client has called, on `application`, or on both.
+/// Connects to `application` for a client. With [`Source::Caller`], it tries to show the client's IP address as the
+/// source, and falls back to the proxy's. The application may then listen on the address that the client has called, on
+/// `application`, or on both.
 pub(super) async fn connect(source: Source, application: SocketAddr, client: Option<Client>) -> io::Result<TcpStream> {
-    let Some(Client { ends: (remote, local), has_identity, port }) = client.filter(|_| source == Source::Caller) else {
-        return from_proxy(application).await;
+    let Client { ends: (remote, local), has_identity, port } = match client {
+        Some(client) if source == Source::Caller => client,
+        _ => return from_proxy(application).await,
     };
     let caller = remote.ip().to_canonical();
-    let own = if application.ip().is_loopback() { local.ip().to_canonical() } else { application.ip() };
-    // Any user can listen on the machine's address beside an application on loopback.
-    if has_identity && own != application.ip() && listener_owner::differs(application, (own, application.port()).into())
-    {
+    let host_ip = if application.ip().is_loopback() { local.ip().to_canonical() } else { application.ip() };
+    let is_other_ip = host_ip != application.ip();
+
+    // Another user could listen on the machine's address beside an application on loopback, and must not get its calls.
+    if has_identity && is_other_ip && listener_owner::differs(application, (host_ip, application.port()).into()) {
         return from_proxy(application).await;
     }
-    let is_possible = !caller.is_loopback() && !own.is_loopback() && caller.is_ipv4() == own.is_ipv4();
-    // Without the rules, the connection would lead to the caller's machine. Another firewall may drop all such datagrams.
-    if is_possible && is_dropped(PROBE) && !is_dropped(SocketAddrV4::new(Ipv4Addr::LOCALHOST, PROBE.port())) {
-        match exchanged(own, (caller, port.unwrap_or(application.port())).into()).await {
+
+    // Connect to the caller's address: firewall rules swap source and destination, so the application sees the caller.
+    // Without the rules, this would reach the caller's machine, so they are checked before and after.
+    let can_swap = !caller.is_loopback() && !host_ip.is_loopback() && caller.is_ipv4() == host_ip.is_ipv4();
+    if can_swap && has_swap_rules() {
+        match exchanged(host_ip, (caller, port.unwrap_or(application.port())).into()).await {
             Ok(stream) if is_dropped(PROBE) => return Ok(stream),
-            // A stranger reaches only what it would reach without the mesh.
+            // A client without a certificate reaches only what it would reach without the mesh.
             Err(error) if !has_identity && application.ip().is_loopback() => return Err(error),
             Err(_) => return from_proxy(application).await,
             Ok(_) => {}
         }
     }
+
+    // If nothing listens on loopback, try the address that the client has called.
     match from_proxy(application).await {
-        Err(error)
-            if error.kind() == io::ErrorKind::ConnectionRefused && !own.is_loopback() && own != application.ip() =>
-        {
-            from(own.is_ipv4().then_some(OF_PROXY.into()), (own, application.port()).into(), None).await
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && !host_ip.is_loopback() && is_other_ip => {
+            from(host_ip.is_ipv4().then_some(OF_PROXY.into()), (host_ip, application.port()).into(), None).await
         }
         connected => connected,
     }
+}
+
+/// Whether the firewall rules that swap addresses are installed. They drop datagrams to [`PROBE`]. The second probe
+/// rules out another firewall that drops all such datagrams.
+fn has_swap_rules() -> bool {
+    is_dropped(PROBE) && !is_dropped(SocketAddrV4::new(Ipv4Addr::LOCALHOST, PROBE.port()))
 }
 
 async fn from_proxy(application: SocketAddr) -> io::Result<TcpStream> {
@@ -64,8 +75,8 @@ async fn from_proxy(application: SocketAddr) -> io::Result<TcpStream> {
     from(is_reachable.then_some(OF_PROXY.into()), application, None).await
 }
 
-async fn exchanged(own: IpAddr, caller: SocketAddr) -> io::Result<TcpStream> {
-    let stream = from(Some(own), caller, Some(HOP_LIMIT.into())).await?;
+async fn exchanged(host_ip: IpAddr, caller: SocketAddr) -> io::Result<TcpStream> {
+    let stream = from(Some(host_ip), caller, Some(HOP_LIMIT.into())).await?;
     // The connection stays on this machine, and the pacing timers of an algorithm such as BBR would only cost time.
     let _ = SockRef::from(&stream).set_tcp_congestion(b"reno");
     Ok(stream)

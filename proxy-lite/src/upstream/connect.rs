@@ -24,15 +24,24 @@ use crate::tls::{HTTP_1, HTTP_2, HandshakeError, TUNNELS, TlsStream};
 pub(crate) enum Connected {
     /// A connection to an endpoint for one HTTP request at a time, or for one TCP connection of a client.
     Single(Conn),
-    /// A connection to an endpoint for HTTP/2 streams; `true`: its streams are tunnels for the TCP connections of
-    /// clients.
-    Shared(Conn, bool),
+    /// A connection to an endpoint for HTTP/2 streams.
+    Shared {
+        conn: Conn,
+        /// The streams are tunnels for the TCP connections of clients, and not HTTP requests.
+        is_for_tunnels: bool,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectError {
     TimedOut,
     Failed(String),
+}
+
+impl ConnectError {
+    fn failed(reason: impl fmt::Display) -> Self {
+        Self::Failed(reason.to_string())
+    }
 }
 
 impl fmt::Display for ConnectError {
@@ -45,25 +54,26 @@ impl fmt::Display for ConnectError {
 /// configuration, which an Envoy selects if it does not support the first ones.
 fn offered(target: &Target, want: Want) -> Vec<Vec<u8>> {
     let configured = target.cluster.transport.iter().flat_map(|transport| transport.alpn.iter().cloned());
-    let own: &[&[u8]] = match (target.speaks(), want) {
+    let preferred: &[&[u8]] = match (target.speaks(), want) {
         (_, Want::Upgrade | Want::Raw) | (Protocol::Http2, _) => &[],
         (Protocol::Http1, _) if target.cluster.keeps_header_case => &[],
         (Protocol::Http1, _) => &[HTTP_2],
         (Protocol::Tcp, _) => &[TUNNELS, HTTP_1],
     };
-    own.iter().map(|name| name.to_vec()).chain(configured).collect()
+    preferred.iter().map(|name| name.to_vec()).chain(configured).collect()
 }
 
 /// As in Envoy, the connect timeout of the cluster includes the TLS handshake: the kernel still accepts connections for
 /// a frozen process, and a mesh gateway accepts them for instances that it cannot reach.
 pub(crate) async fn connect(
     target: &Target,
-    (address, host): (&NetAddr, Option<&str>),
+    address: &NetAddr,
+    host: Option<&str>,
     want: Want,
     client: Option<Client>,
 ) -> Result<Connected, ConnectError> {
-    match timeout(target.cluster.connect_timeout, establish(target, (address, host), want, client)).await {
-        Ok(connected) => connected.map_err(ConnectError::Failed),
+    match timeout(target.cluster.connect_timeout, establish(target, address, host, want, client)).await {
+        Ok(connected) => connected,
         Err(_) => {
             target.stats.happened(UpstreamEvent::ConnectTimeout);
             Err(ConnectError::TimedOut)
@@ -71,12 +81,15 @@ pub(crate) async fn connect(
     }
 }
 
+/// Opens a socket to an endpoint, and then sends the PROXY protocol header and makes the TLS handshake, as far as the
+/// cluster asks for them. The result says whether requests can share the connection as HTTP/2 streams.
 async fn establish(
     target: &Target,
-    (address, host): (&NetAddr, Option<&str>),
+    address: &NetAddr,
+    host: Option<&str>,
     want: Want,
     client: Option<Client>,
-) -> Result<Connected, String> {
+) -> Result<Connected, ConnectError> {
     let open = target.stats.connection();
     let source = target.cluster.source;
     let stream = match address {
@@ -88,57 +101,66 @@ async fn establish(
         NetAddr::Path(path, _) => UnixStream::connect(path).await.map(Stream::Unix),
         NetAddr::Internal(listener) => internal::connect(listener).map(Stream::Tcp),
     };
-    let mut stream = stream.map_err(|error| error.to_string())?;
+    let mut stream = stream.map_err(ConnectError::failed)?;
     if let Stream::Tcp(stream) = &stream
         && !matches!(address, NetAddr::Internal(_))
     {
         let prepared = prepare(&SockRef::from(stream), address, target.cluster.connections.keepalive.as_ref());
-        prepared.map_err(|error| error.to_string())?;
+        prepared.map_err(ConnectError::failed)?;
     }
+
     if let Some(version) = target.cluster.proxy_header {
         let header = proxy_header::write(version == Version::V2, client.map(|client| client.ends));
         let written = match &mut stream {
             Stream::Tcp(stream) => stream.write_all(&header).await,
             Stream::Unix(stream) => stream.write_all(&header).await,
-            Stream::Tls(_) | Stream::Http2(_) | Stream::Own(_) => Ok(()),
+            Stream::Tls(_) | Stream::Http2(_) | Stream::Local(_) => Ok(()),
         };
-        written.map_err(|error| error.to_string())?;
+        written.map_err(ConnectError::failed)?;
     }
+
+    // Ordinary TLS, for an endpoint outside the mesh.
     let stream = match (stream, &target.external_tls) {
         (stream, None) => stream,
         (Stream::Tcp(stream), Some(tls)) => Stream::Tls(Box::new(counted(target, tls.connect(stream, host).await)?)),
-        (_, Some(_)) => return Err("TLS is only supported over TCP".to_owned()),
+        (_, Some(_)) => return Err(ConnectError::failed("TLS is only supported over TCP")),
     };
+
     match (stream, &target.identity, &target.cluster.transport) {
+        // The mesh's mutual TLS, in which ALPN selects the protocol.
         (Stream::Tcp(stream), Some(identity), Some(transport)) => {
             let connected = identity.connect(stream, transport, offered(target, want)).await;
             let stream = counted(target, connected)?;
             let agreed = stream.session.protocol.clone();
             let conn = Conn::new(Stream::Tls(Box::new(stream))).counted(open);
-            Ok(match agreed.as_deref() {
-                Some(TUNNELS) => Connected::Shared(conn, true),
-                Some(HTTP_2) if target.speaks() != Protocol::Tcp => Connected::Shared(conn, false),
-                // The TCP listener of a sidecar passes the frames on to its application.
-                None if target.speaks() == Protocol::Http2 => Connected::Shared(conn, false),
-                _ if target.speaks() == Protocol::Http2 => return Err("the endpoint does not speak HTTP/2".to_owned()),
-                _ => Connected::Single(conn),
-            })
+            with_negotiated_protocol(conn, agreed.as_deref(), target.speaks())
         }
         (stream, None, None) => {
             let conn = Conn::new(stream).counted(open);
-            Ok(match (target.speaks(), want) {
-                (Protocol::Http2, Want::Any | Want::Soonest | Want::Fresh | Want::Upgrade) => {
-                    Connected::Shared(conn, false)
-                }
-                (Protocol::Http2, Want::Raw) | (Protocol::Http1 | Protocol::Tcp, _) => Connected::Single(conn),
-            })
+            if target.speaks() == Protocol::Http2 && want != Want::Raw {
+                Ok(Connected::Shared { conn, is_for_tunnels: false })
+            } else {
+                Ok(Connected::Single(conn))
+            }
         }
-        _ => Err("TLS is only supported over TCP".to_owned()),
+        _ => Err(ConnectError::failed("TLS is only supported over TCP")),
+    }
+}
+
+/// Decides how a connection within the mesh is used, from the result of ALPN and the cluster's protocol.
+fn with_negotiated_protocol(conn: Conn, alpn: Option<&[u8]>, protocol: Protocol) -> Result<Connected, ConnectError> {
+    match alpn {
+        Some(TUNNELS) => Ok(Connected::Shared { conn, is_for_tunnels: true }),
+        Some(HTTP_2) if protocol != Protocol::Tcp => Ok(Connected::Shared { conn, is_for_tunnels: false }),
+        // The TCP listener of a sidecar passes the frames on to its application.
+        None if protocol == Protocol::Http2 => Ok(Connected::Shared { conn, is_for_tunnels: false }),
+        _ if protocol == Protocol::Http2 => Err(ConnectError::failed("the endpoint does not speak HTTP/2")),
+        _ => Ok(Connected::Single(conn)),
     }
 }
 
 /// Counts the result of a TLS handshake.
-fn counted(target: &Target, connected: Result<TlsStream, HandshakeError>) -> Result<TlsStream, String> {
+fn counted(target: &Target, connected: Result<TlsStream, HandshakeError>) -> Result<TlsStream, ConnectError> {
     target.stats.happened(match &connected {
         Ok(_) => UpstreamEvent::TlsHandshake,
         Err(
@@ -153,5 +175,5 @@ fn counted(target: &Target, connected: Result<TlsStream, HandshakeError>) -> Res
             | HandshakeError::Other(_),
         ) => UpstreamEvent::TlsError,
     });
-    connected.map_err(|why| why.to_string())
+    connected.map_err(ConnectError::failed)
 }

@@ -118,7 +118,7 @@ struct Attempt<F: Future + 'static>(Option<Pin<Box<F>>>);
 impl<F: Future> Attempt<F> {
     async fn result(mut self) -> F::Output {
         let result =
-            std::future::poll_fn(|cx| self.0.as_mut().map_or(Poll::Pending, |own| own.as_mut().poll(cx))).await;
+            std::future::poll_fn(|cx| self.0.as_mut().map_or(Poll::Pending, |attempt| attempt.as_mut().poll(cx))).await;
         self.0 = None;
         result
     }
@@ -142,8 +142,8 @@ impl EndpointPool {
         Rc::default()
     }
 
-    /// Takes an open connection to the endpoint at this position of the cluster, or opens one; `true`: the connection was
-    /// open before.
+    /// Takes an open connection or stream to the endpoint at this position of the cluster, or opens a connection. The
+    /// returned flag is `true` if the connection was already open.
     pub(super) async fn take(
         self: &Rc<Self>,
         target: &Arc<Target>,
@@ -156,18 +156,24 @@ impl EndpointPool {
             if let Some(opened) = std::future::poll_fn(|cx| Poll::Ready(self.at_once(cx, target, want))).await {
                 return Ok((opened, true));
             }
+
+            // An open HTTP/2 connection has room, but another one would spread the load. Wait for that one once, unless
+            // the request is urgent, and then use the least busy connection.
             if may_share && self.has_room() {
                 if want == Want::Soonest {
                     self.open_further(target, endpoint);
                     has_waited = true;
                 }
-                if let Some(opened) = has_waited.then(|| self.stream(target, false)).flatten() {
+                if has_waited && let Some(opened) = self.stream(target, false) {
                     return Ok((opened, true));
                 }
                 has_waited = self.wait_for_further(target, endpoint).await;
                 continue;
             }
-            if !may_share || self.is_single.get() || self.connecting.get() == 0 {
+
+            // If another request is opening a connection that this one could share, wait for its result.
+            let can_join_attempt = may_share && !self.is_single.get() && self.connecting.get() > 0;
+            if !can_join_attempt {
                 break;
             }
             self.connected.notified().await;
@@ -175,19 +181,22 @@ impl EndpointPool {
                 return Err(failure);
             }
         }
-        // Circuit breakers do not count an attempt without its request, so only one goes on.
-        let goes_on = self.threads.is_some() && self.connecting.get() == 0;
-        // The future that opens a connection is in a box, because it is large and rarely needed.
+
+        // Open a connection. The attempt continues in the background if its request is cancelled, but only one at a
+        // time does, because circuit breakers no longer count it then.
+        let outlives_request = self.threads.is_some() && self.connecting.get() == 0;
+        // The future is boxed, because it is large and rarely needed.
         let attempt = Box::pin(Connecting::begin(self).connect(Arc::clone(target), endpoint, want));
-        match if goes_on { Attempt(Some(attempt)).result().await } else { attempt.await } {
-            Ok(Established::Single(conn)) => Ok((Opened { conn, usage: Usage::begin() }, false)),
-            Ok(Established::Shared) => {
-                let stream = self.shared.borrow_mut().last_mut().and_then(|new| self.stream_of(new, target));
-                let failed = || ConnectError::Failed("the endpoint accepts no streams".to_owned());
-                stream.map(|stream| (stream, false)).ok_or_else(failed)
+        let established = if outlives_request { Attempt(Some(attempt)).result().await } else { attempt.await };
+
+        let opened = match established? {
+            Established::Single(conn) => Opened { conn, usage: Usage::begin() },
+            Established::Shared => {
+                let stream = self.shared.borrow_mut().last_mut().and_then(|newest| self.stream_of(newest, target));
+                stream.ok_or_else(|| ConnectError::Failed("the endpoint accepts no streams".to_owned()))?
             }
-            Err(failure) => Err(failure),
-        }
+        };
+        Ok((opened, false))
     }
 
     /// Opens a further connection for a request that could use an open one, and waits for those that are being opened.
@@ -208,7 +217,7 @@ impl EndpointPool {
 
     /// Whether an open HTTP/2 connection takes another stream.
     pub(super) fn has_room(&self) -> bool {
-        self.shared.borrow().iter().any(|one| one.connection.has_room())
+        self.shared.borrow().iter().any(|member| member.connection.has_room())
     }
 
     fn open_further(self: &Rc<Self>, target: &Arc<Target>, endpoint: usize) {
@@ -233,10 +242,15 @@ impl EndpointPool {
 
     /// An idle connection to the endpoint, or a new stream of an open HTTP/2 connection.
     pub(super) fn at_once(&self, cx: &mut Context<'_>, target: &Target, want: Want) -> Option<Opened> {
-        let stream = may_share(target, want).then(|| self.stream(target, true)).flatten();
+        if may_share(target, want)
+            && let Some(stream) = self.stream(target, true)
+        {
+            return Some(stream);
+        }
+
         // An idle connection to an endpoint that speaks HTTP/2 is from the time before its protocol has changed.
         let may_reuse = matches!(want, Want::Any | Want::Soonest) && target.speaks() != Protocol::Http2;
-        stream.or_else(|| may_reuse.then(|| self.waiting(cx, target)).flatten())
+        if may_reuse { self.waiting(cx, target) } else { None }
     }
 
     /// A new stream of the least busy HTTP/2 connection to the endpoint; `None`: a further connection is needed, or
@@ -245,17 +259,19 @@ impl EndpointPool {
         let mut shared = self.shared.borrow_mut();
         let is_for_tunnels = target.speaks() == Protocol::Tcp;
         let settings = &target.cluster.connections;
-        shared.retain(|one| {
-            let is_current = same(one.identity.as_ref(), target.identity.as_ref());
+        shared.retain(|member| {
+            let is_current = same(member.identity.as_ref(), target.identity.as_ref());
             // The certificate or the protocol of the cluster has changed since the connection was opened, or the
             // connection was used enough: it ends after its last stream.
-            if !is_current || one.is_for_tunnels != is_for_tunnels || !one.usage.is_allowed(settings) {
-                one.connection.drain();
+            if !is_current || member.is_for_tunnels != is_for_tunnels || !member.usage.is_allowed(settings) {
+                member.connection.drain();
             }
-            !one.connection.is_draining()
+            !member.connection.is_draining()
         });
-        let with_room = shared.iter().enumerate().filter(|(_, one)| one.connection.has_room());
-        let (load, _, least) = with_room.map(|(index, one)| (one.connection.load(), one.used_at, index)).min()?;
+
+        let with_room = shared.iter().enumerate().filter(|(_, member)| member.connection.has_room());
+        let (load, _, least) =
+            with_room.map(|(index, member)| (member.connection.load(), member.used_at, index)).min()?;
         if may_wait && load > 0 && self.needs_more(&shared, load) {
             return None;
         }
@@ -273,17 +289,16 @@ impl EndpointPool {
 
     /// The result of [`connections_for`] this endpoint; `None`: its settings have not arrived.
     fn wanted(&self, shared: &[Shared]) -> Option<(usize, usize)> {
-        let peer = shared.iter().find_map(|one| one.connection.peer_threads())?;
+        let peer = shared.iter().find_map(|member| member.connection.peer_threads())?;
         Some(connections_for(self.threads?, peer, self.round_trip.get().unwrap_or_default()))
     }
 
     fn stream_of(&self, shared: &mut Shared, target: &Target) -> Option<Opened> {
-        let stream = match shared.is_for_tunnels {
-            true => shared.connection.tunnel(),
-            false => shared.connection.stream(),
-        }?;
+        let stream = if shared.is_for_tunnels { shared.connection.tunnel()? } else { shared.connection.stream()? };
+
         self.streams.set(self.streams.get() + 1);
-        (shared.used_at, shared.idle_max) = (self.streams.get(), target.cluster.connections.idle_max);
+        shared.used_at = self.streams.get();
+        shared.idle_max = target.cluster.connections.idle_max;
         shared.usage.requests += 1;
         Some(Opened { conn: Box::new(Conn::of_stream(stream)), usage: shared.usage })
     }
@@ -315,14 +330,20 @@ impl EndpointPool {
         }
     }
 
+    /// Keeps the shortest round trip time that was measured.
+    fn note_round_trip(&self, measured: Duration) {
+        let shortest = self.round_trip.get().map_or(measured, |shortest| shortest.min(measured));
+        self.round_trip.set(Some(shortest));
+    }
+
     /// Closes connections that were idle for too long. Returns whether any are left.
     pub(super) fn tidy(&self) -> bool {
         let mut shared = self.shared.borrow_mut();
-        shared.retain(|one| {
-            if one.idle_max.is_some_and(|limit| one.connection.is_idle_for(limit)) {
-                one.connection.drain();
+        shared.retain(|member| {
+            if member.idle_max.is_some_and(|limit| member.connection.is_idle_for(limit)) {
+                member.connection.drain();
             }
-            !one.connection.is_draining()
+            !member.connection.is_draining()
         });
         self.idle.tidy() || !shared.is_empty()
     }
@@ -390,82 +411,103 @@ impl Connecting {
         Self(Rc::clone(pool))
     }
 
+    /// Opens a connection to an endpoint, and records the result for load balancing and for the waiting requests. An
+    /// HTTP/2 connection is added to the pool; any other is returned to the request.
     async fn connect(self, target: Arc<Target>, endpoint: usize, want: Want) -> Result<Established, ConnectError> {
         let pool = Rc::clone(&self.0);
         let load = Arc::clone(target.balance.load(endpoint));
         let begun = Instant::now();
         let endpoint = &target.endpoints.list[endpoint];
-        let connected = connect(&target, (&endpoint.address, endpoint.host.as_deref()), want, pool.client).await;
+        let connected = connect(&target, &endpoint.address, endpoint.host.as_deref(), want, pool.client).await;
+
         target.stats.connected(connected.is_ok());
         match connected {
             Ok(_) => load.set_silent(false),
             // The pings of an open connection show whether the endpoint is silent.
-            Err(ConnectError::TimedOut) if pool.shared.borrow().iter().all(|one| one.connection.is_draining()) => {
+            Err(ConnectError::TimedOut)
+                if pool.shared.borrow().iter().all(|member| member.connection.is_draining()) =>
+            {
                 load.set_silent(true);
             }
             Err(_) => {}
         }
         pool.spreads_from.set(after(connected.is_err().then_some(SPREAD_PAUSE)));
         *pool.failure.borrow_mut() = connected.as_ref().err().cloned();
-        match connected? {
+
+        let (conn, is_for_tunnels) = match connected? {
+            Connected::Shared { conn, is_for_tunnels } => (conn, is_for_tunnels),
             Connected::Single(conn) => {
-                // Only a connection that could have had HTTP/2 streams shows whether the endpoint supports them.
+                // Only a connection that could have had HTTP/2 streams shows that the endpoint does not support them.
                 if may_share(&target, want) {
                     pool.is_single.set(true);
-                    pool.shared.take().iter().for_each(|one| one.connection.drain());
+                    for member in &pool.shared.take() {
+                        member.connection.drain();
+                    }
                 }
-                Ok(Established::Single(Box::new(conn)))
+                return Ok(Established::Single(Box::new(conn)));
             }
-            Connected::Shared(conn, is_for_tunnels) => {
-                pool.is_single.set(false);
-                // The requests that wait for a sidecar need the number of its threads, which is in its settings.
-                let is_first = target.identity.is_some() && pool.wanted(&pool.shared.borrow()).is_none();
-                let (mut connecting, _until_ready) =
-                    if target.is_detected { (None, Some(self)) } else { (is_first.then_some(self), None) };
-                let (mut ready, is_ready) = target.is_detected.then(oneshot::channel).unzip();
-                let measured = target.identity.as_ref().map(|_| Rc::downgrade(&pool));
-                let opened = Instant::now();
-                let on_event = move |event| {
-                    if matches!(event, Event::Silent) {
-                        load.set_silent(true);
-                    }
-                    if let (Some(pool), Event::Ready) = (measured.as_ref().and_then(Weak::upgrade), event) {
-                        // The handshakes of TCP and TLS take two round trips, and the settings another one.
-                        let took = ((opened - begun) / 2).min(opened.elapsed());
-                        pool.round_trip.set(Some(pool.round_trip.get().map_or(took, |least| least.min(took))));
-                    }
-                    drop((connecting.take(), ready.take().map(|ready| ready.send(()))));
-                };
-                let (connection, running) = Connection::open(conn, keepalive(&target), on_event);
-                spawn_local(async move {
-                    if let Err(error) = running.await {
-                        tracing::debug!(%error, "a connection to an endpoint has failed");
-                    }
-                });
-                // A sidecar accepts a connection before it knows whether its application does. No request is lost to that.
-                // Some servers send their settings only after the first request.
-                if let Some(is_ready) = is_ready
-                    && matches!(timeout(SETTINGS_WAIT, is_ready).await, Ok(Err(_)))
-                {
-                    connection.drain();
-                    let failure = ConnectError::Failed("the application has not answered in HTTP/2".to_owned());
-                    *pool.failure.borrow_mut() = Some(failure.clone());
-                    return Err(failure);
-                }
-                let identity = target.identity.clone();
-                let idle_max = target.cluster.connections.idle_max;
-                let usage = Usage::begin();
-                pool.shared.borrow_mut().push(Shared {
-                    connection,
-                    usage,
-                    is_for_tunnels,
-                    used_at: 0,
-                    idle_max,
-                    identity,
-                });
-                Ok(Established::Shared)
-            }
+        };
+        pool.is_single.set(false);
+
+        // Dropping `self` wakes the waiting requests. With a detected protocol, that happens when this function
+        // returns. The first connection to a sidecar delays it until the SETTINGS frame tells its number of threads.
+        let is_first_to_sidecar = target.identity.is_some() && pool.wanted(&pool.shared.borrow()).is_none();
+        let mut held_until_event = None;
+        let _held_until_return;
+        if target.is_detected {
+            _held_until_return = self;
+        } else if is_first_to_sidecar {
+            held_until_event = Some(self);
+        } else {
+            drop(self);
         }
+
+        // Run the HTTP/2 connection in a task of its own.
+        let (mut ready_sender, ready) = target.is_detected.then(oneshot::channel).unzip();
+        let sidecar_pool = if target.identity.is_some() { Rc::downgrade(&pool) } else { Weak::new() };
+        let opened = Instant::now();
+        let on_event = move |event| {
+            if matches!(event, Event::Silent) {
+                load.set_silent(true);
+            }
+            if matches!(event, Event::Ready)
+                && let Some(pool) = sidecar_pool.upgrade()
+            {
+                // The handshakes of TCP and TLS take two round trips, and the settings another one.
+                pool.note_round_trip(((opened - begun) / 2).min(opened.elapsed()));
+            }
+            if let Some(sender) = ready_sender.take() {
+                let _ = sender.send(());
+            }
+            drop(held_until_event.take());
+        };
+        let (connection, running) = Connection::open(conn, keepalive(&target), on_event);
+        spawn_local(async move {
+            if let Err(error) = running.await {
+                tracing::debug!(%error, "a connection to an endpoint has failed");
+            }
+        });
+
+        // A sidecar accepts a connection before it knows whether its application does, so a detected protocol waits
+        // for the SETTINGS frame. A timeout is no failure: some servers send theirs only after the first request.
+        if let Some(ready) = ready
+            && matches!(timeout(SETTINGS_WAIT, ready).await, Ok(Err(_)))
+        {
+            connection.drain();
+            let failure = ConnectError::Failed("the application has not answered in HTTP/2".to_owned());
+            *pool.failure.borrow_mut() = Some(failure.clone());
+            return Err(failure);
+        }
+
+        pool.shared.borrow_mut().push(Shared {
+            connection,
+            usage: Usage::begin(),
+            is_for_tunnels,
+            used_at: 0,
+            idle_max: target.cluster.connections.idle_max,
+            identity: target.identity.clone(),
+        });
+        Ok(Established::Shared)
     }
 }
 

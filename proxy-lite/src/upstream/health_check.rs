@@ -1,6 +1,7 @@
 //! The active health checks of this proxy. One worker thread runs them, and all threads use the results.
 
 use std::collections::HashMap;
+use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -8,17 +9,31 @@ use memchr::memmem;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::connect::connect;
+use super::connect::{ConnectError, connect};
 use super::endpoint_pool::EndpointPool;
 use super::pool::Want;
 use super::target::Target;
 use crate::config::{HealthCheck, HealthRequest};
+use crate::conn::Conn;
 
 /// The most bytes that are read of the response to a health check.
 const RESPONSE_MAX: usize = 64 << 10;
 
 /// A gRPC message that reports `SERVING`: its length, and the field `status` with the value 1.
 const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
+
+/// Why an endpoint has failed a health check.
+#[derive(Debug, thiserror::Error)]
+enum CheckFailure {
+    #[error("{0}")]
+    Connect(ConnectError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("no response")]
+    NoResponse,
+    #[error("{status_line}")]
+    Unhealthy { status_line: String },
+}
 
 /// The running health checks, by the location of their cluster in memory. Dropping them ends them.
 #[derive(Default)]
@@ -54,7 +69,7 @@ async fn check(target: Arc<Target>, endpoint: usize) {
     loop {
         ticks.tick().await;
         let outcome = timeout(check.timeout, request(&pool, &target, endpoint, check)).await;
-        let outcome = outcome.unwrap_or_else(|_| Err("no response".to_owned()));
+        let outcome = outcome.unwrap_or(Err(CheckFailure::NoResponse));
         if let Err(why) = &outcome {
             tracing::debug!(cluster = target.cluster.name, "{address} fails a health check: {why}");
         }
@@ -62,19 +77,23 @@ async fn check(target: Arc<Target>, endpoint: usize) {
     }
 }
 
+/// Runs one health check of an endpoint: only a connection, an HTTP `GET`, or a call of gRPC's health service.
 async fn request(
     pool: &Rc<EndpointPool>,
     target: &Arc<Target>,
     endpoint: usize,
     check: &HealthCheck,
-) -> Result<(), String> {
+) -> Result<(), CheckFailure> {
     if matches!(check.request, HealthRequest::Connect) {
         // A stream of an open connection would not show that the endpoint is gone.
         let checked = &target.endpoints.list[endpoint];
-        let connected = connect(target, (&checked.address, checked.host.as_deref()), Want::Raw, None).await;
-        return connected.map(|_| target.balance.load(endpoint).set_silent(false)).map_err(|why| why.to_string());
+        let connected = connect(target, &checked.address, checked.host.as_deref(), Want::Raw, None).await;
+        let _connection = connected.map_err(CheckFailure::Connect)?;
+        target.balance.load(endpoint).set_silent(false);
+        return Ok(());
     }
-    let (opened, _) = pool.take(target, endpoint, Want::Fresh).await.map_err(|why| why.to_string())?;
+
+    let (opened, _) = pool.take(target, endpoint, Want::Fresh).await.map_err(CheckFailure::Connect)?;
     let mut conn = opened.conn;
     match &check.request {
         HealthRequest::Connect => return Ok(()),
@@ -91,27 +110,32 @@ async fn request(
             conn.output.extend(question(service));
         }
     }
-    conn.end().await.map_err(|error| error.to_string())?;
+    conn.end().await?;
+
+    read_response(&mut conn, &check.request).await
+}
+
+/// Reads the response to a health check until it shows whether the endpoint is healthy.
+async fn read_response(conn: &mut Conn, request: &HealthRequest) -> Result<(), CheckFailure> {
     loop {
-        let read = conn.fill().await.map_err(|error| error.to_string())?;
-        let line = memmem::find(&conn.input, b"\r\n").map(|end| &conn.input[..end]);
-        // The status is in the first line of an HTTP response, and the answer of gRPC's health service in its body.
-        let (is_healthy, is_over) = match &check.request {
+        let read = conn.fill().await?;
+        let status_line = memmem::find(&conn.input, b"\r\n").map(|end| &conn.input[..end]);
+
+        // An HTTP check is decided by the status line, and a gRPC check by the body.
+        let is_healthy = match request {
             HealthRequest::Http { statuses, .. } => {
-                let status = line.and_then(status);
-                (status.is_some_and(|status| statuses.iter().any(|range| range.contains(&status))), line.is_some())
+                status_line.and_then(status).is_some_and(|status| statuses.iter().any(|range| range.contains(&status)))
             }
-            HealthRequest::Grpc { .. } | HealthRequest::Connect => {
-                (memmem::find(&conn.input, SERVING).is_some(), false)
-            }
+            HealthRequest::Grpc { .. } | HealthRequest::Connect => memmem::find(&conn.input, SERVING).is_some(),
         };
         if is_healthy {
             return Ok(());
         }
-        if read == 0 || is_over || conn.input.len() > RESPONSE_MAX {
-            return Err(
-                line.map_or_else(|| "no response".to_owned(), |line| String::from_utf8_lossy(line).into_owned())
-            );
+
+        let has_bad_status = matches!(request, HealthRequest::Http { .. }) && status_line.is_some();
+        if has_bad_status || read == 0 || conn.input.len() > RESPONSE_MAX {
+            let status_line = status_line.ok_or(CheckFailure::NoResponse)?;
+            return Err(CheckFailure::Unhealthy { status_line: String::from_utf8_lossy(status_line).into_owned() });
         }
     }
 }

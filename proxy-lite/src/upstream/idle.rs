@@ -56,7 +56,9 @@ impl IdleConnections {
 
 impl Drop for State {
     fn drop(&mut self) {
-        self.watcher.take().into_iter().for_each(Waker::wake);
+        if let Some(watcher) = self.watcher.take() {
+            watcher.wake();
+        }
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn connections() -> mpsc::Receiver<(String, UnixStream)> {
 /// The result has the type that TLS takes, but is a Unix socket: options of TCP cannot be set.
 pub(super) fn connect(listener: &str) -> io::Result<TcpStream> {
     let (own, other) = UnixStream::pair()?;
-    let sent = LISTENERS.with_borrow(|all| all.as_ref()?.try_send((listener.to_owned(), other)).ok());
+    let sent = LISTENERS.with_borrow(|sender| sender.as_ref()?.try_send((listener.to_owned(), other)).ok());
     sent.ok_or(io::ErrorKind::ConnectionRefused)?;
     TcpStream::from_std(OwnedFd::from(own.into_std()?).into())
 }

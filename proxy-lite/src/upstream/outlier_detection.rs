@@ -125,8 +125,9 @@ impl Detector {
     /// before its endpoints changed.
     pub(super) fn new(settings: Option<Outliers>, endpoints: Vec<Arc<Health>>, before: Option<&Self>) -> Self {
         let has_enough = |rate: &Rate| rate.enforced > 0 && endpoints.len() >= rate.endpoints_min as usize;
-        let compares_rates =
-            settings.as_ref().is_some_and(|all| has_enough(&all.success_rate) || has_enough(&all.failure_rate));
+        let compares_rates = settings
+            .as_ref()
+            .is_some_and(|settings| has_enough(&settings.success_rate) || has_enough(&settings.failure_rate));
         let shared = before.map(|before| Arc::clone(&before.shared)).unwrap_or_default();
         Self { settings, endpoints, compares_rates, shared }
     }
@@ -157,23 +158,27 @@ impl Detector {
         self.shared.ejections.load(Ordering::Acquire)
     }
 
-    /// Records the status of a response, and returns the endpoints that are ejected now. A request without a response
-    /// counts as 503, also after a timeout.
+    /// Records the status of an endpoint's response, and returns the ejections that follow: of this endpoint after too
+    /// many consecutive errors, and of any endpoint if the periodic comparison of failure rates is due. A request
+    /// without a response counts as 503, even after a timeout.
     pub(super) fn report(&self, endpoint: usize, status: u16, now: impl FnOnce() -> u64) -> Vec<Ejection> {
         let Some((settings, health)) = self.settings.as_ref().zip(self.endpoints.get(endpoint)) else {
             return Vec::new();
         };
+
         let is_error = status >= 500;
         // Most results change nothing.
         if !is_error && !self.compares_rates && !health.has_errors() {
             return Vec::new();
         }
+
         let now = now();
         let mut ejected = self.compare_rates(settings, now);
         if health.ejected_until(|| now).is_some() {
             // While too few endpoints are healthy, ejected ones get requests, too. These do not count.
             return ejected;
         }
+
         if self.compares_rates {
             health.requests.fetch_add(1, Ordering::Relaxed);
         }
@@ -181,10 +186,11 @@ impl Detector {
             health.forget_errors();
             return ejected;
         }
+
         health.failures.fetch_add(1, Ordering::Relaxed);
         let (errors, gateway_errors) = health.count_error(status);
-        // The maximum may have become lower than the number of errors so far.
-        let is_reached = |count: u32, errors: u32| count > 0 && errors >= count;
+        // A threshold of 0 is off. A new configuration may have lowered it below the errors so far, hence `>=`.
+        let is_reached = |threshold: u32, errors: u32| threshold > 0 && errors >= threshold;
         if is_reached(settings.gateway_errors.count, gateway_errors) {
             health.gateway_errors.store(0, Ordering::Relaxed);
             ejected.extend(self.eject(settings, endpoint, settings.gateway_errors.enforced, now));
@@ -206,6 +212,7 @@ impl Detector {
             // Another thread compares the rates.
             return Vec::new();
         }
+
         let volumes = self.endpoints.iter().enumerate().filter_map(|(endpoint, health)| {
             let requests = health.requests.swap(0, Ordering::Relaxed);
             let failures = health.failures.swap(0, Ordering::Relaxed).min(requests);
@@ -213,8 +220,9 @@ impl Detector {
             let counts = requests > 0 && health.ejected_until(|| now).is_none();
             counts.then_some(Volume { endpoint, requests, success })
         });
-        let found = outliers(settings, &volumes.collect::<Vec<_>>());
-        found.into_iter().filter_map(|(endpoint, enforced)| self.eject(settings, endpoint, enforced, now)).collect()
+
+        let to_eject = outliers(settings, &volumes.collect::<Vec<_>>());
+        to_eject.into_iter().filter_map(|(endpoint, enforced)| self.eject(settings, endpoint, enforced, now)).collect()
     }
 
     /// Ejects an endpoint with the probability `enforced` in percent, unless too many endpoints are ejected.
@@ -228,6 +236,7 @@ impl Detector {
         if is_ejected(health) || !is_allowed || rand::random_range(0..100) >= enforced {
             return None;
         }
+
         let until = health.eject(settings, rand::random_range(0..=millis(settings.jitter_max)), now);
         self.shared.ejections.fetch_add(1, Ordering::Release);
         Some(Ejection { endpoint, until })
@@ -236,23 +245,33 @@ impl Detector {
 
 /// The endpoints that should be ejected because of their failure rates, each with the probability in percent.
 fn outliers(settings: &Outliers, volumes: &[Volume]) -> Vec<(usize, u32)> {
-    let valid = |rate: &Rate| {
-        let valid: Vec<_> = volumes.iter().filter(|volume| volume.requests >= rate.requests_min).collect();
-        if valid.len() >= rate.endpoints_min as usize { valid } else { Vec::new() }
-    };
-    let compared = valid(&settings.success_rate);
-    let counted = valid(&settings.failure_rate);
-    let mean = |values: &dyn Fn(&Volume) -> f64| {
-        compared.iter().map(|volume| values(volume)).sum::<f64>() / compared.len() as f64
-    };
-    let success = mean(&|volume| volume.success);
-    let deviation = mean(&|volume| (volume.success - success).powi(2)).sqrt();
-    let least = success - deviation * f64::from(settings.success_rate.limit) / 1000.0;
-    let most = f64::from(settings.failure_rate.limit);
-    let unlike = compared.iter().filter(|volume| volume.success < least);
-    let failing = counted.iter().filter(|volume| 100.0 - volume.success >= most);
-    let unlike = unlike.map(|volume| (volume.endpoint, settings.success_rate.enforced));
-    unlike.chain(failing.map(|volume| (volume.endpoint, settings.failure_rate.enforced))).collect()
+    let mut outliers = Vec::new();
+
+    // A success rate is too low if it is `limit` thousandths of the standard deviation below the mean.
+    let compared = with_enough_requests(volumes, &settings.success_rate);
+    let count = compared.len() as f64;
+    let mean = compared.iter().map(|volume| volume.success).sum::<f64>() / count;
+    let variance = compared.iter().map(|volume| (volume.success - mean).powi(2)).sum::<f64>() / count;
+    let success_min = mean - variance.sqrt() * f64::from(settings.success_rate.limit) / 1000.0;
+    for volume in compared {
+        if volume.success < success_min {
+            outliers.push((volume.endpoint, settings.success_rate.enforced));
+        }
+    }
+
+    // The limit of the failure rate is a fixed percentage.
+    for volume in with_enough_requests(volumes, &settings.failure_rate) {
+        if 100.0 - volume.success >= f64::from(settings.failure_rate.limit) {
+            outliers.push((volume.endpoint, settings.failure_rate.enforced));
+        }
+    }
+    outliers
+}
+
+/// The endpoints that had enough requests for their rate to count, or none if there are too few of them.
+fn with_enough_requests<'a>(volumes: &'a [Volume], rate: &Rate) -> Vec<&'a Volume> {
+    let busy: Vec<_> = volumes.iter().filter(|volume| volume.requests >= rate.requests_min).collect();
+    if busy.len() >= rate.endpoints_min as usize { busy } else { Vec::new() }
 }
 
 fn interval(settings: &Outliers) -> u64 {
@@ -327,7 +346,8 @@ mod tests {
     #[test]
     fn gateway_errors_are_counted_apart() {
         let mut settings = settings();
-        (settings.errors.enforced, settings.gateway_errors.enforced) = (0, 100);
+        settings.errors.enforced = 0;
+        settings.gateway_errors.enforced = 100;
         let detector = detector(settings, 1);
         assert_eq!(report(&detector, 0, 0, &[500, 500, 500, 500, 502, 503, 501, 504, 504, 504, 504]), None);
         assert_eq!(report(&detector, 0, 0, &[502]), Some(30));
@@ -336,8 +356,10 @@ mod tests {
     #[test]
     fn a_success_ends_both_kinds_of_consecutive_errors() {
         let mut settings = settings();
-        (settings.errors.count, settings.errors.enforced) = (3, 0);
-        (settings.gateway_errors.count, settings.gateway_errors.enforced) = (5, 100);
+        settings.errors.count = 3;
+        settings.errors.enforced = 0;
+        settings.gateway_errors.count = 5;
+        settings.gateway_errors.enforced = 100;
         let detector = detector(settings, 1);
         assert_eq!(report(&detector, 0, 0, &[503, 503, 503, 200, 503, 503]), None);
         assert_eq!(report(&detector, 0, 0, &[503, 503, 503]), Some(30));

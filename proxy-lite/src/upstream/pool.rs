@@ -116,12 +116,12 @@ struct Slots {
 }
 
 /// Counts an active request to the endpoint at this position until this value is dropped.
-struct Call {
+struct InFlight {
     slots: Rc<Slots>,
     chosen: usize,
 }
 
-impl Call {
+impl InFlight {
     fn begin(slots: &Rc<Slots>, chosen: usize) -> Self {
         slots.balancer.begin();
         slots.load(chosen).begin();
@@ -155,13 +155,16 @@ impl Call {
         let mut tries = 0;
         loop {
             let (opened, is_used) = self.pool().take(target, self.chosen, want).await?;
-            let Some(tunnel) = opened.conn.stream().filter(|_| target.speaks() == Protocol::Tcp) else {
-                return Ok((opened, is_used));
+            let tunnel = match opened.conn.stream() {
+                Some(stream) if target.speaks() == Protocol::Tcp => stream,
+                _ => return Ok((opened, is_used)),
             };
+
             tries += 1;
             let answered = std::future::poll_fn(|cx| tunnel.poll_answered(cx));
             match timeout(target.cluster.connect_timeout, answered).await {
                 Ok(Ok(())) => return Ok((opened, is_used)),
+                // The endpoint may have closed a reused connection in the meantime, so try again.
                 Ok(Err(_)) if is_used && tries < TRIES_MAX => {}
                 Ok(Err(error)) => return Err(ConnectError::Failed(error.to_string())),
                 Err(_) => {
@@ -177,7 +180,7 @@ impl Call {
     }
 }
 
-impl Drop for Call {
+impl Drop for InFlight {
     fn drop(&mut self) {
         self.load().end();
         self.slots.freed.notify_waiters();
@@ -190,31 +193,31 @@ pub(crate) struct PooledConn {
     /// The connection has carried requests before, so the endpoint may have closed it just now.
     pub(crate) is_used: bool,
     usage: Usage,
-    call: Call,
+    in_flight: InFlight,
     _request: Active<ClusterStats>,
 }
 
 impl PooledConn {
     /// Reports the result of the request to outlier detection. A failure counts like a response with the status 503.
     pub(crate) fn report(&self, is_fine: bool) {
-        self.call.slots.report(self.call.chosen, if is_fine { 200 } else { 503 });
+        self.in_flight.slots.report(self.in_flight.chosen, if is_fine { 200 } else { 503 });
     }
 
     /// Reports the status of the response to outlier detection. A detected status ejects no endpoint.
     pub(crate) fn report_status(&self, status: u16) {
-        self.call.slots.report(self.call.chosen, if self.call.slots.is_detected { 200 } else { status });
+        self.in_flight.slots.report(self.in_flight.chosen, if self.in_flight.slots.is_detected { 200 } else { status });
     }
 
     /// Records how long the endpoint took until its response began, for load balancing.
     pub(crate) fn answered_after(&self, time: Duration) {
-        if self.call.slots.pools.len() > 1 {
-            self.call.load().note(time, clock::since_start());
+        if self.in_flight.slots.pools.len() > 1 {
+            self.in_flight.load().note(time, clock::since_start());
         }
     }
 
     /// Records how long a request has waited for its response until the client gave up or a timeout passed.
     pub(crate) fn abandoned_after(&self, time: Duration) {
-        self.call.load().note_at_least(time, clock::since_start());
+        self.in_flight.load().note_at_least(time, clock::since_start());
     }
 
     /// Resets the connection, so that the endpoint sees that data is missing.
@@ -224,18 +227,22 @@ impl PooledConn {
 
     /// The address of the endpoint to which the connection leads.
     pub(crate) fn address(&self) -> &NetAddr {
-        &self.call.slots.endpoints.list[self.call.chosen].address
+        &self.in_flight.slots.endpoints.list[self.in_flight.chosen].address
     }
 
     /// The host name of the endpoint, if it has one.
     pub(crate) fn host(&self) -> Option<&str> {
-        self.call.slots.endpoints.list[self.call.chosen].host.as_deref()
+        self.in_flight.slots.endpoints.list[self.in_flight.chosen].host.as_deref()
     }
 
     /// Returns the connection to its pool, for the next request.
     pub(crate) fn give_back(self) {
-        let Self { conn, usage, call, .. } = self;
-        call.pool().give_back(Opened { conn, usage }, &call.slots.cluster.connections, call.slots.identity.clone());
+        let Self { conn, usage, in_flight, .. } = self;
+        in_flight.pool().give_back(
+            Opened { conn, usage },
+            &in_flight.slots.cluster.connections,
+            in_flight.slots.identity.clone(),
+        );
     }
 }
 
@@ -261,7 +268,7 @@ impl Pools {
         let chosen = slots.choose(choice, &[])?;
         let pool = &slots.pools[chosen];
         let Opened { conn, usage } = pool.at_once(cx, target, Want::Any)?;
-        Some(PooledConn { conn, is_used: true, usage, call: Call::begin(&slots, chosen), _request: request })
+        Some(PooledConn { conn, is_used: true, usage, in_flight: InFlight::begin(&slots, chosen), _request: request })
     }
 
     /// Takes a connection to an endpoint of the cluster, and opens one if necessary.
@@ -277,7 +284,8 @@ impl Pools {
         self.take_within(target, want, choice, TRIES_MAX)
     }
 
-    /// Like [`Self::take`], but tries at most this number of endpoints.
+    /// Waits until the circuit breakers admit a request, and then tries up to `tries_max` different endpoints until one
+    /// accepts a connection. If none does, the error is that of the last one.
     pub(crate) async fn take_within(
         &self,
         target: &Arc<Target>,
@@ -287,21 +295,25 @@ impl Pools {
     ) -> Result<PooledConn, PoolError> {
         let request = self.admit(target).await?;
         let slots = self.slots(target, choice.client, want);
+
         let mut tried: Vec<usize> = Vec::new();
         let mut failure = PoolError::NoneHealthy;
         while tried.len() < tries_max {
             let Some(chosen) = slots.choose(choice, &tried) else { break };
-            let call = Call::begin(&slots, chosen);
-            let _pending = call.pending(target)?;
-            match call.take(target, want).await {
+            let in_flight = InFlight::begin(&slots, chosen);
+            let _pending = in_flight.pending(target)?;
+            match in_flight.take(target, want).await {
                 Ok((Opened { conn, usage }, is_used)) => {
-                    return Ok(PooledConn { conn, is_used, usage, call, _request: request });
+                    return Ok(PooledConn { conn, is_used, usage, in_flight, _request: request });
                 }
                 Err(why) => failure = PoolError::Failed(target.endpoints.list[chosen].address.clone(), why),
             }
+
+            // For outlier detection, a failure to connect counts as status 503.
             slots.report(chosen, 503);
             tried.push(chosen);
         }
+
         if failure == PoolError::NoneHealthy {
             target.stats.happened(UpstreamEvent::NoneHealthy);
         }
@@ -320,40 +332,46 @@ impl Pools {
             if is_admitted(target) {
                 return Ok(request);
             }
-            let is_too_much = !is_tcp && stats.active() > limits.requests.into();
+
+            // Only an HTTP request that lacks a connection may queue, and only while the queue has room.
+            let has_too_many_requests = !is_tcp && stats.active() > limits.requests.into();
             drop(request);
-            let may_wait = !is_tcp && (waiting.is_some() || stats.may_wait(limits));
-            if is_too_much || !may_wait || Instant::now() > *until.get_or_insert_with(|| Instant::now() + WAITING_MAX) {
+            let may_wait = !is_tcp && !has_too_many_requests && (waiting.is_some() || stats.may_wait(limits));
+            if !may_wait || Instant::now() > *until.get_or_insert_with(|| Instant::now() + WAITING_MAX) {
                 stats.happened(UpstreamEvent::Overflow);
                 return Err(PoolError::Overflow);
             }
+
             waiting.get_or_insert_with(|| stats.wait());
             // After a notification and after a timeout, the circuit breakers are checked again.
             let _ = timeout(LOOK_AGAIN, self.freed.notified()).await;
         }
     }
 
+    /// This thread's load balancer and endpoint pools for a cluster, which are created on first use.
     fn slots(&self, target: &Arc<Target>, client: Option<Client>, want: Want) -> Rc<Slots> {
+        // Connections that show the address of a client cannot be shared with other clients.
         if target.cluster.shows_clients()
             && let Some(Client { ends: (remote, local), .. }) = client
         {
-            let own = || {
-                self.with_pools(
-                    target,
-                    target.endpoints.list.iter().map(|_| EndpointPool::new(self.threads, client)).collect(),
-                )
+            let private_pools = || {
+                let pools = target.endpoints.list.iter().map(|_| EndpointPool::new(self.threads, client));
+                self.with_pools(target, pools.collect())
             };
             // No other request can use such a connection, and its header of the PROXY protocol has the client's port.
             if want == Want::Raw || target.speaks() == Protocol::Tcp {
-                return own();
+                return private_pools();
             }
             let key = (Arc::as_ptr(target), remote.ip(), local.ip());
-            return Rc::clone(self.by_client.borrow_mut().entry(key).or_insert_with(own));
+            return Rc::clone(self.by_client.borrow_mut().entry(key).or_insert_with(private_pools));
         }
+
         if let Some(known) = self.by_target.borrow().get(&Arc::as_ptr(target)) {
             return Rc::clone(known);
         }
-        let mut all = self.all.borrow_mut();
+
+        // The cluster is new or has changed. Endpoints whose key is unchanged keep their pool and its connections.
+        let mut pools_by_key = self.all.borrow_mut();
         let pools = target.endpoints.list.iter().map(|endpoint| {
             let key = PoolKey {
                 cluster: target.cluster.name.clone(),
@@ -364,7 +382,7 @@ impl Pools {
                 source: target.cluster.source,
                 is_detected: target.is_detected,
             };
-            Rc::clone(all.entry(key).or_insert_with(|| EndpointPool::new(self.threads, None)))
+            Rc::clone(pools_by_key.entry(key).or_insert_with(|| EndpointPool::new(self.threads, None)))
         });
         let slots = self.with_pools(target, pools.collect());
         self.by_target.borrow_mut().insert(Arc::as_ptr(target), Rc::clone(&slots));
@@ -423,17 +441,21 @@ impl Slots {
         if !self.load(first).is_silent() {
             return Some(first);
         }
+
         let silent = (0..self.pools.len()).filter(|endpoint| self.load(*endpoint).is_silent());
         let other = self.choose_untried(choice, &silent.chain(failed.iter().copied()).collect::<Vec<_>>());
-        if let Some(target) = other.and_then(|_| self.target.upgrade()) {
+        if other.is_some()
+            && let Some(target) = self.target.upgrade()
+        {
             self.pools[first].probe(target, first);
         }
         other.or(Some(first))
     }
 
     fn choose_untried(&self, choice: &Choice, failed: &[usize]) -> Option<usize> {
-        let choose =
-            |skipped: &[usize]| self.balancer.choose(choice.hash, skipped, |one, other| self.is_better(one, other));
+        let choose = |skipped: &[usize]| {
+            self.balancer.choose(choice.hash, skipped, |first, second| self.is_better(first, second))
+        };
         if choice.tried.is_empty() {
             return choose(failed);
         }
@@ -443,9 +465,9 @@ impl Slots {
     }
 
     /// Whether the first endpoint is likely to respond sooner than the second one.
-    fn is_better(&self, one: Weighted, other: Weighted) -> bool {
-        let better = self.load(one.endpoint);
-        let worse = self.load(other.endpoint);
-        worse.is_beaten_by(other.weight, better, one.weight, clock::since_start())
+    fn is_better(&self, first: Weighted, second: Weighted) -> bool {
+        let better = self.load(first.endpoint);
+        let worse = self.load(second.endpoint);
+        worse.is_beaten_by(second.weight, better, first.weight, clock::since_start())
     }
 }

@@ -30,7 +30,7 @@ impl Target {
     /// This TCP cluster for the streams of clients that speak HTTP/2. It has the same endpoints, health and statistics.
     /// `called` is the endpoint of a cluster that leads each client to the address that it has called.
     pub(crate) fn for_streams(&self, called: Option<SocketAddr>) -> Arc<Self> {
-        let with = |endpoints: Arc<Endpoints>, balance| {
+        let with_endpoints = |endpoints: Arc<Endpoints>, balance| {
             Arc::new(Self {
                 cluster: Arc::clone(&self.cluster),
                 endpoints,
@@ -44,14 +44,18 @@ impl Target {
                 of_streams: OnceLock::new(),
             })
         };
-        let Some(called) = called.filter(|_| matches!(self.cluster.discovery, Discovery::Called)) else {
-            return Arc::clone(
-                self.of_streams.get_or_init(|| with(Arc::clone(&self.endpoints), Arc::clone(&self.balance))),
-            );
-        };
-        let only = Endpoint { address: NetAddr::Ip(called), host: None, weight: 1, priority: 0, is_healthy: true };
-        let endpoints = Arc::new(Endpoints { list: vec![only], overprovisioning: 100 });
-        with(Arc::clone(&endpoints), Balance::new(&self.cluster, &endpoints, None))
+
+        if let Some(called) = called
+            && matches!(self.cluster.discovery, Discovery::Called)
+        {
+            let only = Endpoint { address: NetAddr::Ip(called), host: None, weight: 1, priority: 0, is_healthy: true };
+            let endpoints = Arc::new(Endpoints { list: vec![only], overprovisioning: 100 });
+            return with_endpoints(Arc::clone(&endpoints), Balance::new(&self.cluster, &endpoints, None));
+        }
+
+        let cached =
+            self.of_streams.get_or_init(|| with_endpoints(Arc::clone(&self.endpoints), Arc::clone(&self.balance)));
+        Arc::clone(cached)
     }
 
     /// Counts an active request or connection until the returned value is dropped.

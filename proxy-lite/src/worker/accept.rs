@@ -40,68 +40,71 @@ pub(super) async fn accept(
     mut closed: oneshot::Receiver<()>,
 ) {
     loop {
-        let own = tokio::select! {
+        let next = tokio::select! {
             accepted = socket.accept() => accepted.and_then(|accepted| spread.assign(accepted)),
             Some(handed) = spread.handed() => handed.map(Some),
             _ = &mut closed => break,
         };
-        match own {
-            Ok(own) => own.into_iter().for_each(|own| start(own, &current, &shared)),
+        match next {
+            Ok(Some((accepted, assigned))) => start(accepted, assigned, &current, &shared),
+            // The connection was handed to another thread.
+            Ok(None) => {}
             Err(error) => pause(&error).await,
         }
     }
+
     // The clients of these connections were accepted already, so no other process can serve them.
     spread.close();
     while let Some(handed) = spread.handed().await {
-        handed.into_iter().for_each(|own| start(own, &current, &shared));
+        if let Ok((accepted, assigned)) = handed {
+            start(accepted, assigned, &current, &shared);
+        }
     }
 }
 
-/// Starts the task of a client's new connection.
-fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerHandle, shared: &Shared) {
-    fn spawn(shared: &Shared, assigned: Option<Assigned>, serving: impl Future<Output = ()> + 'static) {
-        // The box keeps the large future from being in the task twice.
-        let serving = Box::pin(serving);
-        shared.connections.spawn_local(async move {
-            serving.await;
-            drop(assigned);
-        });
-    }
-    match accepted {
-        Accepted::Tcp(stream, remote) => {
-            let Some(live) = current.get() else { return };
-            match &live.source {
-                ConnectionSource::Sources(sources) if !sources.contain(remote.ip()) => {}
-                ConnectionSource::Address
-                | ConnectionSource::Sources(_)
-                | ConnectionSource::Listener
-                | ConnectionSource::ServerNames(_) => {
-                    spawn(
-                        shared,
-                        assigned,
-                        serve_direct(NewConnection::new(stream, remote, shared), current.clone(), shared.clone()),
-                    );
-                }
-                ConnectionSource::Redirected { uses_tproxy, .. } => {
-                    let called =
-                        if *uses_tproxy { stream.local_addr().ok() } else { first_bytes::called(&stream, remote) };
-                    // A client that calls the listener itself would make the proxy call itself for ever.
-                    let is_other = |called: &SocketAddr| {
-                        NetAddr::Ip(*called) != live.address && Some(*called) != live.admission.ipv6
-                    };
-                    let Some(called) = called.filter(is_other) else { return };
-                    spawn(shared, assigned, serve_redirected(stream, remote, called, current.clone(), shared.clone()));
-                }
-            }
-        }
+/// Starts the task that serves a client's new connection, or closes the connection if the listener does not take it.
+fn start(accepted: Accepted, assigned: Option<Assigned>, current: &ListenerHandle, shared: &Shared) {
+    let (stream, remote) = match accepted {
+        Accepted::Tcp(stream, remote) => (stream, remote),
         Accepted::Unix(stream) => {
-            spawn(
-                shared,
-                assigned,
-                serve(Conn::new(Stream::Unix(stream)), None, None, current.begun(), Rc::clone(&shared.pools)),
-            );
+            let conn = Conn::new(Stream::Unix(stream));
+            return spawn(shared, assigned, serve(conn, None, None, current.begun(), Rc::clone(&shared.pools)));
+        }
+    };
+    let Some(live) = current.get() else { return };
+
+    match &live.source {
+        // The client's address is not among those that the listener allows.
+        ConnectionSource::Sources(sources) if !sources.contain(remote.ip()) => {}
+        ConnectionSource::Address
+        | ConnectionSource::Sources(_)
+        | ConnectionSource::Listener
+        | ConnectionSource::ServerNames(_) => {
+            let new = NewConnection::new(stream, remote, shared);
+            spawn(shared, assigned, serve_direct(new, current.clone(), shared.clone()));
+        }
+        ConnectionSource::Redirected { uses_tproxy, .. } => {
+            // The original destination. TPROXY keeps it as the local address; after NAT, the kernel has to be asked.
+            let called = if *uses_tproxy { stream.local_addr().ok() } else { first_bytes::called(&stream, remote) };
+            let Some(called) = called else { return };
+
+            // A client that calls the listener itself would make the proxy call itself for ever.
+            if NetAddr::Ip(called) == live.address || Some(called) == live.admission.ipv6 {
+                return;
+            }
+            spawn(shared, assigned, serve_redirected(stream, remote, called, current.clone(), shared.clone()));
         }
     }
+}
+
+/// Runs the task of a connection. `assigned` counts the connection for this thread until the task ends.
+fn spawn(shared: &Shared, assigned: Option<Assigned>, serving: impl Future<Output = ()> + 'static) {
+    // The box keeps the large future from being in the task twice.
+    let serving = Box::pin(serving);
+    shared.connections.spawn_local(async move {
+        serving.await;
+        drop(assigned);
+    });
 }
 
 /// Serves a connection that the kernel has redirected.
@@ -122,7 +125,10 @@ async fn serve_redirected(
     }
 }
 
-/// Waits until the proxy has the listener for a redirected connection. `None`: nobody can serve it.
+/// Finds the filter chain for a connection that was redirected from the address `called`, and waits if the control
+/// plane has not sent it yet. Returns `None` if the proxy does not serve the address.
+///
+/// Some destinations are loaded on demand. For those, the returned guard keeps the destination subscribed.
 async fn find_chain(
     stream: &TcpStream,
     called: SocketAddr,
@@ -130,24 +136,33 @@ async fn find_chain(
     shared: &Shared,
 ) -> Option<(ListenerHandle, Option<InUse>)> {
     let mut in_use = None;
-    let mut name = None;
+    let mut server_name = None;
     loop {
+        // Subscribe before reading the configuration, so that no update is missed.
         let configured = shared.demand.configured.notified();
         let live = current.get()?;
         let ConnectionSource::Redirected { chains, .. } = &live.source else { return None };
         if in_use.is_none() && chains.is_asked_for(called.ip()) {
             in_use = shared.demand.connect(called.ip());
         }
-        match chains.serves(called).filter(|_| !shared.demand.is_leaving(called.ip())) {
+
+        // `None` means that only a later configuration can tell.
+        let mut is_served = chains.serves(called);
+        if is_served.is_some() && shared.demand.is_leaving(called.ip()) {
+            is_served = None;
+        }
+
+        match is_served {
             Some(false) => return None,
-            Some(true) if name.is_none() && chains.needs_server_name(called) => {
-                name = Some(
-                    timeout(SERVER_NAME_MAX, first_bytes::server_name(stream)).await.ok().flatten().unwrap_or_default(),
-                );
+            Some(true) if server_name.is_none() && chains.needs_server_name(called) => {
+                // Peek at the TLS server name once. The configuration may change meanwhile, so start over.
+                let peeked = timeout(SERVER_NAME_MAX, first_bytes::server_name(stream)).await;
+                server_name = Some(peeked.ok().flatten().unwrap_or_default());
                 continue;
             }
             Some(true) => {
-                let Some(chain) = chains.chain(called, name.as_deref().unwrap_or_default()) else {
+                let Some(chain) = chains.chain(called, server_name.as_deref().unwrap_or_default()) else {
+                    // No chain matches, so the listener's default one applies.
                     return Some((current.clone(), in_use));
                 };
                 if let Some(chain) = shared.chains.borrow().get(&config::Listener::of_chain_named(&live.name, chain)) {
@@ -160,10 +175,14 @@ async fn find_chain(
     }
 }
 
-/// Serves a connection to the address of a listener. A gateway applies the limits for its clients.
+/// Serves a connection that a client has made to the listener's own address: reads a PROXY protocol header if the
+/// listener takes one, applies a gateway's limits for clients, and selects the filter chain. If a step closes the
+/// connection, the reason is counted.
 async fn serve_direct(mut new: NewConnection, current: ListenerHandle, shared: Shared) {
     let Some((admission, stats)) = current.get().map(|live| (live.admission, Arc::clone(&live.stats))) else { return };
+
     let served = async {
+        // Until the header names the real client, the connection counts against the load balancer's address.
         if admission.has_proxy_protocol || admission.accepts_proxy_header {
             let balancer = admit(&shared, new.remote, AddressOf::LoadBalancer)?;
             let reading = timeout_at(new.deadline, first_bytes::proxy_header(&mut new.stream));
@@ -172,12 +191,16 @@ async fn serve_direct(mut new: NewConnection, current: ListenerHandle, shared: S
                 return Err(InvalidProxyHeader);
             }
             if let Some((remote, local)) = header.and_then(|header| header.ends) {
-                (new.remote, new.called) = (remote, Some(local));
+                new.remote = remote;
+                new.called = Some(local);
             }
         }
-        let client =
-            admit(&shared, new.remote, if admission.is_behind_proxies { AddressOf::Proxy } else { AddressOf::Client })?;
+
+        let address_kind = if admission.is_behind_proxies { AddressOf::Proxy } else { AddressOf::Client };
+        let client = admit(&shared, new.remote, address_kind)?;
         new.client.clone_from(&client);
+
+        // A gateway at its limits may evict this client at any time.
         let serving = pin!(async {
             let chain = timeout_at(new.deadline, select_chain(&mut new, &current, &shared)).await;
             let chain = chain.map_err(|_| InspectionTimeout)?.ok_or(NoFilterChain)?;
@@ -186,6 +209,7 @@ async fn serve_direct(mut new: NewConnection, current: ListenerHandle, shared: S
         });
         unless_evicted(client.as_deref(), serving).await?
     };
+
     if let Err(event) = served.await {
         tracing::debug!(?event, "closing the connection of a client");
         stats.happened(event);
@@ -218,12 +242,14 @@ async fn select_chain(new: &mut NewConnection, current: &ListenerHandle, shared:
     if !matches!(current.get()?.source, ConnectionSource::ServerNames(_)) {
         return Some(current.clone());
     }
+
     let name = first_bytes::server_name(&new.stream).await?;
     loop {
         let configured = shared.demand.configured.notified();
         let live = current.get()?;
         let key = if let ConnectionSource::ServerNames(names) = &live.source { names.chain(&name) } else { None };
         let Some(key) = key else { return (!live.closes_connections()).then(|| current.clone()) };
+
         if let Some(chain) = shared.chains.borrow().get(&config::Listener::of_chain_named(&live.name, key)) {
             if chain.get()?.is_by_server_name() {
                 new.target = Some(Arc::clone(shared.config.borrow().target(&name)?));
@@ -242,7 +268,7 @@ pub(super) async fn accept_internal(mut connections: mpsc::Receiver<(String, Uni
             let conn = Conn::new(Stream::Unix(stream));
             let listener = listener.begun();
             let pools = Rc::clone(&shared.pools);
-            spawn_local(async move { tcp_proxy::serve(conn, None, None, (listener, &Cell::default()), pools).await });
+            spawn_local(async move { tcp_proxy::serve(conn, None, None, listener, &Cell::default(), pools).await });
         }
     }
 }

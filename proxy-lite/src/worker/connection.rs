@@ -17,7 +17,7 @@ use super::{Shared, age_max, suites};
 use crate::access_log::Entry;
 use crate::address::NetAddr;
 use crate::clients::{Client, ClientLimits};
-use crate::conn::{Conn, IDLE_MAX, Stream, is_preface};
+use crate::conn::{Conn, Ends, IDLE_MAX, Stream, is_preface};
 use crate::listener::{ActiveListener, ListenerHandle};
 use crate::request::{self, Caller};
 use crate::stats::DownstreamEvent;
@@ -57,24 +57,26 @@ impl NewConnection {
     }
 }
 
-/// Serves a client's new TCP connection. If the listener uses TLS, the client has to shake hands first.
+/// Serves a client's new TCP connection, after a TLS handshake if the listener uses TLS. The connection is closed as
+/// soon as a newer configuration would no longer accept it.
+///
+/// `live` is dropped before each long wait, so that an open connection does not keep an old configuration in memory.
 pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools: Rc<Pools>) {
     let NewConnection { stream, remote, called, deadline, client, target } = new;
     let Some(live) = current.get() else { return };
-    let local = match live.address {
-        NetAddr::Ip(own) if called.is_none() && !own.ip().is_unspecified() && own.port() != 0 => Ok(own),
-        NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Path(..) | NetAddr::Internal(_) => stream.local_addr(),
-    };
-    let Ok(ends) = local.map(|local| (remote, local)) else { return };
-    let mut plain_text = live.plain_text.as_ref().filter(|_| live.secured.is_some());
+    let Some(ends) = local_address(&stream, &live, called).map(|local| (remote, local)) else { return };
+
+    // A listener in permissive mode also serves clients whose first bytes are not the mesh's TLS.
+    let mut plain_text = if live.secured.is_some() { live.plain_text.as_ref() } else { None };
     if plain_text.is_some() {
         let Ok(Some(is_of_mesh)) = timeout_at(deadline, has_mesh_tls(&stream, ends.1)).await else { return };
-        plain_text = plain_text.filter(|_| !is_of_mesh);
+        if is_of_mesh {
+            plain_text = None;
+        }
     }
     if let Some(plain_text) = plain_text {
         let accepted = ListenerHandle::new(Arc::clone(plain_text));
-        let called = plain_text.admission.keeps_called_port.then(|| super::first_bytes::called(&stream, ends.1));
-        let called = called.flatten().filter(|called| called.port() != ends.1.port());
+        let called = if plain_text.admission.keeps_called_port { called_at_other_port(&stream, ends) } else { None };
         drop(live);
         return tokio::select! {
             biased;
@@ -83,6 +85,8 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
             () = until_only_tls(&current) => {}
         };
     }
+
+    // Make the TLS handshake, if the listener has TLS. `client` is set at gateways, which limit handshakes.
     let (mut stream, peer) = if suites(&live).is_empty() {
         (Stream::Tcp(stream), None)
     } else if client.is_some() && timeout_at(deadline, stream.readable()).await.is_err() {
@@ -92,17 +96,20 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         return live.stats.happened(DownstreamEvent::HandshakeRate);
     } else {
         let _memory = client.as_ref().map(|client| client.charge(HANDSHAKE_MEMORY));
-        let late = |_| Err(HandshakeError::Other("the TLS handshake has timed out".to_owned()));
-        match timeout_at(deadline, shake_hands(stream, &live)).await.unwrap_or_else(late) {
+        let timed_out = |_| Err(HandshakeError::Other("the TLS handshake has timed out".to_owned()));
+        match timeout_at(deadline, shake_hands(stream, &live)).await.unwrap_or_else(timed_out) {
             Ok(established) => established,
             Err(why) => return record_failure(&live, remote, &why),
         }
     };
+
     let certificates =
         if let Stream::Tls(tls) = &mut stream { std::mem::take(&mut tls.external_chain) } else { Vec::new() };
     let conn = Conn::of_client(stream, ends, called).limited(client.as_ref());
     let suite = conn.tls().and_then(|session| session.suite);
     let speaking = current.speaking(&live);
+
+    // A client from outside the mesh is served until a gateway's TLS settings would refuse it.
     let Some(((_, identity), peer)) = live.secured.as_ref().zip(peer) else {
         let tls = live.external_tls.clone();
         drop(live);
@@ -112,19 +119,38 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
             () = serve(conn, None, target, speaking, pools) => {}
         };
     };
+
+    // A client from the mesh is served while its certificate is trusted and its filter chain stays the same. The
+    // connection is drained when it reaches the age that the certificates and the listener allow.
     let identity = Arc::clone(identity);
-    let known = Rc::clone(&peer);
-    let lasts = identity.lasts(&peer);
+    let caller = Rc::clone(&peer);
     let chain = Arc::clone(&live.chain);
-    let lasting = speaking.lasting(age_max(&live).map_or(lasts, |most| lasts.min(most)));
+    let lifetime = identity.lasts(&peer).min(age_max(&live).unwrap_or(Duration::MAX));
+    let lasting = speaking.lasting(lifetime);
     drop(live);
     tokio::select! {
         () = serve(conn, Some(peer), target, lasting, pools) => {}
-        () = until_distrusted(&current, identity, &known) => {
-            tracing::debug!(caller = known.id, "closing a connection: its root certificate is no longer trusted");
+        () = until_distrusted(&current, identity, &caller) => {
+            tracing::debug!(caller = caller.id, "closing a connection: its root certificate is no longer trusted");
         }
-        () = until_cut(&current, &chain, suite) => tracing::debug!(caller = known.id, "closing a connection: it was cut"),
+        () = until_cut(&current, &chain, suite) => {
+            tracing::debug!(caller = caller.id, "closing a connection: it was cut");
+        }
     }
+}
+
+/// The local address of a client's connection. For a listener on a specific address, this needs no system call.
+fn local_address(stream: &TcpStream, live: &ActiveListener, called: Option<SocketAddr>) -> Option<SocketAddr> {
+    match live.address {
+        NetAddr::Ip(bound) if called.is_none() && !bound.ip().is_unspecified() && bound.port() != 0 => Some(bound),
+        NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Path(..) | NetAddr::Internal(_) => stream.local_addr().ok(),
+    }
+}
+
+/// The original destination of a connection that the kernel has redirected from another port.
+fn called_at_other_port(stream: &TcpStream, ends: Ends) -> Option<SocketAddr> {
+    let (_, local) = ends;
+    super::first_bytes::called(stream, local).filter(|called| called.port() != local.port())
 }
 
 /// The connection after its TLS handshake, with the identity of a client in the mesh.
@@ -149,6 +175,7 @@ fn record_failure(live: &ActiveListener, remote: SocketAddr, why: &HandshakeErro
         HandshakeError::Identity(_) | HandshakeError::Unwanted(_) => DownstreamEvent::WrongIdentity,
         HandshakeError::NoTls | HandshakeError::Other(_) => DownstreamEvent::TlsError,
     });
+
     if live.connection_logs.has_refusals {
         crate::access_log::agent::refused_handshake(remote, live.linked_server_name(), why);
     }
@@ -188,7 +215,7 @@ async fn until_only_tls(current: &ListenerHandle) {
 /// requests have had time to finish.
 async fn until_cut(current: &ListenerHandle, chain: &str, suite: Option<CipherSuite>) {
     let stays =
-        |live: Arc<ActiveListener>| *live.chain == *chain && suite.is_none_or(|own| suites(&live).contains(&own));
+        |live: Arc<ActiveListener>| *live.chain == *chain && suite.is_none_or(|suite| suites(&live).contains(&suite));
     while current.get().is_none_or(stays) {
         current.changed().await;
     }
@@ -211,7 +238,8 @@ async fn until_distrusted(current: &ListenerHandle, mut identity: Arc<Identity>,
     }
 }
 
-/// `target` is the cluster that the server name of the connection has selected.
+/// Serves an established connection as its listener demands: as HTTP, as TCP connections that are tunnelled through
+/// HTTP/2, or as plain TCP. `target` is the cluster that the connection's server name has selected, if any.
 pub(super) async fn serve(
     conn: Conn,
     peer: Option<Rc<Peer>>,
@@ -220,25 +248,33 @@ pub(super) async fn serve(
     pools: Rc<Pools>,
 ) {
     let Some((is_http, open)) = current.get().map(|live| (live.is_http(), live.stats.connection())) else { return };
+
     let carries_http = Cell::new(false);
     let serving = async {
         let peer = peer.clone();
         let current = current.clone();
         let pools = Rc::clone(&pools);
-        match (is_http, conn.agreed_on(TUNNELS)) {
-            (true, _) => serve_http(conn, peer, current, pools).await,
-            (false, true) => tcp_proxy::serve_tunnels(conn, peer, current, pools).await,
-            (false, false) => return tcp_proxy::serve(conn, peer, target, (current, &carries_http), pools).await,
+        if is_http {
+            serve_http(conn, peer, current, pools).await;
+            None
+        } else if conn.agreed_on(TUNNELS) {
+            tcp_proxy::serve_tunnels(conn, peer, current, pools).await;
+            None
+        } else {
+            tcp_proxy::serve(conn, peer, target, current, &carries_http, pools).await
         }
-        None
     };
-    let between_requests = tokio::select! {
+
+    // If the listener changes its protocol, the connection may have to be closed.
+    let handed_back = tokio::select! {
         biased;
         () = current.until_unfit(peer.as_deref(), &carries_http) => None,
         conn = serving => conn,
     };
     drop(open);
-    if let Some(conn) = between_requests {
+
+    // The listener has changed from TCP to HTTP, and the TCP proxy has stopped between two requests.
+    if let Some(conn) = handed_back {
         Box::pin(serve(*conn, peer, None, current.speaking_http(), pools)).await;
     }
 }
@@ -267,7 +303,9 @@ async fn has_preface(conn: &mut Conn, current: &ListenerHandle) -> Option<bool> 
             read = timeout_at(deadline, conn.fill()) => read.ok()?,
             () = current.until_gone() => return Some(false),
         };
-        read.ok().filter(|read| *read > 0)?;
+        if read.ok()? == 0 {
+            return None;
+        }
         deadline = deadline.min(clock::now() + conn.header_timeout());
     }
 }

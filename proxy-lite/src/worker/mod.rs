@@ -83,9 +83,16 @@ struct Listener {
     current: ListenerHandle,
     /// The clients of the listener have been asked to disconnect.
     is_leaving: bool,
-    /// The listening socket, the task that accepts its connections, and what ends the task when it is dropped; `None`: the
-    /// listener accepts no more connections, or gets them from another listener.
-    accepting: Option<(Rc<Socket>, tokio::task::JoinHandle<()>, oneshot::Sender<()>)>,
+    /// `None` if the listener accepts no more connections, or gets them from another listener.
+    accepting: Option<Acceptor>,
+}
+
+/// A listening socket, and the task that accepts its connections.
+struct Acceptor {
+    socket: Rc<Socket>,
+    task: tokio::task::JoinHandle<()>,
+    /// Dropping this ends the task.
+    stop: oneshot::Sender<()>,
 }
 
 /// A listening socket in use.
@@ -128,17 +135,54 @@ impl Socket {
 }
 
 impl Listener {
+    /// Starts to accept connections on the socket, if the listener has one.
+    fn start(
+        live: &Arc<ActiveListener>,
+        socket: Option<Socket>,
+        spread: Spread,
+        is_leaving: bool,
+        shared: &Shared,
+    ) -> Self {
+        let current = ListenerHandle::new(Arc::clone(live));
+        let accepting = socket.map(|socket| {
+            let socket = Rc::new(socket);
+            let (stop, stopped) = oneshot::channel();
+            let task = spawn_local(accept(Rc::clone(&socket), spread, current.clone(), shared.clone(), stopped));
+            Acceptor { socket, task, stop }
+        });
+        Self { current, is_leaving, accepting }
+    }
+
+    /// Shows the listener's connections its new configuration, or `None` if it was removed. Drains them if they cannot
+    /// follow the change, or if the listener has just become one of those that are `leaving`.
+    fn reconfigure(&mut self, new: Option<&Arc<ActiveListener>>, leaving: Listeners) {
+        // A connection gets its maximum age, filter chain and cipher suite when it begins.
+        let needs_new_connections = match (new, self.current.get()) {
+            (Some(new), Some(old)) => {
+                is_shorter(age_max(new), age_max(&old)) || new.chain != old.chain || suites(new) != suites(&old)
+            }
+            _ => false,
+        };
+        self.current.set(new.cloned());
+
+        let is_leaving = new.is_some_and(|new| new.is_among(leaving));
+        if needs_new_connections || (is_leaving && !self.is_leaving) {
+            self.current.drain();
+        }
+        self.is_leaving = is_leaving;
+    }
+
     /// Closes the listening socket, so that another socket can use the address.
     async fn close(&mut self) {
-        if let Some((_, accepting, open)) = self.accepting.take() {
-            drop(open);
-            let _ = accepting.await;
+        if let Some(acceptor) = self.accepting.take() {
+            drop(acceptor.stop);
+            let _ = acceptor.task.await;
         }
     }
 }
 
 impl Threads {
-    /// Starts the threads of the proxy of a service.
+    /// Starts `count` worker threads, each with its own single-threaded runtime and connection pools.
     ///
     /// # Errors
     /// A thread cannot be started.
@@ -149,39 +193,47 @@ impl Threads {
         demand: &Arc<Demand>,
         clients: Option<&Arc<Clients>>,
     ) -> io::Result<Self> {
-        let start = |number| {
-            let (sender, messages) = mpsc::channel(1);
+        let mut threads = Vec::with_capacity(count);
+        for number in 0..count {
+            let (message_sender, messages) = mpsc::channel(1);
             let (until, end) = oneshot::channel();
-            let (started, start) = std::sync::mpsc::channel();
-            let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
+            let (startup_sender, startup) = std::sync::mpsc::channel();
             let node = node.clone();
-            let calls = stats.worker();
+            let worker_stats = stats.worker();
             let demand = Arc::clone(demand);
             let clients = clients.cloned();
+
+            let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
             let handle = thread.spawn(move || {
-                calls.count_this_thread();
+                worker_stats.count_this_thread();
                 let mut builder = Builder::new_current_thread();
-                // `start` waits until the thread reports whether its runtime could be built.
-                match builder.enable_all().on_thread_unpark(clock::woken).build_local(LocalOptions::default()) {
-                    Ok(runtime) => {
-                        let _ = started.send(Ok(()));
-                        let shared = Shared {
-                            pools: Pools::new(count),
-                            demand,
-                            clients,
-                            config: Rc::default(),
-                            connections: TaskTracker::new(),
-                            chains: Rc::default(),
-                        };
-                        runtime.block_on(run((messages, end), node, shared, number == 0));
+                builder.enable_all().on_thread_unpark(clock::woken);
+                let runtime = match builder.build_local(LocalOptions::default()) {
+                    Ok(runtime) => runtime,
+                    Err(error) => {
+                        let _ = startup_sender.send(Err(error));
+                        return;
                     }
-                    Err(error) => drop(started.send(Err(error))),
-                }
+                };
+                let _ = startup_sender.send(Ok(()));
+
+                let shared = Shared {
+                    pools: Pools::new(count),
+                    demand,
+                    clients,
+                    config: Rc::default(),
+                    connections: TaskTracker::new(),
+                    chains: Rc::default(),
+                };
+                let runs_health_checks = number == 0;
+                runtime.block_on(run(messages, end, node, shared, runs_health_checks));
             })?;
-            start.recv().map_err(io::Error::other)??;
-            Ok(Thread { messages: sender, until, handle })
-        };
-        (0..count).map(start).collect::<io::Result<_>>().map(Self)
+
+            // Wait until the thread reports whether it could build its runtime.
+            startup.recv().map_err(io::Error::other)??;
+            threads.push(Thread { messages: message_sender, until, handle });
+        }
+        Ok(Self(threads))
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -197,8 +249,8 @@ impl Threads {
         };
         let mut opened: BTreeMap<String, Vec<_>> = opened.into_iter().map(with_spread).collect();
         self.send_all(|done| {
-            let own = opened.iter_mut().filter_map(|(name, sockets)| Some((name.clone(), sockets.pop()?)));
-            Message::Update(Update { config: Arc::clone(config), opened: own.collect(), done })
+            let of_thread = opened.iter_mut().filter_map(|(name, sockets)| Some((name.clone(), sockets.pop()?)));
+            Message::Update(Update { config: Arc::clone(config), opened: of_thread.collect(), done })
         })
         .await;
     }
@@ -214,12 +266,14 @@ impl Threads {
         for thread in &self.0 {
             free.extend(thread.messages.reserve().await);
         }
+
         let mut answers = Vec::new();
         for thread in free {
             let (answer, answered) = oneshot::channel();
             thread.send(message(answer));
             answers.push(answered);
         }
+
         let mut responses = Vec::new();
         for answer in answers {
             // A thread that has ended sends no response.
@@ -232,9 +286,13 @@ impl Threads {
 impl Threads {
     /// Ends the worker threads: closes their listeners, and waits for active requests until a time. Blocks.
     pub(crate) fn end(self, until: Instant) {
-        // An error means that the thread has ended.
-        let end = |Thread { handle, until: sender, .. }| (sender.send(until), handle).1;
-        let handles: Vec<_> = self.0.into_iter().map(end).collect();
+        let mut handles = Vec::new();
+        for thread in self.0 {
+            // An error means that the thread has already ended.
+            let _ = thread.until.send(until);
+            handles.push(thread.handle);
+        }
+
         for handle in handles {
             // An error means that the thread has panicked, which was reported when it happened.
             let _ = handle.join();
@@ -242,16 +300,19 @@ impl Threads {
     }
 }
 
-/// `is_first`: this thread runs the health checks.
+/// The main loop of a worker thread. It applies new configurations and tidies the pools until `messages` is closed.
+/// Then it closes the listeners, and waits for open connections until the time that `end` delivers.
 async fn run(
-    (mut messages, end): (mpsc::Receiver<Message>, oneshot::Receiver<Instant>),
+    mut messages: mpsc::Receiver<Message>,
+    end: oneshot::Receiver<Instant>,
     node: Node,
     shared: Shared,
-    is_first: bool,
+    runs_health_checks: bool,
 ) {
-    let mut health_checks = is_first.then(HealthChecks::default);
+    let mut health_checks = runs_health_checks.then(HealthChecks::default);
     spawn_local(accept_internal(internal::connections(), shared.clone()));
     spawn_local(request::export_spans(node, Rc::clone(&shared.pools)));
+
     let mut listeners: HashMap<String, Listener> = HashMap::new();
     let mut tidy = tokio::time::interval(TIDY_EVERY);
     let mut jumps = ClockJumps::subscribe();
@@ -275,80 +336,74 @@ async fn run(
             }
         }
     }
+
     for listener in listeners.values_mut() {
         listener.close().await;
         listener.current.close();
     }
     shared.connections.close();
-    let _ = timeout_at(end.await.unwrap_or_else(|_| Instant::now()), shared.connections.wait()).await;
+    let deadline = end.await.unwrap_or_else(|_| Instant::now());
+    let _ = timeout_at(deadline, shared.connections.wait()).await;
 }
 
+/// Duplicates the listening sockets for a hot restart.
 fn copies(listeners: &HashMap<String, Listener>) -> Vec<(String, OwnedFd)> {
-    let open = listeners.iter().filter_map(|(name, listener)| Some((name, &listener.accepting.as_ref()?.0)));
-    let copies = open.flat_map(|(name, socket)| socket.copies().map(move |copy| (name, copy)));
-    copies
-        .filter_map(|(name, copy)| match copy {
-            Ok(copy) => Some((name.clone(), copy)),
-            Err(error) => {
-                tracing::warn!(%error, "the socket of a listener cannot be handed over: {name}");
-                None
+    let mut copies = Vec::new();
+    for (name, listener) in listeners {
+        let Some(acceptor) = &listener.accepting else { continue };
+        for copy in acceptor.socket.copies() {
+            match copy {
+                Ok(copy) => copies.push((name.clone(), copy)),
+                Err(error) => tracing::warn!(%error, "the socket of a listener cannot be handed over: {name}"),
             }
-        })
-        .collect()
+        }
+    }
+    copies
 }
 
+/// Brings the listeners of this thread in line with a new configuration, and then acknowledges it.
 async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared: &Shared) {
     let Update { config, opened, done } = update;
     shared.config.replace(Arc::clone(&config));
+
     // Close listening sockets before clients are asked to disconnect: a client that connects in between would not be
     // asked.
     if config.closed != Listeners::None {
-        for (_, listener) in listeners
-            .iter_mut()
-            .filter(|(name, _)| config.listeners.get(*name).is_some_and(|live| live.is_among(config.closed)))
-        {
-            listener.close().await;
+        for (name, listener) in listeners.iter_mut() {
+            if config.listeners.get(name).is_some_and(|live| live.is_among(config.closed)) {
+                listener.close().await;
+            }
         }
     }
-    let gone = listeners.extract_if(|name, listener| {
-        let live = config.listeners.get(name);
-        // A connection gets its maximum age when it begins, so those from before a new limit are replaced now.
-        let is_replaced = live.zip(listener.current.get()).is_some_and(|(new, old)| {
-            is_shorter(age_max(new), age_max(&old)) || new.chain != old.chain || suites(new) != suites(&old)
-        });
-        listener.current.set(live.cloned());
-        let is_leaving = live.is_some_and(|live| live.is_among(config.leaving));
-        if is_replaced || (is_leaving && !listener.is_leaving) {
-            listener.current.drain();
-        }
-        listener.is_leaving = is_leaving;
-        live.is_none()
+
+    // Update the existing listeners, and remove those that the configuration no longer has.
+    let removed = listeners.extract_if(|name, listener| {
+        let new = config.listeners.get(name);
+        listener.reconfigure(new, config.leaving);
+        new.is_none()
     });
-    for (name, mut listener) in gone.collect::<Vec<_>>() {
+    for (name, mut listener) in removed.collect::<Vec<_>>() {
         listener.close().await;
         shared.chains.borrow_mut().remove(&name);
     }
+
+    // Start the new listeners. One without a socket is a filter chain, to which other listeners pass connections.
     for (name, (socket, spread)) in opened {
         let Some(live) = config.listeners.get(&name) else { continue };
         let socket = match Socket::new(socket) {
-            Ok(socket) => socket.map(Rc::new),
+            Ok(socket) => socket,
             Err(error) => {
                 tracing::error!(%error, "a listener cannot accept connections: {name}");
                 continue;
             }
         };
-        let current = ListenerHandle::new(Arc::clone(live));
-        let is_leaving = live.is_among(config.leaving);
-        let accepting = socket.map(|socket| {
-            let (open, closed) = oneshot::channel();
-            let accepting = spawn_local(accept(Rc::clone(&socket), spread, current.clone(), shared.clone(), closed));
-            (socket, accepting, open)
-        });
-        if accepting.is_none() {
-            shared.chains.borrow_mut().insert(name.clone(), current.clone());
+        let listener = Listener::start(live, socket, spread, live.is_among(config.leaving), shared);
+        if listener.accepting.is_none() {
+            shared.chains.borrow_mut().insert(name.clone(), listener.current.clone());
         }
-        listeners.insert(name, Listener { current, is_leaving, accepting });
+        listeners.insert(name, listener);
     }
+
     // An error means that nothing waits for this thread to use the new configuration any more.
     let _ = done.send(());
 }

@@ -93,7 +93,8 @@ impl Spread {
         let is_free = |thread: usize| self.threads[thread].capacity() > 0 && !self.threads[thread].is_closed();
         let thread = self.counts.lock().assign(source, self.own, is_free);
         let assigned = Assigned { counts: Arc::clone(&self.counts), source, thread };
-        let Some(place) = (thread != self.own).then(|| self.threads[thread].try_reserve().ok()).flatten() else {
+        let place = if thread == self.own { None } else { self.threads[thread].try_reserve().ok() };
+        let Some(place) = place else {
             return Ok(Some((accepted, Some(assigned))));
         };
         let socket = match accepted {

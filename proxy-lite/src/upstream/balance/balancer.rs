@@ -39,25 +39,33 @@ impl Balancer {
         skipped: &[usize],
         is_better: impl Fn(Weighted, Weighted) -> bool,
     ) -> Option<usize> {
+        // Rebuild the list of usable endpoints after an ejection, a return or a change of weights.
         let usable = &mut *self.usable.borrow_mut();
         if !usable.is_valid(&self.balance) {
             *usable = Usable::new(&self.balance, self.balance.now()).in_turns(self.in_turns);
             self.next.set(None);
         }
-        if let Some(next) = self.next.get().filter(|next| !skipped.contains(next)) {
+
+        // An endpoint that was selected but got no request keeps its turn.
+        if let Some(next) = self.next.get()
+            && !skipped.contains(&next)
+        {
             return Some(next);
         }
+
+        // Select a priority level, and then an endpoint in it.
         let uses_hash = usable.levels.first().is_some_and(Level::uses_hash);
-        let hash = hash.filter(|_| uses_hash);
+        let hash = if uses_hash { hash } else { None };
         let level = usable.level(hash);
-        let found = usable.levels.get_mut(level)?.select(hash, skipped, &is_better);
+        let selected = usable.levels.get_mut(level)?.select(hash, skipped, &is_better);
         if skipped.is_empty() {
-            self.next.set(found.filter(|_| !uses_hash));
-            return found;
+            self.next.set(if uses_hash { None } else { selected });
+            return selected;
         }
-        // All endpoints of the selected priority may be in `skipped`.
-        let others = usable.levels.iter_mut().filter(|level| level.has_load());
-        found.or_else(|| others.filter_map(|level| level.select(hash, skipped, &is_better)).next())
+
+        // If all endpoints of that level are skipped, use the first other level that gets traffic.
+        let mut levels = usable.levels.iter_mut().filter(|level| level.has_load());
+        selected.or_else(|| levels.find_map(|level| level.select(hash, skipped, &is_better)))
     }
 
     /// Records that the selected endpoint gets a request, so that the next request has a selection of its own.

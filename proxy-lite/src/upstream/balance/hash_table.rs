@@ -46,14 +46,18 @@ impl HashTable {
         Self::Ring(ring)
     }
 
-    /// Each endpoint takes slots of the table in its own order, which covers the whole table because `size` is a prime
-    /// number. An endpoint with a smaller weight takes its turn less often.
+    /// Builds a Maglev table with `size` slots. The endpoints take turns to claim the next free slot in their own
+    /// permutation of the table, which covers all slots because `size` is prime.
     pub(super) fn maglev(entries: &[Entry], size: u32) -> Self {
         const FREE: u32 = u32::MAX;
+
+        // Sorting makes the table independent of the order in which the endpoints were listed.
         let mut entries: Vec<_> = entries.iter().zip(shares(entries)).collect();
         entries.sort_by_key(|(entry, _)| &entry.address);
-        let largest = entries.iter().map(|(_, share)| *share).fold(0.0, f64::max);
-        let size = if largest > 0.0 { size } else { 0 };
+        let largest_share = entries.iter().map(|(_, share)| *share).fold(0.0, f64::max);
+        let size = if largest_share > 0.0 { size } else { 0 };
+
+        // The heaviest endpoint claims a slot in every round, and the others in proportion to their weight.
         let mut table = vec![FREE; size as usize];
         let mut orders: Vec<_> = entries.iter().map(|(entry, _)| Order::new(&entry.address, size.into())).collect();
         let mut taken = 0;
@@ -64,7 +68,7 @@ impl HashTable {
                 if taken == size || round * share < order.due {
                     continue;
                 }
-                order.due += largest;
+                order.due += largest_share;
                 let free = order.find(|slot| table.get(*slot as usize) == Some(&FREE));
                 if let Some(slot) = free.and_then(|slot| table.get_mut(slot as usize)) {
                     *slot = entry.endpoint;

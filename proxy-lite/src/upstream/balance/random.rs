@@ -19,8 +19,8 @@ impl FromIterator<Weighted> for Candidates {
     fn from_iter<I: IntoIterator<Item = Weighted>>(endpoints: I) -> Self {
         let list: Vec<_> = endpoints.into_iter().collect();
         let mut sum = 0.0;
-        let add = |one: &Weighted| {
-            sum += one.weight;
+        let add = |candidate: &Weighted| {
+            sum += candidate.weight;
             sum
         };
         Self { sums: list.iter().map(add).collect(), list }
@@ -34,7 +34,7 @@ impl Candidates {
 
     /// The endpoints that are not in `skipped`.
     pub(super) fn without(&self, skipped: &[usize]) -> Self {
-        self.list.iter().filter(|one| !skipped.contains(&one.endpoint)).copied().collect()
+        self.list.iter().filter(|candidate| !skipped.contains(&candidate.endpoint)).copied().collect()
     }
 
     /// Draws one endpoint.
@@ -60,7 +60,7 @@ impl Candidates {
 
     /// Draws one endpoint, but not this one.
     fn draw_other(&self, endpoint: usize) -> Option<Weighted> {
-        let known = self.list.binary_search_by_key(&endpoint, |one| one.endpoint).ok()?;
+        let known = self.list.binary_search_by_key(&endpoint, |candidate| candidate.endpoint).ok()?;
         let weight = self.list.get(known)?.weight;
         let end = self.sums.get(known)?;
         let point = rand::random::<f64>() * (self.sums.last()? - weight);
@@ -69,8 +69,8 @@ impl Candidates {
 
     /// The endpoint at this point between 0 and the sum of all weights.
     fn at(&self, point: f64) -> Option<Weighted> {
-        let found = self.sums.partition_point(|sum| *sum <= point);
-        self.list.get(found).or(self.list.last()).copied()
+        let position = self.sums.partition_point(|sum| *sum <= point);
+        self.list.get(position).or(self.list.last()).copied()
     }
 }
 

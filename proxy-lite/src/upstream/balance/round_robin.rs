@@ -25,9 +25,9 @@ impl Turns {
     /// The first turns are at random times, so that the worker threads do not select the same endpoint at the same
     /// time.
     pub(super) fn new(endpoints: &[Weighted]) -> Self {
-        let turns = endpoints.iter().map(|one| {
-            let every = ((TURN / one.weight) as u64).max(1);
-            Reverse(Turn { at: rand::random_range(0..every).into(), endpoint: one.endpoint, every })
+        let turns = endpoints.iter().map(|candidate| {
+            let every = ((TURN / candidate.weight) as u64).max(1);
+            Reverse(Turn { at: rand::random_range(0..every).into(), endpoint: candidate.endpoint, every })
         });
         Self(turns.collect())
     }

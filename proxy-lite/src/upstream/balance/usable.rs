@@ -61,8 +61,13 @@ impl Usable {
     }
 
     pub(super) fn in_turns(mut self, in_turns: bool) -> Self {
-        for level in self.levels.iter_mut().filter(|level| in_turns && matches!(level.selection, Selection::Draws(_))) {
-            level.selection = Selection::Turns(Turns::new(level.candidates.list()));
+        if !in_turns {
+            return self;
+        }
+        for level in &mut self.levels {
+            if matches!(level.selection, Selection::Draws(_)) {
+                level.selection = Selection::Turns(Turns::new(level.candidates.list()));
+            }
         }
         self
     }
@@ -99,7 +104,7 @@ impl Level {
         let used = priority.endpoints.iter().filter(|endpoint| load.is_panic || balance.is_healthy(**endpoint, || now));
         let weighted = used.map(|endpoint| Weighted { endpoint: *endpoint, weight: balance.weight(*endpoint, now) });
         let candidates: Candidates = weighted.collect();
-        let table = balance.table(priority, candidates.list().iter().map(|one| one.endpoint));
+        let table = balance.table(priority, candidates.list().iter().map(|candidate| candidate.endpoint));
         let selection = match (table, &balance.cluster.policy) {
             (Some(table), _) => Selection::Table(table),
             (None, Policy::RoundRobin { .. }) => Selection::Turns(Turns::new(candidates.list())),
@@ -127,22 +132,26 @@ impl Level {
     ) -> Option<usize> {
         let Self { candidates, selection, .. } = self;
         match selection {
-            Selection::Draws(count) if skipped.is_empty() => candidates.best(*count, is_better).map(|one| one.endpoint),
-            Selection::Draws(count) => candidates.without(skipped).best(*count, is_better).map(|one| one.endpoint),
+            Selection::Draws(count) if skipped.is_empty() => Some(candidates.best(*count, is_better)?.endpoint),
+            Selection::Draws(count) => Some(candidates.without(skipped).best(*count, is_better)?.endpoint),
+
             Selection::Turns(turns) if skipped.is_empty() => turns.next(),
             Selection::Turns(turns) => turns.next_except(skipped),
+
             Selection::Table(table) => {
                 // Without this check, a search for an endpoint that is not there would read the whole table.
                 let is_left = |endpoint: usize| !skipped.contains(&endpoint);
-                let first = candidates.list().iter().find(|one| is_left(one.endpoint))?;
+                let first = candidates.list().iter().find(|candidate| is_left(candidate.endpoint))?;
+
                 let hash = hash.unwrap_or_else(rand::random);
                 match table {
                     Table::Current(table) => table.find(hash, is_left),
+                    // Until the new table is built, the old one may list endpoints that are no longer usable.
                     Table::Outdated(table) => {
-                        let is_candidate = |endpoint| candidates.list().iter().any(|one| one.endpoint == endpoint);
-                        table
-                            .find(hash, |endpoint| is_left(endpoint) && is_candidate(endpoint))
-                            .or(Some(first.endpoint))
+                        let is_candidate =
+                            |endpoint| candidates.list().iter().any(|candidate| candidate.endpoint == endpoint);
+                        let selected = table.find(hash, |endpoint| is_left(endpoint) && is_candidate(endpoint));
+                        selected.or(Some(first.endpoint))
                     }
                 }
             }
