@@ -58,6 +58,7 @@ impl Reader {
         input: &mut Vec<u8>,
     ) -> Poll<io::Result<usize>> {
         let read = if self.size == 0 {
+            // A small read is expected. It goes to the thread's buffer, so a waiting connection needs none of its own.
             SCRATCH.with_borrow_mut(|scratch| {
                 let mut buffer = ReadBuf::new(scratch);
                 ready!(Pin::new(socket).poll_read(cx, &mut buffer))?;
@@ -70,12 +71,15 @@ impl Reader {
                 Poll::Ready(Ok(buffer.filled().len()))
             })
         } else {
+            // A large read is expected. It goes directly to `input`, which saves the copy.
             let begin = input.len();
             if input.capacity() - begin < before.len() + self.size / 2 {
                 reserve(input, before.len() + self.size);
             }
             input.extend_from_slice(before);
             let read = poll_read_buf(Pin::new(socket), cx, &mut (&mut *input).limit(self.size));
+
+            // Without new bytes, remove `before` again, and recycle the buffer if it is empty.
             if !matches!(read, Poll::Ready(Ok(1..))) {
                 input.truncate(begin);
             }
@@ -84,6 +88,7 @@ impl Reader {
             }
             read
         };
+
         let read = ready!(read)?;
         self.note(read);
         Poll::Ready(Ok(read))
@@ -170,7 +175,11 @@ pub(crate) fn put_back(mut buffer: Vec<u8>) {
     let size = buffer.capacity();
     buffer.clear();
     if size == LARGE {
-        KEPT.with_borrow_mut(|kept| kept.large.extend((kept.large.len() < LARGE_KEPT).then_some(buffer)));
+        KEPT.with_borrow_mut(|kept| {
+            if kept.large.len() < LARGE_KEPT {
+                kept.large.push(buffer);
+            }
+        });
     } else if SIZES.contains(&size) {
         KEPT.with_borrow_mut(|kept| {
             if kept.bytes + size <= KEPT_MAX {

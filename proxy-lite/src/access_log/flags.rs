@@ -60,7 +60,7 @@ impl Flags {
     pub(crate) fn named(names: &[String]) -> Self {
         let wanted = |short: &str| names.is_empty() || names.iter().any(|name| name == short);
         let named = NAMES.iter().filter(|(_, short, _)| wanted(short));
-        named.fold(Self::NONE, |all, (flag, ..)| all | *flag)
+        named.fold(Self::NONE, |union, (flag, ..)| union | *flag)
     }
 
     pub(crate) const fn intersects(self, other: Self) -> bool {

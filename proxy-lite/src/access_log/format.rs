@@ -151,7 +151,8 @@ fn operator(text: &str) -> Option<(Piece, usize)> {
     let mut argument = None;
     if let Some(inside) = rest.strip_prefix('(') {
         let (inside, after) = inside.split_once(')')?;
-        (argument, rest) = (Some(inside), after);
+        argument = Some(inside);
+        rest = after;
     }
     let mut max = None;
     if let Some(after) = rest.strip_prefix(':') {
@@ -159,7 +160,10 @@ fn operator(text: &str) -> Option<(Piece, usize)> {
         max = Some(length.parse().ok()?);
         rest = &after[length.len()..];
     }
-    let rest = rest.strip_prefix('%').filter(|_| !name.is_empty())?;
+    if name.is_empty() {
+        return None;
+    }
+    let rest = rest.strip_prefix('%')?;
     Some((Piece::Value { operator: Operator::parse(name, argument), max }, text.len() - rest.len()))
 }
 

@@ -106,7 +106,7 @@ impl Operator {
             "REQUESTED_SERVER_NAME" => Self::Text(|entry| entry.server_name),
             "DOWNSTREAM_TLS_VERSION" => Self::Text(|entry| entry.tls_version),
             "DOWNSTREAM_PEER_URI_SAN" => Self::Text(|entry| entry.peer.map(|peer| peer.id.as_str())),
-            "DOWNSTREAM_LOCAL_URI_SAN" => Self::Text(|entry| entry.own.map(|own| own.id.as_str())),
+            "DOWNSTREAM_LOCAL_URI_SAN" => Self::Text(|entry| entry.own.map(|proxy| proxy.id.as_str())),
             "DOWNSTREAM_PEER_FINGERPRINT_256" => Self::Text(|entry| fingerprint(entry.peer?)),
             "DOWNSTREAM_PEER_SUBJECT" => Self::Text(|entry| subject(entry.peer?)),
             "DOWNSTREAM_LOCAL_SUBJECT" => Self::Text(|entry| subject(entry.own?)),
@@ -175,8 +175,8 @@ impl Header {
     }
 
     fn value<'a>(&self, headers: Option<&'a dyn HeaderValues>) -> Value<'a> {
-        let found = headers.and_then(|headers| self.names().find_map(|name| headers.get(name)));
-        let value = found.map(|value| match value.iter().position(|byte| *byte == b'?') {
+        let header = headers.and_then(|headers| self.names().find_map(|name| headers.get(name)));
+        let value = header.map(|value| match value.iter().position(|byte| *byte == b'?') {
             Some(query) if !self.has_query => &value[..query],
             Some(_) | None => value,
         });

@@ -50,8 +50,8 @@ impl Writer {
     /// The writer thread cannot be started.
     pub(super) fn start(sink: Sink) -> io::Result<Self> {
         let shared = Arc::<Shared>::default();
-        let own = Arc::clone(&shared);
-        std::thread::Builder::new().name("access-log".to_owned()).spawn(move || run(&own, &sink))?;
+        let of_thread = Arc::clone(&shared);
+        std::thread::Builder::new().name("access-log".to_owned()).spawn(move || run(&of_thread, &sink))?;
         Ok(Self(shared))
     }
 
@@ -184,7 +184,7 @@ impl<'a> Target<'a> {
             Self::File { path, open } => {
                 // If the inode at the path differs from that of the open file, log rotation has renamed the file:
                 // create a new one.
-                let identity = |found: std::fs::Metadata| (found.dev(), found.ino());
+                let identity = |metadata: std::fs::Metadata| (metadata.dev(), metadata.ino());
                 let there = std::fs::metadata(*path).map(identity).ok();
                 if open.as_ref().is_none_or(|(_, opened)| Some(*opened) != there) {
                     *open = None;

@@ -64,7 +64,8 @@ impl Resource {
 
     /// The address that uses the most, with its amount, if `more` does not fit.
     fn excess(&self, more: usize) -> Option<(usize, IpAddr)> {
-        self.by_amount.last().copied().filter(|_| self.limit > 0 && self.total + more > self.limit)
+        let is_exceeded = self.limit > 0 && self.total + more > self.limit;
+        if is_exceeded { self.by_amount.last().copied() } else { None }
     }
 }
 
@@ -85,7 +86,8 @@ impl Table {
         close: Arc<Notify>,
     ) -> Result<Slot, Exceeded> {
         let address = network(ip);
-        let (count, bytes) = self.addresses.get(&address).map_or((0, 0), |own| (own.connections.len(), own.memory));
+        let (count, bytes) =
+            self.addresses.get(&address).map_or((0, 0), |usage| (usage.connections.len(), usage.memory));
         if most > 0 && count >= most {
             return Err(Exceeded::ConnectionsOfAddress);
         }
@@ -194,7 +196,9 @@ mod tests {
                 _ => open.extend(admit(&mut table, &format!("10.0.0.{}", rng.random_range(0..4)), 0)),
             }
             let short = admit(&mut table, "10.0.0.9", 0).unwrap();
-            let sizes = Vec::from_iter(table.addresses.values().flat_map(|it| it.connections.keys().map(|key| key.0)));
+            let sizes = Vec::from_iter(
+                table.addresses.values().flat_map(|address| address.connections.keys().map(|key| key.0)),
+            );
             assert!(sizes.len() <= 40 && sizes.iter().sum::<usize>() <= 1000);
             assert!(table.remove(short).is_some());
         }
@@ -220,8 +224,9 @@ mod tests {
     fn each_address_has_a_burst_of_handshakes_and_then_its_rate() {
         let mut table = Table::new(0, 0);
         let [one, other] = ["10.0.0.1", "10.0.0.2"].map(|ip| admit(&mut table, ip, 0).unwrap());
-        let mut take =
-            |slot, second| (0..100).filter(|_| table.take_handshake(slot, 5, Duration::from_secs(second))).count();
+        let mut take = |slot, second| {
+            (0..100).map(|_| usize::from(table.take_handshake(slot, 5, Duration::from_secs(second)))).sum::<usize>()
+        };
         assert_eq!([take(one, 0), take(one, 1), take(other, 1), take(one, 60)], [20, 5, 20, 20]);
         assert_eq!(table.refilled.len(), 1);
     }

@@ -30,7 +30,10 @@ fn of_request(input: &[u8]) -> Result<String, Unparsed> {
     let head = &input[..memmem::find(input, b"\r\n\r\n").ok_or(Incomplete)?];
     let fields = head.split(|byte| *byte == b'\n').skip(1).filter_map(|line| line.split_at_checked(5));
     let mut hosts = fields.filter(|(name, _)| name.eq_ignore_ascii_case(b"host:"));
-    let (_, value) = hosts.next().filter(|_| hosts.next().is_none()).ok_or(Invalid)?;
+    let (_, value) = hosts.next().ok_or(Invalid)?;
+    if hosts.next().is_some() {
+        return Err(Invalid);
+    }
     let authority = str::from_utf8(value.trim_ascii()).map_err(|_| Invalid)?;
     Ok(authority.split(':').next().unwrap_or_default().to_owned())
 }

@@ -54,7 +54,11 @@ fn text(line: &[u8]) -> Option<Option<(SocketAddr, SocketAddr)>> {
     };
     let address = |ip: &str, port: &str| {
         let ip = ip.parse::<IpAddr>().ok().filter(|ip| ip.is_ipv4() == (family == "TCP4"))?;
-        Some(SocketAddr::new(ip, port.parse().ok().filter(|_| !port.starts_with('+'))?))
+        // `parse` would accept a sign.
+        if port.starts_with('+') {
+            return None;
+        }
+        Some(SocketAddr::new(ip, port.parse().ok()?))
     };
     Some(Some((address(source, source_port)?, address(destination, destination_port)?)))
 }

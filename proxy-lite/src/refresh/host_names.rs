@@ -53,7 +53,7 @@ impl HostNames {
     fn find_names(&mut self, resources: &mut Resources, now: Instant) {
         self.clusters = Arc::downgrade(&resources.clusters);
         let clusters = resources.clusters.values().filter(|cluster| cluster.uses_all_addresses);
-        let endpoints = clusters.filter_map(|cluster| cluster.inline_endpoints()).flat_map(|all| &all.list);
+        let endpoints = clusters.filter_map(|cluster| cluster.inline_endpoints()).flat_map(|endpoints| &endpoints.list);
         let wanted: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint.host.as_deref()).collect();
         resources.addresses.retain(|name, _| wanted.contains(name.as_str()));
         self.due.retain(|name, _| wanted.contains(name.as_str()));
@@ -65,7 +65,7 @@ impl HostNames {
 
 /// The IPv4 addresses of a name, or else its IPv6 addresses.
 fn lookup(name: &str) -> io::Result<BTreeSet<IpAddr>> {
-    let found = (name, 0).to_socket_addrs()?.map(|address| address.ip());
-    let (v4, v6): (BTreeSet<_>, _) = found.partition(IpAddr::is_ipv4);
+    let resolved = (name, 0).to_socket_addrs()?.map(|address| address.ip());
+    let (v4, v6): (BTreeSet<_>, _) = resolved.partition(IpAddr::is_ipv4);
     Ok(if v4.is_empty() { v6 } else { v4 })
 }

@@ -17,7 +17,9 @@ impl WatchedFiles {
     pub(crate) fn load(&mut self, resources: &mut Resources) -> bool {
         self.0.retain(|name, (secret, leaf)| {
             secret.files.as_ref().map(Arc::as_ptr) == resources.files.get(name).map(Arc::as_ptr)
-                && leaf.as_ref().is_none_or(|leaf| resources.leaves.get(name).is_some_and(|it| Arc::ptr_eq(it, leaf)))
+                && leaf
+                    .as_ref()
+                    .is_none_or(|leaf| resources.leaves.get(name).is_some_and(|current| Arc::ptr_eq(current, leaf)))
         });
         for (name, files) in &resources.files {
             self.0.entry(name.clone()).or_insert_with(|| (WatchedSecret::of_files(name, Arc::clone(files)), None));

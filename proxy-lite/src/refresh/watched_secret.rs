@@ -70,7 +70,9 @@ impl WatchedSecret {
         if content.is_some() {
             tracing::info!("read the files of the secret {}", self.name);
         }
-        if let Some(fault) = fault.as_ref().filter(|_| fault != self.fault) {
+        if fault != self.fault
+            && let Some(fault) = &fault
+        {
             tracing::warn!("cannot use the secret {}: {fault}", self.name);
         }
         self.fault = fault;
@@ -100,7 +102,8 @@ impl WatchedSecret {
         if fault.is_some() && self.versions.is_some() && flaw(&self.fitness).is_none() {
             return (None, fault);
         }
-        (self.versions, self.fitness) = (Some(versions), fitness);
+        self.versions = Some(versions);
+        self.fitness = fitness;
         (Some(content), fault)
     }
 }

@@ -62,9 +62,9 @@ impl Responses {
 
     /// The times of the responses of all classes.
     pub(super) fn times(&self) -> Counts {
-        let mut all = Counts::default();
-        self.times.iter().for_each(|times| all += &times.counts());
-        all
+        let mut total = Counts::default();
+        self.times.iter().for_each(|times| total += &times.counts());
+        total
     }
 
     /// Adds the statistics of HTTP responses, such as `upstream_rq_2xx` and `upstream_rq_time`, to `scope`.

@@ -135,9 +135,9 @@ impl Metrics {
             let (family, class) = name.family();
             let labels = |class: Option<&str>| {
                 let class = class.map(|class| ("envoy_response_code_class", class.to_owned()));
-                let all = proxy.iter().cloned().chain(class).chain(labels::of_scope(name.scope, &name.of));
-                let all = all.map(|(name, value)| format!("{name}=\"{}\"", escaped(&value)));
-                all.collect::<Vec<_>>().join(",")
+                let pairs = proxy.iter().cloned().chain(class).chain(labels::of_scope(name.scope, &name.of));
+                let pairs = pairs.map(|(name, value)| format!("{name}=\"{}\"", escaped(&value)));
+                pairs.collect::<Vec<_>>().join(",")
             };
             let kind = match value {
                 Value::Counter(_) => "counter",

@@ -20,12 +20,16 @@ pub(crate) struct WorkerStats {
 
 impl WorkerStats {
     pub(crate) fn count_this_thread(self: Arc<Self>) {
-        OWN.with(|own| drop(own.set(self)));
+        OWN.with(|cell| drop(cell.set(self)));
     }
 
     /// Counts an HTTP request or a forwarded TCP connection for this thread.
     pub(crate) fn called() {
-        OWN.with(|own| own.get().into_iter().for_each(|own| add(&own.calls, 1)));
+        OWN.with(|cell| {
+            if let Some(stats) = cell.get() {
+                add(&stats.calls, 1);
+            }
+        });
     }
 
     pub(super) fn export(&self, number: usize, metrics: &mut Metrics) {

@@ -23,7 +23,7 @@ pub(crate) fn read_tap(response: &DeltaDiscoveryResponse) -> Option<(Taps, Delta
     if response.type_url != Runtime::type_url() {
         return None;
     }
-    let layers = response.resources.iter().filter_map(|it| unpack::<Runtime>(it.resource.as_ref()?).ok()?.layer);
+    let layers = response.resources.iter().filter_map(|entry| unpack::<Runtime>(entry.resource.as_ref()?).ok()?.layer);
     let mut taps = Taps::default();
     for (key, value) in layers.flat_map(|layer| layer.fields) {
         let Some(Kind::NumberValue(wanted)) = value.kind else { continue };

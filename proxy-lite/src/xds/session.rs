@@ -121,6 +121,7 @@ impl Session {
             received.faults.push("the proxy has not subscribed to resources of this type".to_owned());
             return received;
         };
+
         let copies = self.copies.entry(kind).or_default();
         self.changed.insert(kind);
         let subscribed = self.subscribed.get(&kind);
@@ -131,19 +132,22 @@ impl Session {
             if !kind.is_wildcard() && !subscribed.is_some_and(|subscribed| subscribed.contains(&name)) {
                 continue;
             }
+
             received.names.insert(name.clone());
             let bytes = resource.resource.map(|any| any.value).unwrap_or_default();
             match self.resources.read(kind, &name, &bytes) {
                 Ok(read) => {
                     self.resources.insert(name.clone(), read);
                     let message = self.has_messages.then(|| Bytes::from(bytes));
-                    let filter =
-                        self.resources.filters.get(&name).filter(|it| kind == Kind::Filter && !it.faults.is_empty());
-                    received
-                        .faults
-                        .extend(filter.iter().flat_map(|it| &it.faults).map(|fault| format!("{name}: {fault}")));
-                    // The next stream would take the version for an ACK.
-                    let version = if filter.is_some() { String::new() } else { resource.version };
+                    let mut version = resource.version;
+                    if kind == Kind::Filter
+                        && let Some(filter) = self.resources.filters.get(&name)
+                        && !filter.faults.is_empty()
+                    {
+                        received.faults.extend(filter.faults.iter().map(|fault| format!("{name}: {fault}")));
+                        // The next stream would take the version for an ACK.
+                        version = String::new();
+                    }
                     copies.insert(name, Copy { version, message });
                 }
                 Err(fault) => {
@@ -155,6 +159,7 @@ impl Session {
                 }
             }
         }
+
         for name in removed_resources {
             self.resources.remove(kind, &name);
             copies.remove(&name);
@@ -168,9 +173,9 @@ impl Session {
     /// error to the resources of the response.
     pub(crate) fn reply(received: Received, unserved: &BTreeMap<String, String>) -> DeltaDiscoveryRequest {
         let is_listener = Kind::of(&received.type_url) == Some(Kind::Listener);
-        let own = unserved.iter().filter(|(name, _)| is_listener && received.names.contains(*name));
-        let own = own.map(|(name, fault)| format!("{name}: {fault}"));
-        let faults: Vec<_> = received.faults.iter().cloned().chain(own).collect();
+        let listener_faults = unserved.iter().filter(|(name, _)| is_listener && received.names.contains(*name));
+        let listener_faults = listener_faults.map(|(name, fault)| format!("{name}: {fault}"));
+        let faults: Vec<_> = received.faults.iter().cloned().chain(listener_faults).collect();
         let refused = Status { code: REFUSED, message: faults.join("; "), ..Status::default() };
         DeltaDiscoveryRequest {
             type_url: received.type_url,
