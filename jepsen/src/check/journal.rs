@@ -41,14 +41,16 @@ impl Journal {
             return Err(format!("no server's journal of the workload {workload} was read"));
         }
         for op in run.of(workload) {
-            let (Some(answer), Some(id)) = (op.ok(), op.input.get("id").and_then(Value::as_u64)) else { continue };
+            let Some(answer) = op.ok() else { continue };
+            let Some(id) = op.input.get("id").and_then(Value::as_u64) else { continue };
             journal.acknowledged(op, answer, by_id.get(&id).copied(), first_read);
         }
         Ok(journal)
     }
 
     fn row(&mut self, op: &Op, row: &Value, by_id: &mut BTreeMap<u64, (u64, u64)>) {
-        let (Some(index), Some(id)) = (row[0].as_u64(), row[1].as_u64()) else { return };
+        let Some(index) = row[0].as_u64() else { return };
+        let Some(id) = row[1].as_u64() else { return };
         match by_id.get(&id) {
             Some((known, reader)) if *known != index => {
                 let text =

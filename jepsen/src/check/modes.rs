@@ -63,7 +63,10 @@ struct Read<'a> {
 
 impl<'a> Read<'a> {
     fn parse(op: &'a Op) -> Option<Self> {
-        let answer = op.ok().filter(|_| op.call() == "read")?;
+        let answer = op.ok()?;
+        if op.call() != "read" {
+            return None;
+        }
         Some(Self {
             op,
             mode: op.input.get("mode")?.as_str()?,
@@ -108,7 +111,10 @@ impl<'a> Read<'a> {
     /// Finds a stale response that reports a more recent contact with the leader than possible, because a partition had
     /// cut off the responding server from all others.
     fn wrong_age(&self, run: &RunData) -> Option<Finding> {
-        let contact_ms = self.contact_ms.filter(|_| self.stale() && self.max_stale_ms.is_none())?;
+        let contact_ms = self.contact_ms?;
+        if !self.stale() || self.max_stale_ms.is_some() {
+            return None;
+        }
         // A partitioned leader may still believe for some time that it leads, so four election timeouts and one second
         // are allowed. `election_ms` is the duration of two election timeouts.
         let slack_ms = 1_000 + 2 * run.config.election_ms.max(1_600);

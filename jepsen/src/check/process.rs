@@ -93,7 +93,8 @@ fn grown(run: &RunData) -> Vec<Finding> {
         for (what, measure, allowed) in MEASURES {
             let most = before.iter().filter_map(|sample| measure(sample)).max();
             let least = after.iter().filter_map(|sample| measure(sample)).min();
-            let (Some(most), Some(least)) = (most, least) else { continue };
+            let Some(most) = most else { continue };
+            let Some(least) = least else { continue };
             if least > allowed(most) {
                 let text = format!(
                     "{what}: {most} before the faults, {least} after the end of the load, at most {} allowed",

@@ -54,8 +54,9 @@ fn one_leader_a_term(dumps: &[&Dump]) -> Vec<Finding> {
     let mut leaders: BTreeMap<u64, (u64, &str)> = BTreeMap::new();
     let mut findings = Vec::new();
     for dump in dumps {
-        let elected = dump.number("VotedFor").filter(|_| elected(dump));
-        let Some(leader) = dump.number("ID").filter(|_| dump.leads()).or(elected) else { continue };
+        let elected = if elected(dump) { dump.number("VotedFor") } else { None };
+        let leading = if dump.leads() { dump.number("ID") } else { None };
+        let Some(leader) = leading.or(elected) else { continue };
         let Some(term) = dump.number("Term") else { continue };
         let (first, server) = *leaders.entry(term).or_insert((leader, &dump.server));
         if first != leader {
@@ -137,7 +138,8 @@ fn never_back(run: &RunData, server: &str, dumps: &[Dump]) -> Vec<Finding> {
         // The commit index is not durable: a restarted server learns it again from the leader.
         let keys = if restarted { DURABLE } else { RISING };
         for key in keys {
-            let (Some(was), Some(is)) = (before.number(key), after.number(key)) else { continue };
+            let Some(was) = before.number(key) else { continue };
+            let Some(is) = after.number(key) else { continue };
             // A server whose newest raft snapshot was corrupted goes back to an older one. Its purged index must still
             // be right.
             if *key == "SnapshotIndex" && was_corrupted(run, server, before.ns, after.ns) {

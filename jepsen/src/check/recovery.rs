@@ -31,7 +31,9 @@ impl Checker for Recovery {
         let slow = Slowness::of(run, run.config.heal_ns, run.config.heal_ns + LOOK_NS);
         let mut times = Vec::new();
         let healed = run.config.heal_ns > 0;
-        times.extend(write_again(run, slow).filter(|_| healed));
+        if healed {
+            times.extend(write_again(run, slow));
+        }
         if healed && (run.config.system.is_empty() || run.config.system == "weft") {
             times.extend(leader_again(run, slow));
             times.extend(equal_again(run, slow));

@@ -43,7 +43,12 @@ impl Checker for Set {
             findings.extend(reads.iter().flat_map(|read| compare(&added, read)));
         }
         // The loss of an element on one server is a violation, even if another server was not read.
-        unread.filter(|_| findings.is_empty()).map_or_else(|| Verdict::of(findings), Verdict::Unknown)
+        if let Some(why) = unread
+            && findings.is_empty()
+        {
+            return Verdict::Unknown(why);
+        }
+        Verdict::of(findings)
     }
 }
 

@@ -46,9 +46,8 @@ impl Slowness {
         let mut waited = 0_u64;
         for pair in by_boot.values().flat_map(|samples| samples.windows(2)) {
             let grown = |field: fn(&Sample) -> Option<u64>| Some(field(pair[1])?.saturating_sub(field(pair[0])?));
-            let (Some(run_ns), Some(wait_ns)) = (grown(|sample| sample.run_ns), grown(|sample| sample.wait_ns)) else {
-                continue;
-            };
+            let Some(run_ns) = grown(|sample| sample.run_ns) else { continue };
+            let Some(wait_ns) = grown(|sample| sample.wait_ns) else { continue };
             (ran, waited) = (ran + run_ns, waited + wait_ns);
         }
         let cpu = if ran == 0 { 1.0 } else { (ran + waited) as f64 / ran as f64 };

@@ -93,7 +93,11 @@ fn real_time(txns: &[Txn], versions: &Versions) -> Vec<(usize, usize)> {
     let mut marks: Vec<(u64, bool, usize)> = Vec::new();
     for (at, txn) in txns.iter().enumerate().filter(|(_, txn)| versions.took_effect(txn)) {
         marks.push((txn.invoke_ns, false, at));
-        marks.extend(txn.return_ns.filter(|_| txn.status == Status::Committed).map(|ns| (ns, true, at)));
+        if let Some(ns) = txn.return_ns
+            && txn.status == Status::Committed
+        {
+            marks.push((ns, true, at));
+        }
     }
     // Transactions that end and begin at the same instant overlap, so begins are sorted first.
     marks.sort_unstable();

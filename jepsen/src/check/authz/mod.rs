@@ -135,7 +135,8 @@ fn versions<'a>(run: &'a RunData, route: &str, slow: Slowness) -> Vec<Version<'a
 
 /// When a write was reported as enforced.
 fn enforced_ns(write: &Op) -> Option<u64> {
-    write.return_ns.filter(|_| write.ok().is_some_and(|result| result["enforced"] == true))
+    let result = write.ok()?;
+    if result["enforced"] == true { write.return_ns } else { None }
 }
 
 /// Whether a sidecar of a call's route was restarted during the call, or shortly before.

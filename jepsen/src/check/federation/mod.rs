@@ -107,7 +107,8 @@ fn available(run: &RunData, window: &Range<u64>, cut_end_ns: u64) -> Vec<Finding
     let served: Vec<&Op> = run.history.iter().filter(is_served).collect();
     let mut findings = Vec::new();
     for (at, servers) in run.config.datacenters.iter().enumerate() {
-        for kind in LOCAL.iter().chain(OWNED.iter().filter(|_| at == 0)) {
+        let owned: &[_] = if at == 0 { &OWNED[..] } else { &[] };
+        for kind in LOCAL.iter().chain(owned) {
             if !served.iter().any(|op| op.kind == *kind && servers.contains(&op.server)) {
                 let text = format!("no {kind} succeeded from {} to {} ns, during a WAN cut", window.start, window.end);
                 let what = if is_too_slow { INCONCLUSIVE } else { "unavailable" };

@@ -39,7 +39,10 @@ pub(super) fn check(run: &RunData, table: &str) -> Vec<Finding> {
             }
             for (number, row) in &mut rows {
                 let violation = if shown.contains(number) { row.present_in(read) } else { row.absent_from(read) };
-                let Some((what, why)) = violation.filter(|_| reported.insert(*number)) else { continue };
+                let Some((what, why)) = violation else { continue };
+                if !reported.insert(*number) {
+                    continue;
+                }
                 let text = format!("row {number} in dc{}, read on {}: {why}", at + 1, read.server);
                 let ops = [row.create, row.created, row.deleted, Some(read)].into_iter().flatten();
                 findings.push(Finding::new(what, table, text, ops.map(|op| op.index)));

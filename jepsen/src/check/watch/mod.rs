@@ -125,7 +125,7 @@ impl Watch {
             .or_else(|| differs(wait, states))
             .or_else(|| stale(wait, states, acks, above))
             .or_else(|| self.missed_change(run, wait, states, acks, above))
-            .or_else(|| self.missed_change(run, wait, states, acks, wait.asked).filter(|_| wait.asked > 1))
+            .or_else(|| if wait.asked > 1 { self.missed_change(run, wait, states, acks, wait.asked) } else { None })
     }
 
     /// Finds a response whose index is too low. An index below the requested one is allowed only for stale queries to a
@@ -214,7 +214,10 @@ fn slowest_request(run: &RunData, server: &str, since: u64, end: u64) -> Option<
     // Requests that were still open at `end` count as well: a server that has stopped responds to them only later.
     let meanwhile = prompt.filter(|op| op.invoke_ns < end && op.end_ns() > since);
     let took: Vec<u64> = meanwhile.map(|op| op.end_ns().min(end) - op.invoke_ns.max(since)).collect();
-    took.iter().max().copied().filter(|_| took.len() >= REQUESTS)
+    if took.len() < REQUESTS {
+        return None;
+    }
+    took.iter().max().copied()
 }
 
 /// The number of responses that are needed to tell how fast a server was.
