@@ -116,7 +116,7 @@ impl Cluster {
         let data = disk.path().join("data");
         let netns = addresses.netns;
         let info = ServerInfo { name: name.clone(), number, datacenter, client, bind, advertise, data, netns, founder };
-        let released = setup.released.clone().filter(|_| founder);
+        let released = if founder { setup.released.clone() } else { None };
         let server = Server {
             info,
             program: released.unwrap_or_else(|| setup.system.program()),

@@ -116,7 +116,7 @@ impl Sidecars {
         }
         for service in SERVICES {
             let control_plane = if service == Service::Web { &[agent][..] } else { &servers };
-            let envoy = envoy.filter(|_| service == Service::Db);
+            let envoy = if service == Service::Db { envoy } else { None };
             let proxy = Proxy { id: &service.proxy_id(), admin: service.admin(), agent, control_plane, envoy };
             all.programs.push(Program::proxy(cluster, &proxy)?);
         }

@@ -55,7 +55,7 @@ impl Probe {
         eprintln!("requirements of the backend `{}`", backend.name());
         let dir = tempfile::tempdir()?;
         let mut missing = 0;
-        for capability in CAPABILITIES.iter().filter(|one| backend == Backend::Root || !one.root_only) {
+        for capability in CAPABILITIES.iter().filter(|capability| backend == Backend::Root || !capability.root_only) {
             let said = match (capability.works)(dir.path()) {
                 Ok(how) => format!("yes, {how}"),
                 Err(error) => {

@@ -130,7 +130,8 @@ async fn interrupted() {
 
     let interrupt = signal(SignalKind::interrupt());
     let terminate = signal(SignalKind::terminate());
-    let (Ok(mut interrupt), Ok(mut terminate)) = (interrupt, terminate) else { return std::future::pending().await };
+    let Ok(mut interrupt) = interrupt else { return std::future::pending().await };
+    let Ok(mut terminate) = terminate else { return std::future::pending().await };
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}

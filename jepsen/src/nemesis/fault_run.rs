@@ -75,7 +75,9 @@ impl FaultRun {
         followers.retain(|name| Some(name) != leader.as_ref());
         let mut drawn: Vec<String> = Vec::new();
         let all = count >= total;
-        if let Some(leader) = leader.as_ref().filter(|_| all || self.aim == Aim::Leader) {
+        if let Some(leader) = leader.as_ref()
+            && (all || self.aim == Aim::Leader)
+        {
             drawn.push(leader.clone());
         }
         let rest = count.saturating_sub(drawn.len());

@@ -84,9 +84,10 @@ impl Rot {
             }
             Self::Damaged => {
                 let kinds: Vec<Kind> = KINDS.into_iter().filter(|kind| !files(&data, *kind).is_empty()).collect();
-                let (Some(kind), Some(how)) = (kinds.choose(&mut run.rng), DAMAGES.choose(&mut run.rng)) else {
-                    return Ok(None);
-                };
+                let kind = kinds.choose(&mut run.rng);
+                let how = DAMAGES.choose(&mut run.rng);
+                let Some(kind) = kind else { return Ok(None) };
+                let Some(how) = how else { return Ok(None) };
                 let found = files(&data, *kind);
                 let Some(path) = found.choose(&mut run.rng) else { return Ok(None) };
                 damage(path, *how, &mut run.rng)

@@ -37,9 +37,8 @@ pub fn timeline(run: &RunData, finding: &Finding, id: usize) -> String {
             .map(|(_, op)| op)
             .collect();
     }
-    let (Some(from), Some(to)) =
-        (ops.iter().map(|op| op.invoke_ns).min(), ops.iter().map(|op| op.return_ns.unwrap_or(op.invoke_ns)).max())
-    else {
+    let Some(from) = ops.iter().map(|op| op.invoke_ns).min() else { return String::new() };
+    let Some(to) = ops.iter().map(|op| op.return_ns.unwrap_or(op.invoke_ns)).max() else {
         return String::new();
     };
     let placement = place(run, finding);

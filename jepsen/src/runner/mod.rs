@@ -110,7 +110,8 @@ async fn run_test(plan: &Plan, cluster: &Arc<Cluster>, mesh: Option<Arc<Mesh>>, 
 
     healing::heal(cluster)?;
     config.heal_ns = recorder.now_ns();
-    if let Some(mesh) = context.mesh.as_ref().filter(|_| !recorder.failed())
+    if let Some(mesh) = context.mesh.as_ref()
+        && !recorder.failed()
         && let Err(error) = mesh.operator.lock().await.rotate_all().await
     {
         recorder.mark(MarkerKind::Harness, format!("the last rotation: {error:#}"));

@@ -45,7 +45,7 @@ pub(super) async fn read(cluster: &Cluster, site: Site, path: &str) -> Result<Va
     let request = Request { method: Method::GET, path: path.to_owned(), headers, body, timeout: READ_TIMEOUT };
     let reply = HttpClient::once(None, address(cluster, site)?, request).await;
     let reply = reply.map_err(|failure| anyhow!("{path} in {}: {failure:?}", site.name()))?;
-    let json = serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == 200);
+    let json = if reply.status == 200 { serde_json::from_slice(&reply.body).ok() } else { None };
     json.with_context(|| format!("{path} in {}: {} {}", site.name(), reply.status, reply.body.escape_ascii()))
 }
 

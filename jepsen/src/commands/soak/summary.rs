@@ -36,15 +36,15 @@ impl Outcome {
     pub(super) fn of(dir: &Path, code: u8) -> Self {
         let Ok(run) = RunData::load(dir) else { return Self { code: code.max(2), ..Self::default() } };
         let checked = if code == 0 { Vec::new() } else { check::run_checkers(&run, &check::all()) };
-        let verdicts = checked.iter().map(|one| {
-            let said = match &one.verdict {
+        let verdicts = checked.iter().map(|result| {
+            let said = match &result.verdict {
                 Verdict::True => "true".to_owned(),
                 Verdict::Unknown(why) => format!("unknown: {why}"),
                 Verdict::False(findings) => format!("false: {}", findings.first().map_or("", |found| &found.what)),
             };
-            (one.checker.clone(), said)
+            (result.checker.clone(), said)
         });
-        let but_coverage: Vec<_> = checked.iter().filter(|one| one.checker != "coverage").cloned().collect();
+        let but_coverage: Vec<_> = checked.iter().filter(|result| result.checker != "coverage").cloned().collect();
         let mut faults = BTreeMap::new();
         for record in run.nemesis.iter().filter(|record| record.state == FaultState::Installed) {
             *faults.entry(record.fault.clone()).or_default() += 1;

@@ -21,7 +21,10 @@ pub(super) fn ends(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
 pub(super) fn refusal(packet: &[u8]) -> Option<Vec<u8>> {
     let (source, destination) = ends(packet)?;
     let ip_header = usize::from(packet.first()? & 0x0f) * 4;
-    let tcp = packet.get(ip_header..).filter(|_| packet.get(9) == Some(&TCP))?;
+    if packet.get(9) != Some(&TCP) {
+        return None;
+    }
+    let tcp = packet.get(ip_header..)?;
     let flags = *tcp.get(13)?;
     let offset = usize::from(tcp.get(12)? >> 4) * 4;
     if flags & RST != 0 {
