@@ -81,9 +81,11 @@ impl Catalog {
     /// The transactions with the service-defaults and service-intentions of all services.
     pub(super) fn config_transactions(self) -> Vec<Value> {
         let mut callers = vec![Vec::new(); self.services];
-        for service in (0..self.services).filter(|_| !self.allows_by_default) {
-            for called in self.upstreams(service) {
-                callers[called].push(json!({"Name": name(service), "Action": "allow"}));
+        if !self.allows_by_default {
+            for service in 0..self.services {
+                for called in self.upstreams(service) {
+                    callers[called].push(json!({"Name": name(service), "Action": "allow"}));
+                }
             }
         }
         let mut operations = Vec::new();

@@ -48,7 +48,8 @@ impl RealProxies {
         }
         for number in 0..count {
             // Two of each kind in turn, so that each kind calls each kind.
-            ring.proxies.push(start_proxy(servers, number, envoy.filter(|_| number % 4 >= 2)).await?);
+            let envoy = if number % 4 >= 2 { envoy } else { None };
+            ring.proxies.push(start_proxy(servers, number, envoy).await?);
         }
         let start = Instant::now();
         for (&entry, proxy) in entries.iter().zip(&ring.proxies) {

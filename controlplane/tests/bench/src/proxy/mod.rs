@@ -107,7 +107,10 @@ pub(crate) async fn run(weft: &Path, envoy: Option<&Path>, cases: &str, short: b
         Rounds { count: 7, length: Duration::from_secs(4) }
     };
     let mut outcome = compare(&setup, &ProxyKind::all(envoy), cases, generator.handle(), rounds).await;
-    if let Some(envoy) = envoy.filter(|_| outcome.is_ok() && ["reporting", "names"].contains(&cases)) {
+    if let Some(envoy) = envoy
+        && outcome.is_ok()
+        && ["reporting", "names"].contains(&cases)
+    {
         let kind = if cases == "names" { ProxyKind::NamingEnvoy } else { ProxyKind::Envoy }(envoy.to_owned());
         outcome = reporting::compare(&setup, (kind, envoy), generator.handle(), short).await;
     }

@@ -72,7 +72,11 @@ impl Session {
             let known = versions.iter().filter_map(|(name, version)| Some((name.clone(), version.clone()?)));
             DeltaDiscoveryRequest {
                 node: node.take(),
-                resource_names_subscribe: versions.keys().filter(|_| !kind.is_wildcard()).cloned().collect(),
+                resource_names_subscribe: if kind.is_wildcard() {
+                    Vec::new()
+                } else {
+                    versions.keys().cloned().collect()
+                },
                 initial_resource_versions: known.collect(),
                 ..kind.request()
             }

@@ -41,8 +41,10 @@ pub(super) async fn run(bench: &Bench<'_>, options: &Options) -> anyhow::Result<
     large.write(bench).await?;
     let all = || [&small, &large].into_iter().flat_map(|table| bench.kinds.iter().map(move |kind| (table, kind)));
     let mut gateways = Vec::new();
-    for (table, kind) in all().filter(|_| http1 || http2) {
-        gateways.push(table.start(bench, kind).await?);
+    if http1 || http2 {
+        for (table, kind) in all() {
+            gateways.push(table.start(bench, kind).await?);
+        }
     }
     if http2 {
         bench.compare(&["api-http2"], (Protocol::Http2, Load::Requests), &gateways[..bench.kinds.len()]).await?;

@@ -92,7 +92,10 @@ impl Writer<'_> {
         let until = Instant::now() + length;
         let mut times = Vec::new();
         let mut stream = gateway.entry.connect(Protocol::Http1).await?;
-        for number in (0..writes_max(length)).take_while(|_| Instant::now() + PAUSE * 2 < until) {
+        for number in 0..writes_max(length) {
+            if Instant::now() + PAUSE * 2 >= until {
+                break;
+            }
             let (host, service) = match new {
                 New::Route => (self.written % self.table.hosts, 0),
                 New::Service => (self.table.hosts + number, self.table.services.len() + number),
