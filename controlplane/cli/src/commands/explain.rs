@@ -95,6 +95,8 @@ impl Explain {
         let client = self.http.client(env)?;
         let mut given = self.to.given().to_owned();
         let mut to = self.to.full(&client);
+
+        // A host outside the mesh is judged by the egress rules, unless it belongs to a destination.
         if let Some(host) = host(&given) {
             let request = client.get("/v1/weft/outside").param("from", self.from.given()).param("host", &host);
             let answer = request.read_json::<OutsideAnswer>().await.context("Error explaining the call")?;
@@ -109,6 +111,7 @@ impl Explain {
                     row.from
                 );
             }
+
             let Some(destination) = &row.destination else {
                 eprintln!("Notice: a destination may still have this host by another of its names or addresses");
                 if !row.allowed && !answer.typed.not_transparent.is_empty() {
@@ -120,13 +123,16 @@ impl Explain {
                 self.format.print(&answer, |_| printable(&format!("{word} by {}", row.rule)))?;
                 return Ok(code);
             };
+
             eprintln!("Notice: {} belongs to the destination {}", row.socket(), printable(destination.as_str()));
             (given, to) = (weft_names::namespace::explicit(destination.as_str()), destination.to_string());
         }
+
         let request =
             self.call.add_to(client.get("/v1/weft/explain").param("from", self.from.given()).param("to", &given));
         let request = self.as_of.add_to(request).param("in-force", "");
         let explanation = request.read_json().await.context("Error explaining the call")?;
+
         let asked = Asked { from: self.from.full(&client), to, call: &self.call };
         let (result, code) = asked.result(&explanation.typed);
         self.format.print(&explanation, |explanation| asked.listing(result, explanation))?;

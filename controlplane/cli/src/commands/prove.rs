@@ -71,10 +71,12 @@ impl Prove {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let parameters = self.parameters()?;
         let client = self.http.client(env)?;
+
         let (answer, basis) = if self.file.is_empty() {
             if self.marks.is_given() || self.offline.is_given() {
                 return Err(Failure::new("These flags are for the check of files: name a file or a folder with -f"));
             }
+
             let request = client.get("/v1/weft/prove");
             let request = parameters.into_iter().fold(request, |request, (name, value)| request.param(name, value));
             let answer = request.read_json::<ProofsRow>().await.context(DOING)?;
@@ -85,6 +87,7 @@ impl Prove {
             let target = self.offline.target(client, Some((&self.http, env)), &entries, &self.marks).await?;
             let steps = Write::new(&target, entries, &self.marks).await?.steps;
             let answer = target.prove(&steps, &parameters).await.map_err(|error| error.failure(DOING))?;
+
             let basis = if target.is_offline() {
                 "for the files alone, without a cluster".to_owned()
             } else {
@@ -92,6 +95,7 @@ impl Prove {
             };
             (answer, basis)
         };
+
         self.format.print(&answer, |answer| listing(answer, &basis))?;
         Ok(if answer.typed.proofs.iter().all(holds) { DONE } else { NOT_PROVEN })
     }
@@ -102,6 +106,7 @@ impl Prove {
             [quoted] => quoted.split_whitespace().collect(),
             words => words.iter().map(String::as_str).collect(),
         };
+
         let [from, assert @ ("never" | "always"), to] = words[..] else {
             let hint =
                 if words.iter().all(|word| std::path::Path::new(word).exists()) { "; files need -f" } else { "" };
@@ -111,6 +116,7 @@ impl Prove {
             )));
         };
         super::explain::refuse_host(to)?;
+
         let mut parameters = vec![("from", from), ("assert", assert), ("to", to)];
         parameters.extend(self.through.then_some(("through", "true")));
         parameters.extend(self.except.iter().map(|name| ("except", name.given())));

@@ -116,10 +116,13 @@ impl Fields {
         ] {
             grants::set(&mut document, field, value.as_deref());
         }
+
         if let Some(config) = &self.config {
             let config = hcl::parse(&arguments::text(config)?).context("Error parsing the config")?;
             document.insert("Config".to_owned(), config.value);
         }
+
+        // The Kubernetes flags override the same fields of --config.
         for (field, value) in [
             ("Host", &self.kubernetes_host),
             ("CACert", &self.kubernetes_ca_cert),
@@ -131,6 +134,7 @@ impl Fields {
                 config[field] = json!(if field == "CACert" { text.as_str() } else { text.trim() });
             }
         }
+
         Ok(document.into())
     }
 }

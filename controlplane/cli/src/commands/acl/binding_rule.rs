@@ -131,18 +131,22 @@ impl BindingRule {
                 let document = Map::from_iter([("AuthMethod".to_owned(), json!(method))]);
                 RULE.create(&flags.http.client(env)?, flags, fields.body(document)?).await
             }
+
             Self::Delete { id, http } => {
                 let client = http.client(env)?;
                 RULE.delete(&client, &RULE.find(&client, Some(id.as_str()), None).await?).await
             }
+
             Self::List { method, flags } => {
                 let client = flags.http.client(env)?;
                 RULE.list(client.get(RULE.list_path).param_if("authmethod", method.as_deref()), flags).await
             }
+
             Self::Read { id, flags } => {
                 let client = flags.http.client(env)?;
                 RULE.read(&client, flags, &RULE.find(&client, Some(id.as_str()), None).await?).await
             }
+
             Self::Update { id, no_merge, fields, flags } => {
                 let client = flags.http.client(env)?;
                 let change = |former: Json<RuleRow>| {
@@ -150,7 +154,8 @@ impl BindingRule {
                     document.retain(|field, _| !*no_merge || ["ID", "AuthMethod"].contains(&field.as_str()));
                     fields.body(document)
                 };
-                RULE.update(&client, flags, &RULE.find(&client, Some(id.as_str()), None).await?, change).await
+                let id = RULE.find(&client, Some(id.as_str()), None).await?;
+                RULE.update(&client, flags, &id, change).await
             }
         }
     }

@@ -125,15 +125,19 @@ impl Policy {
                 legacy.refuse()?;
                 POLICY.create(&flags.http.client(env)?, flags, fields.body(name.clone(), PolicyRow::default())?).await
             }
+
             Self::Delete { selector, http } => {
                 let client = http.client(env)?;
                 POLICY.delete(&client, &selector.id(&client).await?).await
             }
+
             Self::List(flags) => POLICY.list_by_name(&flags.http.client(env)?, flags).await,
+
             Self::Read { selector, flags } => {
                 let client = flags.http.client(env)?;
                 POLICY.read(&client, flags, &selector.id(&client).await?).await
             }
+
             Self::Update { id, name, fields, no_merge, flags } => {
                 let client = flags.http.client(env)?;
                 let id = POLICY.find(&client, id.as_deref(), name.as_deref()).await?;

@@ -122,31 +122,30 @@ impl Role {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Create { name, fields, flags } => {
-                ROLE.create(
-                    &flags.http.client(env)?.without_namespace(),
-                    flags,
-                    fields.body((name.clone(), flags.http.namespace(env)), RoleRow::default())?,
-                )
-                .await
+                let client = flags.http.client(env)?.without_namespace();
+                let body = fields.body((name.clone(), flags.http.namespace(env)), RoleRow::default())?;
+                ROLE.create(&client, flags, body).await
             }
+
             Self::Delete { selector, http } => {
                 let client = http.client(env)?;
                 ROLE.delete(&client, &selector.id(&client).await?).await
             }
+
             Self::List(flags) => ROLE.list_by_name(&flags.http.client(env)?, flags).await,
+
             Self::Read { selector, flags } => {
                 let client = flags.http.client(env)?.without_namespace();
                 ROLE.read(&client, flags, &selector.id(&client).await?).await
             }
+
             Self::Update { id, name, fields, no_merge, flags } => {
                 let client = flags.http.client(env)?.without_namespace();
                 let id = ROLE.find(&client, id.as_deref(), name.as_deref()).await?;
                 let change = |former: Json<RoleRow>| {
                     let name = name.clone().unwrap_or_else(|| former.typed.name.clone());
-                    fields.body(
-                        (name, flags.http.namespace(env)),
-                        if *no_merge { RoleRow::default() } else { former.typed },
-                    )
+                    let base = if *no_merge { RoleRow::default() } else { former.typed };
+                    fields.body((name, flags.http.namespace(env)), base)
                 };
                 ROLE.update(&client, flags, &id, change).await
             }

@@ -38,6 +38,8 @@ impl Team {
             "namespace \"{name}\" {{\n  service_prefix \"\" {{ policy = \"write\", intentions = \"write\" }}\n}}\n\
              node_prefix \"\" {{ policy = \"read\" }}\n"
         );
+
+        // The command can be repeated, but never overwrites a policy that has other rules.
         let all: Vec<PolicyRow> = client.get("/v1/acl/policies").read().await.context("Error listing policies")?;
         let verb = if all.iter().any(|policy| policy.name == *name) {
             let stored: PolicyRow =
@@ -54,6 +56,7 @@ impl Team {
             client.put("/v1/acl/policy").json(policy).send().await.context("Error creating the policy")?;
             "Created"
         };
+
         output::finish(&format!(
             "{verb} the policy {name}. Create a token with it: weft acl token create --policy-name {name}"
         ))

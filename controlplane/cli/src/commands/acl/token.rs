@@ -178,25 +178,30 @@ impl Token {
                 let made = client.put(path).json(json!(body)).read_json().await.context("Error cloning token")?;
                 flags.print(&made, show::token)
             }
+
             Self::Create(create) => {
                 let body = create.body(create.flags.http.namespace(env))?;
                 TOKEN.create(&create.flags.http.client(env)?.without_namespace(), &create.flags, body).await
             }
+
             Self::Delete { selector, revoke, http } => {
                 let client = revoke.add_to(http.client(env)?);
                 TOKEN.delete(&client, &selector.id(&client).await?).await?;
                 revoke.finish(&client).await
             }
+
             Self::List(flags) => {
                 let client = flags.http.client(env)?;
                 TOKEN.list(client.get(TOKEN.list_path), flags).await
             }
+
             Self::Read { selector, own, expanded, flags } => {
                 let client = flags.http.client(env)?;
                 let id = if *own { "self".to_owned() } else { selector.id(&client).await? };
                 let request = client.get(TOKEN.path(&id)).param_if("expanded", expanded.then_some("true"));
                 flags.print(&request.read_json().await.context("Error reading token")?, show::expanded_token)
             }
+
             Self::Update(update) => update.run(env).await,
         }
     }
@@ -229,6 +234,7 @@ impl Update {
         let client = self.flags.http.client(env)?.without_namespace();
         let path = TOKEN.path(&self.selector.id(&client).await?);
         let former: TokenRow = client.get(&path).read().await.context("Error updating token")?;
+
         let had = former.identities;
         let given = self.fields.grants.identities(self.flags.http.namespace(env))?;
         let append = self.append;
@@ -237,6 +243,7 @@ impl Update {
         let roles = grants::links(&fields.role_id, &fields.role_name);
         let adds_services = append || merge.merge_service_identities;
         let adds_nodes = append || merge.merge_node_identities;
+
         let body = TokenBody {
             description: fields.description.clone().unwrap_or(former.description),
             policies: grants::merged(former.policies, fields.grants.policies(), append || merge.merge_policies),
@@ -247,6 +254,7 @@ impl Update {
             local: former.local,
             ..TokenBody::default()
         };
+
         let made = client.put(&path).json(json!(body)).read_json().await.context("Error updating token")?;
         self.flags.print(&made, show::token)
     }

@@ -87,6 +87,7 @@ impl Apply {
         let saved = self.plan.as_deref().map(SavedPlan::read).transpose()?;
         let note = self.note.or_note(saved.as_ref().and_then(|saved| saved.note.as_deref()));
         let client = note.add_to(self.http.client(env)?.expecting_filtered());
+
         let (reviewed, plan) = if let Some(saved) = saved {
             self.plan_again(&client, saved).await?
         } else {
@@ -97,6 +98,7 @@ impl Apply {
             }
             (reviewed, plan)
         };
+
         let report = self.trial.run(&client, transaction::request(&client, &reviewed.steps)).await?;
         if let Some(report) = &report {
             self.format.print(report, |report| trial::listing(report.as_ref()))?;
@@ -107,6 +109,7 @@ impl Apply {
                 self.say(&format!("This is about the primary datacenter. No call was judged in {names}."))?;
             }
         }
+
         if let Some(file) = &self.out {
             reviewed.save(file).context(format!("cannot write {file}"))?;
             let line = format!("The plan is saved. To write it: weft apply {file}{}", self.note.override_flags());
@@ -115,6 +118,7 @@ impl Apply {
         if self.dry_run || self.detailed_exitcode {
             return self.end_dry_run("Dry run: nothing was written.", &plan);
         }
+
         if !reviewed.steps.is_empty() {
             commit(&client, &reviewed, plan.index, self.plan.is_some() || report.is_some()).await?;
             self.say("Applied.")?;
@@ -144,6 +148,8 @@ impl Apply {
         if !kept.is_empty() {
             plan = target.plan(&steps, self.marks.pruned()).await?;
         }
+
+        // A marked entry that the steps do not know was marked after they were computed.
         let is_listed = |object: &String| steps.iter().chain(&omitted).any(|step| step.object == *object);
         let added: Vec<_> = plan
             .typed
@@ -158,8 +164,10 @@ impl Apply {
                 added.iter().map(|object| format!("{object}: another write has just marked it")),
             ));
         }
+
         self.format.print(&plan, if target.is_offline() { changes::plan_of_policy } else { changes::plan })?;
         self.check_owners(&plan.typed, &kept)?;
+
         let (steps, unchanged) = transaction::planned(&steps, &plan.typed);
         let unchanged = [unchanged, omitted].concat();
         let pruned_mark = self.marks.pruned().map(str::to_owned);
@@ -230,6 +238,7 @@ impl Apply {
             let why = "Cannot wait: the server is too old to name the entries that an earlier run has pruned";
             return Err(Failure::new(why).with_code(FOUND_FAULT));
         }
+
         for unchanged in transaction::parts(unchanged) {
             let named = transaction::request(client, unchanged)
                 .param_if("mark", mark)
@@ -246,6 +255,7 @@ impl Apply {
                 return Err(Failure::new(printable(&why)).with_code(FOUND_FAULT));
             }
         }
+
         self.wait.finish_in(self.format.format, client).await
     }
 

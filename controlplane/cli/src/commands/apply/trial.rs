@@ -65,10 +65,12 @@ impl TrialFlags {
     pub(crate) async fn run(&self, client: &Client, transaction: Request<'_>) -> Result<Option<Report>, Failure> {
         let Some(duration) = self.trial else { return Ok(None) };
         let stop = stop_signal()?;
+
         // A server that knows no trials would write the entries without `dry-run`.
         let start = self.with_budget(transaction).param("dry-run", "").param("trial", &duration.to_string());
         let start = start.param_if("primary-only", self.primary_only.then_some("true"));
         let first = start.fetch().await.context("Error starting the trial")?;
+
         // Such a server answers with a plan.
         let no_trials = || Failure::new("The server has no trials: upgrade it");
         let first = Report::of(first).map_err(|_| no_trials())?;
@@ -77,12 +79,15 @@ impl TrialFlags {
             Some(TrialReport { id: Some(id), until, .. }) => (*id, until.clone()),
             Some(TrialReport { id: None, .. }) => return Err(no_trials()),
         };
+
         eprintln!("Trial {id} runs for {duration}.");
         let path = format!("/v1/weft/trial/{id}");
         let report = tokio::select! {
             report = self.watch(client, &path, duration.0) => report,
             how = stop => Err(Failure::new(format!("The trial was {how}; nothing was written"))),
         };
+
+        // End the trial even if it was interrupted or could not be read.
         if let Err(error) = client.delete(&path).send_optional().await {
             eprintln!("Error ending the trial, which ends by itself at {until}: {error}");
         }
@@ -96,6 +101,8 @@ impl TrialFlags {
                 .await
                 .context("Error reading the trial")
         };
+
+        // The trial's duration starts when all proxies report.
         let all_report = async {
             while report()
                 .await
@@ -106,8 +113,10 @@ impl TrialFlags {
         };
         // The last report names the proxies that are still missing then.
         drop(timeout(START_MAX, all_report).await);
+
         sleep(duration + LAST_REPORTS).await;
         let mut last = report().await?;
+
         let deadline = Instant::now() + NEW_PROXIES_MAX;
         let awaits = |report: &Report| report.typed.as_ref().is_some_and(|report| report.awaits_new_proxies);
         if awaits(&last) {
@@ -139,6 +148,7 @@ pub(crate) fn listing(report: Option<&TrialReport>) -> String {
     else {
         return "No trial is needed: no service in the mesh gets other intentions, and no route leads to a new refusal.".to_owned();
     };
+
     let row = |pair: &TrialPairRow| {
         [
             format!("  {} -> {}", labels::caller(pair.from.as_ref(), pair.peer.as_deref()), pair.to),
@@ -152,6 +162,7 @@ pub(crate) fn listing(report: Option<&TrialReport>) -> String {
         ]
     };
     let pairs = output::table(&pairs.iter().map(row).collect::<Vec<_>>());
+
     let reasons = reasons.join("; ");
     let result = match result {
         OpenEnum::Known(TrialResult::Passed) => "The trial has passed.".to_owned(),
@@ -163,6 +174,7 @@ pub(crate) fn listing(report: Option<&TrialReport>) -> String {
     if *id == Some(0) {
         return result;
     }
+
     // The servers judge the connections to hosts outside the mesh.
     let place = if *proxies == 0 { String::new() } else { format!(" on {reporting} of {proxies} proxies") };
     format!(

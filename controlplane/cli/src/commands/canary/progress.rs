@@ -26,16 +26,19 @@ pub(super) async fn follow(client: &Client, mut row: CanaryRow, mut shown: u64, 
     let mut line = String::new();
     let mut printed = Instant::now();
     let mut ended = None;
+
     loop {
         if let Some(last) = row.events.last().filter(|last| last.revision != shown) {
             output::print(&events(&row, shown))?;
             (shown, printed) = (last.revision, Instant::now());
         }
+
         let has_ended = row.status.phase.has_ended();
         if !has_ended && row.waiting.is_some() && printed.elapsed() >= LINE_EVERY && line != waiting(&row) {
             (line, printed) = (waiting(&row), Instant::now());
             output::print(&line)?;
         }
+
         // The answer to a write does not say whether its weights are enforced.
         if has_ended && ended.is_some_and(|since: Instant| row.waiting.is_none() || since.elapsed() >= ENFORCEMENT_MAX)
         {
@@ -43,6 +46,7 @@ pub(super) async fn follow(client: &Client, mut row: CanaryRow, mut shown: u64, 
             let unenforced = |why| Failure::new(printable(&format!("The canary is {}, but {why}", row.status.phase)));
             return row.waiting.as_ref().map_or(Ok(code), |why| Err(unenforced(why).with_code(code.max(1))));
         }
+
         if ended.is_some() || !has_ended {
             sleep(POLL).await;
         }

@@ -61,9 +61,11 @@ impl List {
             );
             entries.extend(raw.as_array().cloned().unwrap_or_default());
         }
+
         if rows.is_empty() {
             client.tell_if_filtered();
         }
+
         self.format.print(&Json { typed: rows, raw: Value::from(entries) }, |rows| {
             if rows.is_empty() {
                 "There are no config entries.".to_owned()

@@ -37,24 +37,21 @@ impl Patch {
         let client = self.write.client(env)?;
         let title = self.entry.title();
         let failed = format!("Error changing config entry {title}");
+
         let stored = client.get(self.entry.path()).fetch_optional().await.context(&failed)?;
         let empty = self.create.then(|| json!({"Kind": self.entry.kind, "Name": client.qualify(&self.entry.name)}));
         let stored = stored.or(empty).ok_or("it does not exist; --create creates it").context(&failed)?;
         let index = parse_value::<EntryRow<'_>>(&stored).context(&failed)?.modify_index;
         let entry = self.edits.patch().apply(&stored, &["Kind", "Name", "Namespace"]).context(&failed)?;
+
         // The entry has full names.
         let client = client.without_namespace();
-        if !client
-            .put("/v1/config")
-            .param("cas", &index.to_string())
-            .json(entry)
-            .send()
-            .await
-            .context(&failed)?
-            .is_true()
-        {
+        let request = client.put("/v1/config").param("cas", &index.to_string()).json(entry);
+        let is_written = request.send().await.context(&failed)?.is_true();
+        if !is_written {
             return Err(Failure::new(format!("{failed}: it has just changed, or this is not the primary datacenter")));
         }
+
         output::print(&format!("Config entry written: {title}"))?;
         self.write.finish(&client).await
     }

@@ -21,6 +21,7 @@ pub(crate) fn shortest(row: &Value) -> Result<Value, DecodeError> {
 pub(super) fn of_entry(entry: &ConfigEntry, row: &Value) -> Value {
     let mut document = complete(entry);
     let mut tried = BTreeSet::new();
+
     // Only the decoder knows which empty values have a meaning. A field is tried in all items of a list at once.
     while let Some(path) = next_default(&document, &[], &tried) {
         let mut shorter = document.clone();
@@ -31,6 +32,7 @@ pub(super) fn of_entry(entry: &ConfigEntry, row: &Value) -> Value {
             tried.insert(path);
         }
     }
+
     // With its ID, an intention keeps its times and its metadata.
     let ids = stored::intention_ids(row);
     let with_id = |source: &Value| {
@@ -39,6 +41,7 @@ pub(super) fn of_entry(entry: &ConfigEntry, row: &Value) -> Value {
         fields.extend(ids.get(&(peer, name)).map(|id| ("LegacyID".to_owned(), json!(id))));
         Value::Object(fields)
     };
+
     let sources: Option<Value> =
         field(&document, "Sources").and_then(Value::as_array).map(|all| all.iter().map(with_id).collect());
     if let (Some(sources), Some(fields)) = (sources, document.as_object_mut()) {

@@ -92,6 +92,8 @@ impl Export {
         let client = self.http.client(env)?;
         let earlier = self.earlier_files()?;
         let stored = self.read(&client).await?;
+
+        // Render all files first, so that an entry that cannot be exported leaves the folder unchanged.
         let mut notices = Notices::new();
         let mut contents = BTreeMap::new();
         let is_wanted = |object: &str| self.has_kind(kind_and_name(object).0) && is_chosen(&client, object);
@@ -104,6 +106,7 @@ impl Export {
                 return Err(Failure::new(format!("{doing}: another entry has the same file name")));
             }
         }
+
         // Servers do not reveal keys by default, so a file may have the only copy that can be read.
         let mut replaced = earlier.iter().filter(|(_, object)| contents.contains_key(&self.path(object)));
         if !self.include.contains(&Extra::PrivateKeys)
@@ -114,12 +117,15 @@ impl Export {
                 path.display()
             )));
         }
+
         for (path, content) in &contents {
             write(path, content)
                 .map_err(|error| plain_io(&error))
                 .context(format!("cannot write {}", path.display()))?;
         }
         fs::create_dir_all(&self.folder).context(format!("cannot create {}", self.folder))?;
+
+        // Remove the files of entries that have moved to another file or no longer exist.
         for (path, object) in earlier.iter().filter(|(path, _)| !contents.contains_key(path)) {
             let is_listed = is_wanted(object) && !stored.is_partial && object != DEFAULT_POLICY;
             if contents.contains_key(&self.path(object)) || (is_listed && !stored.entries.contains_key(object)) {
@@ -129,11 +135,13 @@ impl Export {
                 output::print(&format!("Removed {}", path.display()))?;
             }
         }
+
         for (text, all) in notices {
             let more =
                 if all.len() > NAMED_MAX { format!(" and {} more", all.len() - NAMED_MAX) } else { String::new() };
             eprintln!("Notice: {text}: {}{more}", printable(&joined(all.iter().take(NAMED_MAX), ", ")));
         }
+
         let noun = if contents.len() == 1 { "file" } else { "files" };
         output::finish(&format!("Exported {} {noun} to {}", contents.len(), self.folder))
     }
@@ -149,12 +157,15 @@ impl Export {
                 Ok(Vec::new())
             };
         }
+
+        // A file is from an export if it holds one entry and has the path that an export gives to that entry.
         let exported = |file: &str| {
             let [document] = <[_; 1]>::try_from(entries::load(file).ok()?).ok()?;
             let object = files::object(&document.value).ok()?;
             let path = PathBuf::from(file);
             (folder.join(layout::path(&object, path.extension()?.to_str()?)) == path).then_some((path, object))
         };
+
         let check = |file: String| match exported(&file) {
             Some(found) if self.force => Ok(found),
             Some(_) => {
@@ -165,6 +176,7 @@ impl Export {
                 self.folder
             )),
         };
+
         let found = files::list(std::slice::from_ref(&self.folder), Purpose::Base)?.into_iter().map(check);
         found.collect::<Result<_, _>>().map_err(|text| Failure::new(printable(&text)))
     }
@@ -172,6 +184,8 @@ impl Export {
     /// Reads the policy until it is the same twice, so that the export has no half of a transaction.
     async fn read(&self, client: &Client) -> Result<Stored, Failure> {
         let has_default = self.has_kind(DEFAULT_POLICY) && self.mark.is_none() && is_chosen(client, DEFAULT_POLICY);
+
+        // The entries are read in several requests, so repeat until two readings agree.
         let mut last = None;
         for _ in 0..READS_MAX {
             let mut stored = Stored::read(client, |kind| self.has_kind(kind) && kind != Kind::Grant.as_str()).await?;
@@ -183,10 +197,12 @@ impl Export {
             if has_default {
                 stored.entries.extend(default_policy(client).await?.map(|policy| (DEFAULT_POLICY.to_owned(), policy)));
             }
+
             if last.as_ref() != Some(&stored) {
                 last = Some(stored);
                 continue;
             }
+
             if has_default && !stored.entries.contains_key(DEFAULT_POLICY) {
                 eprintln!("Notice: the default intention policy is left out, because it needs operator:read");
             }
@@ -194,6 +210,7 @@ impl Export {
             stored.entries.extend(Stored::read(client, |kind| kind == Kind::Grant.as_str()).await?.entries);
             return Ok(stored);
         }
+
         Err(Failure::new("Nothing was exported: other writes keep changing the policy. Try again"))
     }
 
@@ -215,6 +232,7 @@ impl Export {
             notice("the entries of the Kubernetes controller are left out without --include kubernetes");
             return Ok(None);
         }
+
         let status = crate::document::field(row, "Status").and_then(|status| parse_value::<Status>(status).ok());
         if status.is_some_and(|status| !matches!(status.phase, Phase::Pending | Phase::NotStarted)) {
             notice(
@@ -222,6 +240,7 @@ impl Export {
                  entries lack its result",
             );
         }
+
         let entry = (object != DEFAULT_POLICY).then(|| ConfigEntry::decode(row.clone())).transpose();
         let mut entry = entry.map_err(|error| format!("the server may be newer than this command: {error}"))?;
         if let Some(certificate) = entry.as_ref().and_then(ConfigEntry::document::<InlineCertificate>).cloned() {
@@ -232,15 +251,19 @@ impl Export {
                 return Err("the servers hide its private key: see http_config.reveal_certificate_keys".to_owned());
             }
         }
+
         let document = entry.as_ref().map_or_else(|| row.clone(), |entry| document::of_entry(entry, row));
         if files::object(&document).is_err() {
             notice("these entries are not valid in this version, and apply refuses them until they are corrected");
         }
+
         let text = self.format.render(&document);
         let has_secret = entry.as_ref().is_some_and(document::has_secret);
         if has_secret {
             notice("the files of these entries contain secret keys, and do not belong in git");
         }
+
+        // Parse the text again, because not every format can represent every value.
         match entries::parse(&self.path(object).to_string_lossy(), &text).as_deref() {
             Ok([read]) if read.value == document => Ok(Some((text, if has_secret { 0o600 } else { 0o666 }))),
             Ok(_) | Err(_) => Err("this --format cannot hold it".to_owned()),

@@ -25,6 +25,8 @@ struct Existing {
 /// With `force`, an entry replaces the file that defines it and nothing else.
 pub(super) fn write(folder: &Path, suggested: &[Value], rules: &Rules, format: Syntax, force: bool) -> CommandResult {
     let mut existing = read(folder, rules)?;
+
+    // Choose all paths first, so that a conflict leaves the folder unchanged.
     let mut texts = Vec::new();
     for entry in suggested {
         let name = document::text(entry, "Name").unwrap_or_default();
@@ -34,6 +36,7 @@ pub(super) fn write(folder: &Path, suggested: &[Value], rules: &Rules, format: S
         let refuse = |path: &Path, why: &str| {
             Err(Failure::new(printable(&format!("No file was written: {} {why}", path.display()))))
         };
+
         let existing_file = if is_destination { None } else { existing.remove(name) };
         let (path, syntax) = match existing_file {
             Some(Existing { path, syntax: Some(syntax), .. }) if force => (path, syntax),
@@ -46,14 +49,17 @@ pub(super) fn write(folder: &Path, suggested: &[Value], rules: &Rules, format: S
         };
         texts.push((path, syntax.render(entry)));
     }
+
     for (path, text) in texts {
         let written = export::write(&path, &(text, 0o666));
         written.map_err(|error| plain_io(&error)).context(format!("cannot write {}", path.display()))?;
     }
+
     for (name, other) in existing.iter().filter(|(_, other)| !other.is_stored) {
         let text = format!("{} has other intentions for {name} than the cluster", other.path.display());
         eprintln!("Warning: {}: an apply of the folder writes these too", printable(&text));
     }
+
     let noun = if suggested.len() == 1 { "file" } else { "files" };
     output::finish(&format!("Wrote {} {noun} to {}.", suggested.len(), folder.display()))
 }

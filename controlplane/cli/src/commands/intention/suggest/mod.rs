@@ -195,6 +195,8 @@ impl Suggest {
         };
         let is_selected =
             |from, to: &ServiceName| is(&self.from, from) && is(&self.to, to) && client.includes(to.as_str());
+
+        // Add up the observed calls that need an intention, and note why others are left out.
         let mut traffic = BTreeMap::<_, [u64; 2]>::new();
         let mut left_out = Pairs::new();
         let used = edges
@@ -222,12 +224,14 @@ impl Suggest {
             };
             left_out.insert(pair, reason);
         }
+
         for DeclaredCall { from, to, need, .. } in declared.iter().filter(|call| call.upstream && call.peer.is_empty())
         {
             if is_selected(from, to) && !traffic.contains_key(&(from, to)) && *need == Some(Need::Intention) {
                 left_out.entry((from, to)).or_insert_with(|| "has an upstream, but no call was observed".to_owned());
             }
         }
+
         let text = |[requests, connections]: [u64; 2]| {
             if requests > 0 { format!("requests: {requests}") } else { format!("connections: {connections}") }
         };

@@ -38,12 +38,16 @@ pub(super) fn suggest(rows: &[OutsideRow], stored: &[Value], with_refused: bool)
         };
         left_out.push([format!("{} => {}", row.from, row.socket()), reason.to_owned()]);
     }
+
+    // Hosts that belong to no destination yet get a new one.
     let new: BTreeMap<_, _> = wanted
         .iter()
         .filter(|(row, ..)| row.destination.is_none())
         .map(|(row, host, to)| (to, (host, row.port)))
         .collect();
     let pairs: Pairs<'_> = wanted.iter().map(|(row, _, to)| ((&row.from, to), String::new())).collect();
+
+    // A new destination denies all callers that are not listed.
     let others = if rows.iter().all(|row| row.from.is_in_default()) { WILDCARD } else { ALL };
     let mut entries = extended(stored, &pairs);
     for entry in entries.iter_mut().filter(|entry| new.keys().any(|to| entry["Name"] == to.as_str())) {
@@ -52,9 +56,11 @@ pub(super) fn suggest(rows: &[OutsideRow], stored: &[Value], with_refused: bool)
             sources.push(json!({ "Name": others, "Action": "deny" }));
         }
     }
+
     entries.extend(new.iter().map(|(to, (host, port))| {
         json!({ "Kind": "service-defaults", "Name": to, "Destination": { "Addresses": [host], "Ports": [port], "Direct": true } })
     }));
+
     let added = wanted.iter().map(|(row, _, to)| {
         [format!("{} => {to}", row.from), format!("{}, connections: {}", row.socket(), row.connections + row.refused)]
     });
