@@ -98,6 +98,7 @@ impl Edges {
         let Json::<PlainCallersAnswer> { typed: answer, raw: json } =
             connection.read_calls(request).await.context("Error reading the callers")?;
         let PlainCallersAnswer { servers, callers, not_known, other_datacenters } = answer;
+
         let rows = callers.iter().map(|caller| {
             let from = caller.address.map_or_else(|| "(further addresses)".to_owned(), |address| address.to_string());
             [from, caller.to.to_string(), caller.connections.to_string(), crate::changes::time(&caller.last)]
@@ -107,6 +108,7 @@ impl Edges {
         } else {
             output::table_with_heading(["From", "To", "Connections", "Last"], rows)
         };
+
         let has_fault = !callers.is_empty() || !servers.unreported.is_empty() || !not_known.is_empty();
         let missing = if not_known.is_empty() {
             String::new()
@@ -119,11 +121,8 @@ impl Edges {
         };
         let elsewhere = labels::other_datacenters(&other_datacenters)
             .map(|names| format!("Ask these datacenters too, with --datacenter: {names}\n"));
-        Ok(View {
-            json,
-            text: text + &missing + &elsewhere.unwrap_or_default() + &labels::unreported(&servers),
-            has_fault,
-        })
+        let text = text + &missing + &elsewhere.unwrap_or_default() + &labels::unreported(&servers);
+        Ok(View { json, text, has_fault })
     }
 
     async fn outside(&self, connection: &Connection) -> Result<View, Failure> {
@@ -131,19 +130,15 @@ impl Edges {
         let request = self.calls.request(client, "/v1/weft/outside");
         let Json::<OutsideAnswer> { typed: answer, raw: json } =
             connection.read_calls(request).await.context("Error reading the calls")?;
+
         let rows = answer.calls.iter().map(|row| {
             let rule = if row.allowed { row.rule.clone() } else { format!("(denied) {}", row.rule) };
             let last = row.last.as_deref().map(crate::changes::time).unwrap_or_default();
             let [connections, refused] = [row.connections, row.refused].map(|count| count.to_string());
-            [
-                row.from.to_string(),
-                row.socket(),
-                connections,
-                refused,
-                last,
-                if row.host.is_some() { rule } else { "-".to_owned() },
-            ]
+            let rule = if row.host.is_some() { rule } else { "-".to_owned() };
+            [row.from.to_string(), row.socket(), connections, refused, last, rule]
         });
+
         let text = if answer.calls.is_empty() {
             "No proxy has reported a connection to a host outside the mesh.\n".to_owned()
         } else {
@@ -197,6 +192,7 @@ fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
     if edges.is_empty() {
         return "No calls in the last hour. Sidecars report their calls every five seconds.\n".to_owned();
     }
+
     let rows = edges.iter().flat_map(|edge| {
         let from = labels::placed(edge.from.as_str(), edge.from_datacenter.as_ref(), None);
         let to = labels::placed(edge.to.as_str(), Some(&edge.datacenter), Some(&edge.peer));
@@ -208,6 +204,8 @@ fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
             None if !edge.peer.is_empty() => "(not known)".to_owned(),
             None => "-".to_owned(),
         };
+
+        // An edge has one row for all of its calls, and one for each subset.
         let whole = std::iter::once((to.clone(), calls));
         let subsets = calls
             .subsets
@@ -219,6 +217,7 @@ fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
             [from.clone(), to, traffic_stats::rate(calls), traffic_stats::errors(calls), p95, open, rule.clone()]
         })
     });
+
     output::table_with_heading(["From", "To", "Requests/s", "Errors", "p95", "Conns", "Allowed by"], rows)
 }
 

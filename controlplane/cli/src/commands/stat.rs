@@ -66,6 +66,7 @@ impl Stat {
         let edges =
             self.calls.request(client, "/v1/weft/edges").read_json().await.context("Error reading the calls")?;
         let topology = client.get("/v1/weft/topology").read().await.context("Error listing services")?;
+
         let mut services = self.services(client, &edges, &topology)?;
         let mut remote = self.remote_services(client, &edges);
         services.retain(|row| connection.shows(&row.name));
@@ -74,9 +75,11 @@ impl Stat {
         if all.is_empty() {
             client.tell_if_filtered();
         }
+
         let has_fault = all.iter().any(|service| service.state == Health::Failing);
         let text =
             listing(&all, connection) + &hints(&services, &edges.typed) + &traffic_stats::incomplete(&edges.typed);
+
         let mut json = json!({
             "Window": edges.raw["Window"],
             "Since": edges.raw["Since"],
@@ -223,35 +226,23 @@ fn listing(services: &[&Row], connection: &Connection) -> String {
     if services.is_empty() {
         return "No service of the mesh matches. Sidecars report their calls every five seconds.\n".to_owned();
     }
+
     let heading = ["Service", "State", "Instances", "Requests/s", "Errors", "p50", "p95", "p99", "Conns", "Protocol"];
     let row = |name: String, state: Health, [instances, protocol]: [&str; 2], calls: &TrafficStats| {
         let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(traffic_stats::latency);
         let rate = traffic_stats::rate(calls);
         let errors = traffic_stats::errors(calls);
         let open = traffic_stats::connections(calls);
-        [
-            name,
-            or_empty(json!(state).as_str()),
-            instances.to_owned(),
-            rate,
-            errors,
-            p50,
-            p95,
-            p99,
-            open,
-            protocol.to_owned(),
-        ]
+        let state = or_empty(json!(state).as_str());
+        [name, state, instances.to_owned(), rate, errors, p50, p95, p99, open, protocol.to_owned()]
     };
+
     let mut rows = Vec::new();
     for Row { name, state, instances, figures: calls, protocol, .. } in services {
         rows.push(row(name.clone(), *state, [instances, protocol], calls));
         for (subset, calls) in &calls.subsets {
-            rows.push(row(
-                traffic_stats::subset(name, connection.subset(subset)),
-                Health::of_calls(calls.error_rate),
-                ["-"; 2],
-                calls,
-            ));
+            let label = traffic_stats::subset(name, connection.subset(subset));
+            rows.push(row(label, Health::of_calls(calls.error_rate), ["-"; 2], calls));
         }
     }
     output::table_with_heading(heading, rows.into_iter())

@@ -98,11 +98,10 @@ impl Envoy {
         let mut resolved = self.gateway.resolve(&self.sidecar, env, !self.no_central_config).await?;
         if !self.no_central_config && bootstrap::takes_chosen_interval(&resolved.proxy.config) {
             let chosen = super::lookup::report_interval(&resolved.client).await;
-            resolved
-                .proxy
-                .config
-                .extend(chosen.map(|ms| settings::REPORT_INTERVAL.entry(settings::ReportInterval::Millis(ms))));
+            let interval = chosen.map(|ms| settings::REPORT_INTERVAL.entry(settings::ReportInterval::Millis(ms)));
+            resolved.proxy.config.extend(interval);
         }
+
         let ResolvedProxy { client, proxy, control_plane, tls_settings, .. } = &resolved;
         let tls = if control_plane.iter().any(Address::is_secure) {
             ControlPlaneTls {
@@ -117,10 +116,12 @@ impl Envoy {
         } else {
             ControlPlaneTls::default()
         };
+
         if !self.bootstrap {
             control_plane::warn_if_unreachable(control_plane, resolved.tls(env)?.as_ref()).await;
         }
         let relay = if self.bootstrap { None } else { relay(&resolved).await };
+
         let settings = EnvoySettings {
             admin,
             admin_access_log: self.admin_access_log_path.clone(),
@@ -130,13 +131,11 @@ impl Envoy {
             token: client.token().cloned().unwrap_or_default(),
         };
         let bootstrap = bootstrap::build(proxy, &settings, env).context(format!("proxy {:?}", proxy.id))?;
+
         let pid = std::process::id();
         let grace_period = self.shutdown_grace_period.0;
-        Ok((
-            output::json_text(&bootstrap, "  "),
-            Drain { pid, admin, grace_period, is_sidecar: !resolved.kind.is_gateway() },
-            relay,
-        ))
+        let drain = Drain { pid, admin, grace_period, is_sidecar: !resolved.kind.is_gateway() };
+        Ok((output::json_text(&bootstrap, "  "), drain, relay))
     }
 }
 

@@ -126,9 +126,11 @@ impl GatewayFlags {
                 return Err(Failure::new(format!("--gateway: {expected}, found {other:?}")));
             }
         };
+
         if self.expose_servers && kind != Some(ServiceKind::MeshGateway) {
             return Err(Failure::new("--expose-servers needs --gateway mesh"));
         }
+
         // Nomad passes --address to sidecars, too.
         let of_gateways = self.registration_flags().filter(|flag| *flag != "--address");
         match of_gateways.chain(self.service.as_ref().map(|_| "--service")).next() {
@@ -198,11 +200,14 @@ impl GatewayFlags {
         // As in Consul, an API gateway opens no port that the user has not named.
         let default_port = if kind == ServiceKind::ApiGateway { 0 } else { PORT };
         let port = lan.port.unwrap_or(default_port);
+
         let tagged = [("lan", &lan), ("wan", &wan)].into_iter().filter(|(_, address)| !address.host.is_empty());
         let tagged: Map<_, _> = tagged.map(|(tag, address)| (tag.to_owned(), address.json(default_port))).collect();
         let mut service = json!({
             "Kind": kind.as_str(), "ID": id, "Name": name, "Address": lan.host, "Port": port, "TaggedAddresses": tagged,
         });
+
+        // Choose the addresses on which the gateway listens.
         let binds = self.binds()?;
         if !binds.is_empty() {
             let listed: Map<_, _> = binds.iter().map(|(name, bind)| (name.clone(), bind.json(default_port))).collect();
@@ -217,9 +222,11 @@ impl GatewayFlags {
                 lan.host
             )));
         }
+
         if self.expose_servers {
             service["Meta"] = json!({"consul-wan-federation": "1"});
         }
+
         if port != 0 {
             let host = if lan.host.is_empty() { "127.0.0.1" } else { &lan.host };
             service["Check"] = json!({

@@ -113,6 +113,7 @@ pub(super) async fn proxy(
             found.context("failed fetch proxy config from local agent")?
         }
     };
+
     let kind = if let OpenEnum::Known(kind) = found.kind { kind } else { ServiceKind::Typical };
     if kind == ServiceKind::Typical {
         return Err(Failure::new(format!(
@@ -120,6 +121,8 @@ pub(super) async fn proxy(
              Give the proxy's ID, or --sidecar-for {id} if {id} has a sidecar."
         )));
     }
+
+    // The proxy's own configuration overrides the defaults.
     let own = found.proxy.unwrap_or_default();
     let defaults = if central { proxy_defaults(client).await? } else { Map::new() };
     let service = if kind.is_gateway() { found.service } else { own.destination_service_name.unwrap_or_default() };

@@ -102,6 +102,7 @@ enum Source {
 impl Proxy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         self.unregistered.refuse(&self.gateway)?;
+
         let (filter, level) = reload::Layer::new(LevelFilter::from_level(self.log_level));
         let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
         let log = log.with_ansi(std::io::stderr().is_terminal());
@@ -109,6 +110,7 @@ impl Proxy {
         let own = Targets::new().with_default(LevelFilter::INFO).with_target("weft", LevelFilter::TRACE);
         // This fails only if another tracing subscriber is already installed, which then gets the log.
         let _ = tracing_subscriber::registry().with(filter).with(own).with(log).try_init();
+
         if self.all {
             supervisor::refuse_admin_port(self.admin_bind.as_deref())?;
             let dir = default_dir(env, "");
@@ -123,6 +125,7 @@ impl Proxy {
             }
             return supervisor::run(Sidecars::One(self.gateway.requested_id(&self.sidecar, env)?), env).await;
         }
+
         let admin = admin_address(self.admin_bind.as_deref().unwrap_or(ADMIN))?;
         let requested_id = &*self.gateway.requested_id(&self.sidecar, env)?;
         let path = self.state_dir.as_ref().map_or_else(|| default_dir(env, requested_id), PathBuf::from);
@@ -130,12 +133,14 @@ impl Proxy {
         let predecessor = if self.hot_restart { ask_predecessor(&path) } else { None };
         let known = path.is_dir().then(|| open_state(&path));
         let (resolved, source) = self.resolve(env, known.as_ref().and_then(Option::as_ref)).await?;
+
         // The state directory is created only now, so that an ID that the agent does not know leaves no directory
         // behind.
         let state = known.unwrap_or_else(|| if path.as_os_str().is_empty() { None } else { open_state(&path) });
         if let Some(Err(error)) = state.as_ref().map(|state| SavedConfig::of(&resolved).write(state, requested_id)) {
             tracing::warn!("cannot save the proxy's registration in the state directory: {error}");
         }
+
         let threads = self.concurrency.or_else(|| available_parallelism().ok()).map_or(1, NonZero::get);
         let settings = Settings {
             node: node(&resolved.proxy),
@@ -148,6 +153,7 @@ impl Proxy {
             predecessor,
             drain_time: self.drain_time.0,
         };
+
         let stop = stop_signal()?.map(drop);
         let mut running = pin!(weft_proxy_lite::run(settings, stop));
         let must_register = source == Source::StateDir && self.gateway.registers();

@@ -191,6 +191,7 @@ fn view(Json { typed: rotation, raw: json }: Json<RotationAnswer>) -> View {
 fn describe(distribution: &Distribution, is_staged: bool) -> String {
     let proxies = &distribution.proxies;
     let mut pending = wait::pending_proxies(proxies);
+
     let mut clusters = distribution.open_clusters.clone();
     if clusters.is_empty() {
         // An older server names only datacenters.
@@ -202,6 +203,7 @@ fn describe(distribution: &Distribution, is_staged: bool) -> String {
         let away = if cluster.connected { "" } else { &away };
         pending += &format!("  The {} has not confirmed it for its proxies.{away}\n", printable(&cluster.to_string()));
     }
+
     let trust = format!("{} of {} proxies trust the new root", proxies.enforced, proxies.concerned);
     let until = time(&distribution.absent_count_until);
     match (is_staged, pending.is_empty()) {

@@ -89,6 +89,7 @@ impl Proxies {
             // With `stale`, the list does not need a leader.
             request = request.param("all", "").param("detailed", "").param("stale", "");
         }
+
         let json = match request.fetch().await {
             // The streams need `operator:read`. A team gets its own proxies instead.
             Err(error @ weft_client::ClientError::Status { code: Some(weft_model::ErrorCode::Denied), .. })
@@ -99,11 +100,13 @@ impl Proxies {
             }
             answer => answer.context(FAILED)?,
         };
+
         // Older agents ignore `all`, and list their own streams.
         let all: AllProxies =
             if json.is_array() { AllProxies::default() } else { parse_value(&json).context(FAILED)? };
         let records = json.as_array().into_iter().flatten().chain(all.proxies.iter().flat_map(|proxy| &proxy.streams));
         let records: Vec<_> = records.map(parse_value).collect::<Result<_, _>>().context(FAILED)?;
+
         let mut text = streams::listing(&records, self.detailed) + &labels::unreported(&all.servers);
         let away = all.proxies.iter().filter(|proxy| proxy.state.is(SyncState::Away)).count();
         if away > 0 {

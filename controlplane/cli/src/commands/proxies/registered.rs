@@ -29,6 +29,7 @@ fn table(proxies: &[ProxyRow]) -> String {
     if proxies.is_empty() {
         return String::new();
     }
+
     let heading = ["Proxy", "Node", "Service", "Server", "Program", "State", "Since", "In force"];
     let rows = proxies.iter().map(|proxy| {
         let [id, node, service] = [proxy.id.as_str(), proxy.node.as_str(), proxy.service.as_str()].map(str::to_owned);
@@ -36,16 +37,8 @@ fn table(proxies: &[ProxyRow]) -> String {
             [&proxy.server, &proxy.program, &proxy.version, &proxy.since].map(|text| or_empty(text.as_ref()));
         let in_force = if proxy.in_force { "yes" } else { "no" }.to_owned();
         let program = format!("{program} {version}").trim().to_owned();
-        let cells = [
-            id,
-            node,
-            service,
-            server,
-            program,
-            labels::sync_state(&proxy.state.to_string()),
-            changes::time(&since),
-            in_force,
-        ];
+        let state = labels::sync_state(&proxy.state.to_string());
+        let cells = [id, node, service, server, program, state, changes::time(&since), in_force];
         cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell })
     });
     output::table_with_heading(heading, rows)

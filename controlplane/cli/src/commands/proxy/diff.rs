@@ -17,11 +17,13 @@ fn compare(path: &str, before: &Value, after: &Value, lines: &mut Vec<String>) {
                 compare(&format!("{path}.{name}"), &before[name], &after[name], lines);
             }
         }
+
         (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
             for (position, (old, new)) in old.iter().zip(new).enumerate() {
                 compare(&format!("{path}[{position}]"), old, new, lines);
             }
         }
+
         // One more element moves all later ones, so lists of different lengths are compared as sets.
         (Value::Array(old), Value::Array(new)) => {
             for (sign, own, other) in [('-', old, new), ('+', new, old)] {
@@ -29,11 +31,11 @@ fn compare(path: &str, before: &Value, after: &Value, lines: &mut Vec<String>) {
                 lines.extend(only.map(|(position, element)| format!("{sign} {path}[{position}]: {element}")));
             }
         }
+
         _ => {
             let sides = [('-', before), ('+', after)].into_iter().filter(|(_, value)| !value.is_null());
-            lines.extend(
-                sides.map(|(sign, value)| format!("{sign} {}: {value}", if path.is_empty() { "." } else { path })),
-            );
+            let path = if path.is_empty() { "." } else { path };
+            lines.extend(sides.map(|(sign, value)| format!("{sign} {path}: {value}")));
         }
     }
 }

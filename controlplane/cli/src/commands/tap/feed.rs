@@ -51,14 +51,17 @@ impl FeedFlags {
     ) -> CommandResult {
         let connection = self.mesh.connect(env, self.from.iter().chain(&self.to).chain([&self.service])).await?;
         let client = connection.client.clone();
+
         let request =
             client.get("/v1/weft/tap").param("service", self.service.given()).param("max-rps", &rate_max.to_string());
         let request = request.service("from", self.from.as_ref()).service("to", self.to.as_ref());
         let filters = [("method", &self.method), ("path", &self.path), ("status", &self.status)];
         let request =
             filters.into_iter().fold(request, |request, (name, value)| request.param_if(name, value.as_deref()));
+
         let mut lines = Lines { unfinished: Vec::new(), receive, stopped: None };
         let followed = timeout(self.duration.map_or(Duration::MAX, |most| most.0), request.follow(&mut lines)).await;
+
         match (lines.stopped, followed) {
             (Some(stopped), _) => stopped,
             (None, Err(_)) => Ok(DONE),

@@ -48,6 +48,7 @@ impl Top {
             Format::Json => output::print_if_read(&table.borrow().json().to_string()),
             Format::Pretty => output::print_if_read(&format!("{separator}{}", table.borrow().text())),
         };
+
         let count = |line| {
             table.send_modify(|table| table.add(line));
             Ok(true)
@@ -60,6 +61,8 @@ impl Top {
                 }
             }
         };
+
+        // With a duration, the table is printed only once, at the end.
         let is_live = self.feed.duration.is_none();
         let code = tokio::select! {
             ended = self.feed.follow(env, self.max_rps, count) => ended?,

@@ -117,15 +117,19 @@ async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources,
             None => return vec![checks::no_upstream(proxy, &ip.to_string())],
         },
     };
+
     let mut checks = Vec::new();
     for id in ids {
         if let Some(reason) = answer.omitted_upstreams.get(id) {
             checks.push(checks::omitted(id, reason));
             continue;
         }
-        checks.extend(known().all(|other| other != id).then(|| checks::no_upstream(proxy, id)));
+        if known().all(|other| other != id) {
+            checks.push(checks::no_upstream(proxy, id));
+        }
         let held = answer.upstreams.iter().filter(|upstream| upstream.id == *id && answer.connected);
         checks.extend(held.flat_map(|upstream| checks::resources(upstream, &answer.resources)));
+
         // These gateways forward the calls of others, and a prepared query can lead to any service.
         if !matches!(proxy.kind.as_ref(), "mesh-gateway" | "terminating-gateway") && !id.starts_with("prepared_query:")
         {
