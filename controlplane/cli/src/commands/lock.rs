@@ -82,12 +82,14 @@ impl Lock {
         if prefix.is_empty() && self.limit > 1 {
             return Err(Failure::new("A semaphore (-n above 1) needs a prefix that is not empty"));
         }
+
         let options = self.options(prefix);
         self.print_verbose(&match self.limit {
             1 => format!("Setting up lock at path: {}", options.key),
             limit => format!("Setting up semaphore (limit {limit}) at prefix: {prefix}"),
         });
         let lock = HeldLock::begin(&client, options).await?;
+
         self.print_verbose("Attempting lock acquisition");
         let mut stop = pin!(stop_signal()?);
         let deadline = self.timeout.filter(|timeout| !timeout.is_zero()).map(|timeout| Instant::now() + timeout.0);
@@ -95,6 +97,7 @@ impl Lock {
             acquired = lock.acquire(deadline) => acquired,
             _ = &mut stop => Ok(false),
         };
+
         let outcome = match acquired {
             Ok(true) => {
                 self.print_verbose("Starting handler");
@@ -103,6 +106,8 @@ impl Lock {
             Ok(false) => Err(Failure::new("Shutdown triggered or timeout during lock acquisition")),
             Err(failure) => Err(failure),
         };
+
+        // Clean up even if the lock was not acquired or the handler has failed.
         match lock.end().await {
             Ok(()) => self.print_verbose("Cleanup succeeded"),
             Err(error) => eprintln!("Lock release failed: {error}"),

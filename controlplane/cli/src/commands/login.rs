@@ -43,11 +43,13 @@ impl Login {
                 "--type oidc: the login with a browser is not supported yet: use a JWT with --bearer-token-file",
             ));
         }
+
         let bearer = input::text(&self.bearer_token_file).context(self.bearer_token_file.display())?;
         let bearer = bearer.trim();
         if bearer.is_empty() {
             return Err(Failure::new(format!("No bearer token found in {}", self.bearer_token_file.display())));
         }
+
         let meta = self.meta.iter().map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let meta = meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let client = self.http.client(env)?;
@@ -57,12 +59,10 @@ impl Login {
             meta,
             ..LoginRequest::default()
         });
-        let token = client
-            .post("/v1/acl/login")
-            .json(body)
-            .read::<TokenRow>()
-            .await
-            .context(format!("Error logging in with the method {:?}", self.method))?;
+        let request = client.post("/v1/acl/login").json(body);
+        let token =
+            request.read::<TokenRow>().await.context(format!("Error logging in with the method {:?}", self.method))?;
+
         let secret = token.secret_id.ok_or_else(|| Failure::new("Error logging in: no SecretID in the answer"))?;
         weft_base::secret_file::replace(&self.token_sink_file, secret.as_bytes(), Durability::Replaceable)
             .map_err(|error| Failure::new(format!("Error writing token to file sink: {}", plain_io(&error))))?;

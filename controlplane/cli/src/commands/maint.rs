@@ -53,6 +53,7 @@ impl Maint {
             (false, false) => return self.list(env).await,
             (true, false) | (false, true) => {}
         }
+
         let (path, subject, noun) = match &self.service {
             Some(id) => {
                 (format!("/v1/agent/service/maintenance/{}", encode_segment(id)), format!(" for {id:?}"), "service")
@@ -60,10 +61,12 @@ impl Maint {
             None => ("/v1/agent/maintenance".to_owned(), String::new(), "node"),
         };
         let (doing, done) = if self.enable { ("enabling", "enabled") } else { ("disabling", "disabled") };
+
         let client = self.http.client(env)?;
         let request = client.put(path).param("enable", if self.enable { "true" } else { "false" });
         let reason = Some(self.reason.as_str()).filter(|reason| !reason.is_empty());
         request.param_if("reason", reason).send().await.context(format!("Error {doing} {noun} maintenance"))?;
+
         let noun = if self.service.is_some() { "Service" } else { "Node" };
         output::finish(&format!("{noun} maintenance is now {done}{subject}"))
     }

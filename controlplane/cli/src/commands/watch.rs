@@ -102,6 +102,7 @@ impl Watch {
             let value = value.clone().filter(|value| !value.is_empty());
             value.ok_or_else(|| Failure::new(format!("Must specify a single {what} to watch")))
         };
+
         Ok(match self.kind.as_str() {
             "" => return Err(Failure::new("Watch type must be specified")),
             "key" => WatchQuery { single: true, ..of(format!("/v1/kv/{}", encode_key(&given(&self.key, "key")?))) },
@@ -112,10 +113,8 @@ impl Watch {
             "services" => of("/v1/catalog/services".to_owned()),
             "nodes" => of("/v1/catalog/nodes".to_owned()),
             "service" => {
-                let path = format!(
-                    "/v1/health/service/{}",
-                    encode_segment(&given(&self.service.as_ref().map(ToString::to_string), "service")?)
-                );
+                let service = given(&self.service.as_ref().map(ToString::to_string), "service")?;
+                let path = format!("/v1/health/service/{}", encode_segment(&service));
                 let tags = self.tag.iter().map(|tag| ("tag", tag.clone()));
                 let passing = self.passingonly.then(|| ("passing", "1".to_owned()));
                 WatchQuery { params: tags.chain(passing).collect(), ..of(path) }

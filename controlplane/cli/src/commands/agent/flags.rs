@@ -196,6 +196,7 @@ impl ConfigFlags {
             ("--ui-content-path", "ui_content_path", json!(self.ui_content_path)),
             ("--ui-dir", "ui_dir", json!(self.ui_dir)),
         ];
+
         let given = own.into_iter().chain(self.compatibility.rows()).filter(|(_, _, value)| !value.is_null());
         given.map(|(flag, key, value)| FlagValue { flag, key, value }).collect()
     }

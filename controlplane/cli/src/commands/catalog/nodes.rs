@@ -59,6 +59,7 @@ impl Nodes {
         let request = with_node_meta(client.get(path), &self.node_meta);
         let request = request.param_if("filter", self.filter.as_deref()).param_if("near", self.near.as_deref());
         let answer = request.send().await?;
+
         let typed = if self.service.is_some() {
             let cells = |row: &CatalogRow<'_>| {
                 self.cells(
@@ -76,6 +77,8 @@ impl Nodes {
             };
             answer.read::<Vec<_>>()?.iter().map(cells).collect()
         };
+
+        // A node with several instances of the service is listed once.
         let mut nodes = Json { typed, raw: Value::Array(answer.read()?) };
         let mut seen = std::collections::HashSet::new();
         retain_rows(&mut nodes.typed, &mut nodes.raw, |cells: &Vec<String>| seen.insert(cells[0].clone()));

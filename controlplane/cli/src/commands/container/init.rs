@@ -26,6 +26,7 @@ pub(super) async fn run(mut command: Command) -> CommandResult {
     let stream = |number: Signal| Ok((number, signal(SignalKind::from_raw(number.as_raw()))?));
     let signals: Vec<_> =
         PASSED_ON.into_iter().map(stream).collect::<io::Result<_>>().context("cannot watch for signals")?;
+
     // The command runs in a separate process group, so that Ctrl-C in a terminal reaches it once and not twice.
     let started = command.process_group(0).spawn();
     let child = started.map_err(|error| Failure::new(format!("cannot run weft: {}", plain_io(&error))))?;
@@ -35,6 +36,7 @@ pub(super) async fn run(mut command: Command) -> CommandResult {
         // continues it.
         let _ = kill_process_group(child, Signal::CONT);
     }
+
     for (number, mut stream) in signals {
         weft_tasks::spawn(async move {
             while stream.recv().await.is_some() {
@@ -43,6 +45,7 @@ pub(super) async fn run(mut command: Command) -> CommandResult {
             }
         });
     }
+
     loop {
         if let Some(status) = reap(child).context("cannot wait for weft")? {
             return Ok(exit_code(status));

@@ -68,17 +68,21 @@ impl Import {
             };
             left.push(format!("{}: {reason}", object(entry)));
         }
+
         // An entry may need one that is left out. Each round removes at least one step.
         while !steps.is_empty() {
             let error = match transaction::request(primary, &steps).param("dry-run", "").read().await {
                 Ok(plan) => return Ok(Self { steps, plan: Some(plan), left }),
                 Err(error) => error,
             };
+
             let reasons: BTreeMap<_, _> =
                 transaction::errors(&error).into_iter().filter(|(at, _)| *at < steps.len()).collect();
             if reasons.is_empty() {
                 return Err(Failure::new(format!("Not joined, because the primary refuses the import: {error}")));
             }
+
+            // Remove from the end, so that the remaining positions stay valid.
             left.extend(reasons.into_iter().rev().map(|(at, reason)| format!("{}: {reason}", steps.remove(at).object)));
         }
         Ok(Self { steps, plan: None, left })

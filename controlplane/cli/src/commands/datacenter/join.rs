@@ -52,6 +52,7 @@ impl Join {
         let overview: Overview = client.get(OVERVIEW).read().await.context("Error reading the datacenters")?;
         let own = overview.datacenter;
         let primary = overview.configured_primary;
+
         if overview.role.is(DatacenterRole::Secondary) {
             return output::finish(&format!("Datacenter {own} is a secondary of {} already", overview.primary));
         }
@@ -64,23 +65,30 @@ impl Join {
         if self.dry_run {
             self.print_impact(&client).await?;
         }
+
+        // List what this datacenter loses by joining.
         let entries = import::config_entries(&client).await?;
         let OwnData { config_entries, policies, roles, tokens, .. } = overview.own_data.unwrap_or_default();
         let hidden = config_entries.saturating_sub(entries.len());
-        let mut lost =
-            Vec::from_iter((hidden > 0).then(|| format!("{hidden} config entries that the token may not read")));
-        lost.extend(
-            (policies + roles + tokens > 0)
-                .then(|| format!("{policies} ACL policies, {roles} roles and {tokens} global tokens")),
-        );
+        let mut lost: Vec<String> = Vec::new();
+        if hidden > 0 {
+            lost.push(format!("{hidden} config entries that the token may not read"));
+        }
+        if policies + roles + tokens > 0 {
+            lost.push(format!("{policies} ACL policies, {roles} roles and {tokens} global tokens"));
+        }
         let policy = default_policy(&client).await?;
         let policy_line = format!("the default intention policy, {policy}");
+
         if self.import {
             check_join(&client).await?;
             let there = self.http.client(env)?.in_datacenter(primary.as_str());
             let there = there.with_token("--import-token", self.import_token.as_deref());
             let there = there.writing_with("note", &[format!("import of the datacenter {own}")]);
-            lost.extend((default_policy(&there).await? != policy).then_some(policy_line));
+            if default_policy(&there).await? != policy {
+                lost.push(policy_line);
+            }
+
             let import = Import::plan(&there, &entries, self.import_global).await?;
             if let Some(plan) = &import.plan {
                 output::print(&format!("The import into {primary}:\n{}", changes::plan(plan)))?;
@@ -90,6 +98,7 @@ impl Join {
                     "Warning: imported routes of API gateways have the same age: of two that conflict, the first name wins"
                 );
             }
+
             if !self.should_proceed(&[&import.left[..], &lost[..]].concat())? {
                 return Ok(DONE);
             }
@@ -101,6 +110,7 @@ impl Join {
         } else {
             join(&client).await.context("Error joining")?;
         }
+
         output::finish(&format!("Datacenter {own} is a secondary of {primary}"))
     }
 

@@ -13,8 +13,11 @@ pub(super) fn text(overview: &Overview) -> String {
         let addresses = other.gateways.iter().chain(other.servers.iter().map(|server| &server.address));
         let status = if other.reachable { "reachable" } else { "unreachable" };
         rows.push([other.name.to_string(), other.role.to_string(), status.to_owned(), joined(addresses, ", ")]);
-        lines.extend((!other.error.is_empty()).then(|| format!("Problem: {}: {}", other.name, other.error)));
+        if !other.error.is_empty() {
+            lines.push(format!("Problem: {}: {}", other.name, other.error));
+        }
     }
+
     lines.extend(overview.problems.iter().map(|problem| format!("Problem: {problem}")));
     if overview.role.is(DatacenterRole::Secondary) {
         if overview.others.iter().all(|other| other.name != overview.primary) {
@@ -32,6 +35,7 @@ pub(super) fn text(overview: &Overview) -> String {
     if overview.set_aside != 0 {
         lines.push("The primary has replaced data of this datacenter: see `weft datacenter set-aside`.".to_owned());
     }
+
     let table = output::table(&rows);
     if lines.is_empty() { table } else { format!("{}\n\n{}", table.trim_end(), lines.join("\n")) }
 }

@@ -89,10 +89,12 @@ impl Debug {
         if self.interval > self.duration {
             return Err(Failure::new("Capture validation failed: the interval is longer than the duration"));
         }
+
         let client = self.http.client(env)?;
         let agent = client.get("/v1/agent/self").read::<SelfRow>().await;
         let agent = agent.context("Capture validation failed: error querying target agent")?;
         let version = agent.config.version;
+
         let path = self.output.clone().unwrap_or_else(|| format!("weft-debug-{}", now()).into());
         let folder = CaptureDir::new(path).map_err(|why| Failure::new(format!("Capture validation failed: {why}")))?;
         output::print(&format!(
@@ -102,12 +104,14 @@ impl Debug {
             folder.path().display(),
             targets.iter().map(|target| name(*target)).collect::<Vec<_>>().join(", "),
         ))?;
+
         let index = json!({
             "Version": 1, "AgentVersion": version, "Interval": GoDuration(self.interval).to_string(),
             "Duration": GoDuration(self.duration).to_string(), "Targets": targets.iter().map(|target| name(*target)).collect::<Vec<_>>(),
         });
         folder.write_json("index.json", &index)?;
         self.gather(&client, &folder, &targets).await?;
+
         let shown = folder.path().display().to_string();
         let kept = if self.archive { archive::create(folder.path())?.display().to_string() } else { shown };
         output::finish(&format!("Saved debug archive: {kept}"))
@@ -140,6 +144,7 @@ impl Debug {
     ) -> Result<(), Failure> {
         let end = Instant::now() + self.duration;
         let stop = stop_signal()?;
+
         for (target, path, file) in [
             (CaptureTarget::Agent, "/v1/agent/self", "agent.json"),
             (CaptureTarget::Host, "/v1/agent/host", "host.json"),
@@ -149,6 +154,8 @@ impl Debug {
                 folder.save_response(client, path, file).await;
             }
         }
+
+        // Metrics and logs are captured concurrently until the end.
         let metrics = async {
             if targets.contains(&CaptureTarget::Metrics) {
                 self.metrics(client, folder, end).await;
@@ -161,6 +168,7 @@ impl Debug {
             }
             sleep_until(end).await;
         };
+
         tokio::select! {
             _ = futures::future::join(metrics, async { drop(tokio::time::timeout_at(end, logs).await) }) => {}
             _ = stop => eprintln!("Interrupted: keeping the data so far"),

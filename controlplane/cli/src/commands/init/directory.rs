@@ -28,13 +28,16 @@ pub(super) fn write(installation: &Installation, files: &[File]) -> Result<(), F
     if config_dir.starts_with(data_dir) {
         return Err(Failure::new("--config-dir: the sealing key must be outside --data-dir: choose another directory"));
     }
+
     let mut written = Vec::new();
     let outcome = create_all(config_dir, files, &mut written)
         .context(format!("cannot write to --config-dir {}", config_dir.display()))
         .and_then(|()| check(installation, files));
     if outcome.is_err() {
         // The first error is the one to report.
-        written.iter().for_each(|file| drop(fs::remove_file(file)));
+        for file in &written {
+            drop(fs::remove_file(file));
+        }
     }
     outcome
 }

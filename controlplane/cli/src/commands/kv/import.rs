@@ -64,6 +64,7 @@ fn read(text: &str, prefix: &str, warnings: &mut BTreeSet<String>) -> Result<Vec
     if text.trim().is_empty() {
         return Err("the input is empty".to_owned());
     }
+
     // An export may be large, so the fast JSON parser goes first. The HCL parser also reads edited files, and reports
     // positions in its errors.
     let rows: Vec<Row> = match weft_codec::json::from_str(text) {
@@ -75,9 +76,10 @@ fn read(text: &str, prefix: &str, warnings: &mut BTreeSet<String>) -> Result<Vec
             decode::from_value(document.value, Flavor::File).map_err(explained)?
         }
     };
+
     // The key, namespace and partition in the input of each key that is written.
     let mut origins = BTreeMap::new();
-    let one = |(position, row): (usize, Row)| {
+    let convert_row = |(position, row): (usize, Row)| {
         let written = format!("{prefix}{}", row.key);
         let key = written.trim_start_matches('/').to_owned();
         if row.key.is_empty() || key.is_empty() {
@@ -86,12 +88,14 @@ fn read(text: &str, prefix: &str, warnings: &mut BTreeSet<String>) -> Result<Vec
         if key != written {
             warnings.insert(format!("{written:?} is imported as {key:?}: a key cannot begin with '/'"));
         }
+
         let tenancy = [row.namespace, row.partition].map(|name| name.filter(|name| !matches!(&**name, "" | "default")));
         for (field, name) in ["namespace", "partition"].iter().zip(&tenancy) {
             let warning =
                 name.as_ref().map(|name| format!("the keys of the {field} {name:?} are imported into \"default\""));
             warnings.extend(warning);
         }
+
         let origin = (written, tenancy);
         if origins.insert(key.clone(), origin.clone()).is_some_and(|earlier| earlier != origin) {
             return Err(format!(
@@ -99,12 +103,14 @@ fn read(text: &str, prefix: &str, warnings: &mut BTreeSet<String>) -> Result<Vec
                  namespace and partition with their own --prefix"
             ));
         }
+
         let mut value = row.value.unwrap_or_default();
         value.retain(|letter| !letter.is_whitespace());
         let bytes = STANDARD.decode(value).map_err(|why| format!("the value of {:?} is not base64: {why}", row.key))?;
         Ok((key, row.flags, bytes))
     };
-    rows.into_iter().enumerate().map(one).collect()
+
+    rows.into_iter().enumerate().map(convert_row).collect()
 }
 
 impl Import {

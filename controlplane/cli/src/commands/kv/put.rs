@@ -59,14 +59,17 @@ impl Put {
             let why = format!("Invalid key. Key must not begin with a '/': {key}");
             return Err(Failure::new(format!("Error! Failed writing data: {why}")));
         }
+
         let condition = self.condition()?;
         let value = self.value()?;
         let client = self.http.client(env)?;
+
         let request = client.put(path(key)).bytes(value);
         let flags = (self.flags != 0).then(|| self.flags.to_string());
         let request = request.param_if("flags", flags.as_deref());
         let request = condition.iter().fold(request, |request, (name, value)| request.param(name, value));
         let done = request.send().await.context("Error! Failed writing data")?.is_true();
+
         let text = match (condition.map(|(name, _)| name), done) {
             (Some("cas"), false) => return Err(Failure::new(format!("Error! Did not write to {key}: CAS failed"))),
             (Some("acquire"), false) => return Err(Failure::new("Error! Did not acquire lock")),

@@ -38,6 +38,7 @@ impl Revived {
         let is_federated = !overview.role.is(DatacenterRole::Independent);
         let members =
             overview.others.iter().filter(|other| is_federated && !other.role.is(DatacenterRole::Independent));
+
         let mut seen = BTreeSet::new();
         let mut is_complete = true;
         for name in [&overview.datacenter].into_iter().chain(members.map(|other| &other.name)) {
@@ -53,6 +54,7 @@ impl Revived {
             if self.keep && !rows.is_empty() {
                 client.post(format!("{REVIVED}/keep")).send().await.context("Error emptying the list")?;
             }
+
             // Each datacenter has auth methods of its own, whose names may be equal.
             rows.retain(|row| seen.insert(row.clone()) || row.kind == "acl-auth-method");
             for row in rows.extract_if(.., |row| row.changed_back && !self.keep) {
@@ -62,13 +64,17 @@ impl Revived {
                      or, after a restore, `weft history` has it"
                 )))?;
             }
+
             if self.delete {
                 delete_all(&client, rows).await?;
                 continue;
             }
             let verb = if self.keep { "Kept" } else { "Revived" };
-            rows.iter().try_for_each(|row| output::print(&printable(&format!("{verb} {row}"))))?;
+            for row in &rows {
+                output::print(&printable(&format!("{verb} {row}")))?;
+            }
         }
+
         let is_open = !seen.is_empty() && !self.delete && !self.keep;
         if is_open && seen.iter().all(|row| row.changed_back) {
             output::print("Accept all with --keep.")?;

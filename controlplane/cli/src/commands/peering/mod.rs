@@ -89,6 +89,7 @@ impl Peering {
                 let answer = answer.context("Error generating a peering token")?;
                 format.print(&answer, |answer| answer.peering_token.clone())
             }
+
             Self::Establish { name, peering_token, meta, http } => {
                 let body = json!(EstablishRequest {
                     peer_name: name.clone(),
@@ -100,13 +101,16 @@ impl Peering {
                 sent.context("Error establishing the peering")?;
                 output::finish(&format!("Successfully established peering connection with {name}"))
             }
+
             Self::Read { name, query } => {
                 query.print(env, &path(name), "Error reading the peering", show::details).await
             }
+
             Self::List(query) => {
                 let table = |all: &Vec<PeeringRow>| show::table(all);
                 query.print(env, "/v1/peerings", "Error listing peerings", table).await
             }
+
             Self::Delete { name, dry_run: true, http } => {
                 let path = format!("/v1/weft/impact/delete-peering/{}", encode_segment(name));
                 crate::impact::dry_run(http.client(env)?.get(path)).await

@@ -46,6 +46,7 @@ pub(super) fn is_readable(_: &ServiceDefinition) -> Result<(), Faults> {
 /// same file.
 fn services(document: &Value, validate: Validator<'_>) -> Result<Vec<Definition>, Faults> {
     const KEYS: [&str; 2] = ["service", "services"];
+
     let mut found = Vec::new();
     let mut faults = Faults::default();
     for (key, block) in KEYS.into_iter().filter_map(|key| Some((key, document::field(document, key)?))) {
@@ -60,6 +61,8 @@ fn services(document: &Value, validate: Validator<'_>) -> Result<Vec<Definition>
             }
         }
     }
+
+    // The file defines no service: point out a key that may be misspelled.
     if found.is_empty() && faults.0.is_empty() {
         let keys = document.as_object().into_iter().flatten();
         let similar =
@@ -69,6 +72,7 @@ fn services(document: &Value, validate: Validator<'_>) -> Result<Vec<Definition>
             None => "expected the key \"service\" or \"services\"".to_owned(),
         });
     }
+
     faults.into_result().map(|()| found)
 }
 

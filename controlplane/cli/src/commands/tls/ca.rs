@@ -41,6 +41,7 @@ impl Create {
         if let Some(name) = [&cert, &key].into_iter().find(|name| files::exists(name)) {
             return Err(files::already_exists(name));
         }
+
         let pair = KeyPair::generate().context("cannot generate a key")?;
         let mut params = params(&format!("Weft Agent CA {:x}", rand::random::<u64>()), self.days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -53,6 +54,7 @@ impl Create {
                 Some(NameConstraints { permitted_subtrees: permitted, excluded_subtrees: Vec::new() });
         }
         let certificate = params.self_signed(&pair).context("cannot create the certificate")?;
+
         files::create(&cert, &certificate.pem(), Readers::All)?;
         output::print(&format!("==> Saved {cert}"))?;
         files::create(&key, &pair.serialize_pem(), Readers::Owner)?;

@@ -58,14 +58,16 @@ pub(super) fn state(state: &StateAnswer) -> String {
     ] {
         let _ = writeln!(text, "{:<30}{value}", format!("{name}:"));
     }
+
     text.push_str("Voters:\n");
     for voter in &state.voters {
         let _ = writeln!(text, "   {voter}");
     }
+
     text.push_str("Servers:\n");
     for (id, server) in &state.servers {
         let _ = writeln!(text, "   {id}");
-        for (name, value) in [
+        let fields = [
             ("Name", server.name.clone()),
             ("Address", server.address.clone()),
             ("Version", server.version.clone()),
@@ -76,10 +78,9 @@ pub(super) fn state(state: &StateAnswer) -> String {
             ("Last Contact", output::time(&server.last_contact)),
             ("Last Term", server.last_term.to_string()),
             ("Last Index", server.last_index.to_string()),
-        ]
-        .into_iter()
-        .chain(server.disk.clone().map(|disk| ("Disk", disk)))
-        {
+        ];
+        let disk = server.disk.clone().map(|disk| ("Disk", disk));
+        for (name, value) in fields.into_iter().chain(disk) {
             let _ = writeln!(text, "      {:<17}{value}", format!("{name}:"));
         }
     }
