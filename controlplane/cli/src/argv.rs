@@ -17,6 +17,8 @@ pub(crate) fn normalize(root: &Command, args: impl IntoIterator<Item = OsString>
     let mut words: VecDeque<OsString> = args.into_iter().collect();
     let mut line: Vec<OsString> = words.pop_front().into_iter().collect();
     let mut command = root;
+
+    // Descend to the innermost subcommand.
     while command.has_subcommands() {
         // A command that also runs without a subcommand has arguments of its own.
         if command.is_args_conflicts_with_subcommands_set()
@@ -38,6 +40,8 @@ pub(crate) fn normalize(root: &Command, args: impl IntoIterator<Item = OsString>
             }
         }
     }
+
+    // Sort the remaining words into flags and positional arguments.
     let mut read = CommandArguments {
         command,
         flags: Vec::new(),
@@ -50,6 +54,8 @@ pub(crate) fn normalize(root: &Command, args: impl IntoIterator<Item = OsString>
     if read.lacks_value() {
         read.take_as_go(original);
     }
+
+    // After `--`, clap does not mistake a positional argument for a flag.
     line.extend(read.flags.into_iter().map(|(_, word)| word));
     if !read.positionals.is_empty() {
         line.push("--".into());
@@ -92,6 +98,7 @@ impl<'a> CommandArguments<'a> {
             if last_of_all && positional.is_some_and(takes_dashes) {
                 return self.positionals.push(word);
             }
+
             let flag = Flag::read(&word);
             if flag.as_ref().is_some_and(Flag::is_help) {
                 self.flags.push((None, if word == "-h" { word } else { "--help".into() }));
@@ -100,6 +107,7 @@ impl<'a> CommandArguments<'a> {
             if word == "--" {
                 return self.positionals.extend(words);
             }
+
             let known = flag.and_then(|flag| Some((flag, find(self.command, flag.name)?)));
             match (known, flag, positional) {
                 (Some((flag, arg)), _, _) => {

@@ -22,6 +22,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Parsed {
     let given = Vec::from_iter(args);
     let args = argv::normalize(&command, given.clone());
     let cli = command.try_get_matches_from_mut(&args).and_then(|matches| Cli::from_arg_matches(&matches));
+
     match cli {
         Ok(cli) => Parsed::Run(Box::new(cli)),
         Err(error) if error.kind() == ErrorKind::DisplayVersion => parse(["weft", "version"].map(OsString::from)),
@@ -31,12 +32,8 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Parsed {
                 eprintln!("error: there is no such command\n\n  tip: {tip}");
             } else {
                 // If the output is closed, a failure to print cannot be reported anywhere.
-                let _ = help::shortened(Cli::command())
-                    .try_get_matches_from(&args)
-                    .err()
-                    .as_ref()
-                    .unwrap_or(&error)
-                    .print();
+                let shortened = help::shortened(Cli::command()).try_get_matches_from(&args).err();
+                let _ = shortened.as_ref().unwrap_or(&error).print();
             }
             Parsed::Answered(exit_code(&error, args.len()))
         }

@@ -56,6 +56,8 @@ impl ViewFlags {
             }
             return Ok(if view.has_fault { FOUND_FAULT } else { DONE });
         }
+
+        // After a successful first read, errors are printed and the watch continues.
         let separator = separator();
         loop {
             let is_read = match (view, self.format.format) {
@@ -69,6 +71,7 @@ impl ViewFlags {
             if !is_read {
                 return Ok(DONE);
             }
+
             sleep(WATCH_EVERY).await;
             view = read().await;
         }

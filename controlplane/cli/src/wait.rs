@@ -84,6 +84,7 @@ impl WaitFlags {
         if !self.wait {
             return Ok(DONE);
         }
+
         let changes = client.changes();
         let begun = Instant::now();
         let mut code = DONE;
@@ -91,11 +92,14 @@ impl WaitFlags {
             let why = "the server is too old, or this datacenter has not copied the write from its primary yet";
             return Err(Failure::new(format!("Committed, but cannot wait: {why}")).with_code(FOUND_FAULT));
         };
+
+        // All waits share one timeout.
         let cuts = changes.cuts.into_iter().map(|index| ("Cut", index, index));
         for (verb, change, since) in std::iter::once(("Committed", newest, oldest)).chain(cuts) {
             let report = report(client, (change, since), self.timeout.0.saturating_sub(begun.elapsed())).await;
             let report = report.context(format!("{verb} as {change}, but cannot wait for the proxies"));
             let report = report.map_err(|failure| failure.with_code(FOUND_FAULT))?;
+
             match format {
                 Format::Json => output::print_json(&report.raw)?,
                 Format::Pretty => output::print(&describe(verb, &report.typed, begun.elapsed()))?,

@@ -124,12 +124,15 @@ fn certificate_error(fault: &CertificateError, error: &rustls::Error) -> Connect
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             ConnectError::new(why, "Compare the clocks of this machine and of the one that issued the certificate.")
         }
+
         CertificateError::NotValidForName => ConnectError::new(why, NAME),
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names: Vec<_> = presented.iter().map(|name| plain_name(name)).collect();
             let expected = expected.to_str();
             let names_shown = names.join(", ");
             let why = format!("TLS: the agent's certificate is for {names_shown}, not valid for name {expected}");
+
+            // Suggest a name that can be used as it is: neither a wildcard nor an IP address.
             match names.iter().find(|name| !name.contains('*') && name.parse::<std::net::IpAddr>().is_err()) {
                 Some(name) => {
                     ConnectError::new(why, format!("Give --tls-server-name {name}, or use one of these addresses."))

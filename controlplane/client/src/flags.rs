@@ -49,6 +49,7 @@ impl HttpFlags {
     /// The address is invalid, a file cannot be read, or a partition other than "default" was given.
     pub fn client(&self, env: &Env) -> Result<Client, Failure> {
         only_default("partition", &self.partition, env)?;
+
         let security = if env.switch("HTTP_SSL")? == Some(true) { Security::Tls } else { Security::Plain };
         let text = non_empty(&self.http_addr).or_else(|| env.get("HTTP_ADDR")).unwrap_or(DEFAULT_HOST);
         if text.contains('@') && !text.starts_with("unix:") {
@@ -58,6 +59,7 @@ impl HttpFlags {
         }
         let (text, path_prefix) = address::split_path(text);
         let address = Address::parse(text, "HTTP address", HTTP, security)?;
+
         Ok(Client {
             tls: if address.is_secure() { Some(Tls::new(&self.tls(env)?, env)?) } else { None },
             address,

@@ -76,9 +76,11 @@ fn forbidden(target: &str, code: Option<ErrorCode>, token_source: &TokenSource) 
              cluster. Give another one {ANOTHER_TOKEN}.",
             token_source.source
         ),
+
         Some(_) if target.contains("/v1/acl/logout") => {
             "Logout works only for tokens from \"weft login\"; \"weft acl token delete\" deletes others.".to_owned()
         }
+
         // A login needs no token, so a missing token is not the cause of the error.
         None if target.contains("/v1/acl/login") => {
             "No binding rule of the auth method applies to this identity: \"weft acl binding-rule list\" shows all."

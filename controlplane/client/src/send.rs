@@ -74,17 +74,21 @@ async fn check_status(
             request.client.tell_filtered_unless_expected();
         }
     }
+
+    // Remember the indexes of writes, for --wait.
     let number = |name| answer.headers().get(name).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
     {
         let mut changes = request.client.changes.lock().unwrap_or_else(PoisonError::into_inner);
         changes.writes.extend(number(CHANGE).map(|index| (index, number(SINCE))));
         changes.cuts.extend(number(CUT));
     }
+
     let index = number(INDEX).unwrap_or(0);
     let status = answer.status();
     if status == StatusCode::OK {
         return Ok((answer.into_body(), index));
     }
+
     let header = answer.headers().get(ErrorCode::HEADER).cloned();
     let text = answer.into_body().collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
     let text = String::from_utf8_lossy(&text).trim().to_owned();

@@ -36,12 +36,14 @@ impl Reader<'_> {
             let at = place(&span.start);
             let anchor = event.anchor_id();
             let is_tagged = event.tag().is_some();
+
             if let Some(tag) = event.tag().filter(|tag| !tag.is_yaml_core_schema_tag("str")) {
                 return Err(fault(at, &format!("the tag {} is not supported: text needs quotes", tag.original())));
             }
             if depth > DEPTH_MAX {
                 return Err(fault(at, "nested too deeply"));
             }
+
             let document = match event {
                 Event::Nothing
                 | Event::StreamStart
@@ -62,6 +64,8 @@ impl Reader<'_> {
                     copy
                 }
             };
+
+            // Keep a copy for later aliases.
             if let Some(id) = anchor {
                 self.count_copy(&document.value, at, depth)?;
                 self.anchors.insert(id, document.clone());
@@ -93,6 +97,7 @@ impl Reader<'_> {
                     return Err(fault(at, "expected text as a key: put it in quotes"));
                 }
             };
+
             let field = self.node(depth)?.ok_or_else(|| fault(at, "expected a value"))?;
             if fields.insert(name.clone(), field.value).is_some() {
                 let hint = if depth == 1 { "; a line --- separates entries" } else { "" };
@@ -100,6 +105,8 @@ impl Reader<'_> {
             }
             places.fields.insert(name, Places { at, ..field.places });
         }
+
+        // The merge key `<<` supplies only the fields that the mapping does not set itself.
         let merged = fields.shift_remove(MERGE_KEY).unwrap_or_else(|| Map::new().into());
         for defaults in merged.as_array().map_or(std::slice::from_ref(&merged), Vec::as_slice) {
             for (name, value) in defaults.as_object().ok_or_else(|| fault(at, "expected a mapping after <<"))? {

@@ -117,6 +117,8 @@ pub(crate) fn validate<'a>(
     let mut entries = Entries::new();
     let mut places = BTreeMap::new();
     let mut faults = Vec::new();
+
+    // Continue after a fault, so that one run reports all of them.
     for (file, documents) in files {
         let mut fault = |text: String| faults.push((file.to_owned(), text));
         let documents = documents.map_err(|failure| fault(failure.message)).unwrap_or_default();
@@ -138,6 +140,7 @@ pub(crate) fn validate<'a>(
             }
         }
     }
+
     if faults.is_empty() { Ok(entries) } else { Err(Invalid(faults)) }
 }
 

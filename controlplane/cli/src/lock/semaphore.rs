@@ -50,6 +50,7 @@ impl Semaphore {
         if !self.write_contender("acquire").await.context(FAILED)? {
             return Err(Failure::new(format!("{FAILED}: Failed to make contender entry")));
         }
+
         let mut index = 0;
         while let Some(wait) = remaining(deadline) {
             let seen = self.read_state(self.listing(index).wait(wait)).await.context(FAILED)?;
@@ -60,11 +61,15 @@ impl Semaphore {
                 let text = format!("{FAILED}: Semaphore limit conflict (lock: {theirs}, local: {ours})");
                 return Err(Failure::new(text));
             }
+
+            // Holders whose sessions have ended give up their slots.
             holders.holders.retain(|session, _| seen.alive.contains(session));
             if holders.holders.len() >= self.limit {
                 index = seen.index;
                 continue;
             }
+
+            // If another contender writes first, read again without blocking.
             holders.holders.insert(self.session.clone(), true);
             index = 0;
             if self.write_holders(&holders, seen.listed_at).await.context(FAILED)? {
