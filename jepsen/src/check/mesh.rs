@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::verdict::{Checker, Finding, INCONCLUSIVE, Verdict};
-use crate::history::{FaultState, Op, Outcome, RunData};
+use crate::history::{FaultState, Op, OpResult, RunData};
 
 /// The checker C14.
 #[derive(Clone, Copy, Debug, Default)]
@@ -72,7 +72,7 @@ fn seconds(op: &Op) -> f64 {
 }
 
 fn failed_procedure(op: &Op) -> Option<Finding> {
-    let Outcome::Fail(error) = &op.outcome else { return None };
+    let OpResult::Fail(error) = &op.outcome else { return None };
     let what = if op.call() == "converge" { "not-converged" } else { "procedure-failed" };
     Some(Finding::new(what, &op.key, format!("{} at {:.1} s: {error}", op.call(), seconds(op)), [op.index]))
 }

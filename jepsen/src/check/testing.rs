@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::verdict::Verdict;
-use crate::history::{Dump, Op, Outcome, RunConfig, RunData};
+use crate::history::{Dump, Op, OpResult, RunConfig, RunData};
 
 /// A history of operations that a test builds. All operations go to the server `s1`.
 #[derive(Clone, Debug, Default)]
@@ -13,15 +13,15 @@ pub(crate) struct Script {
 
 impl Script {
     pub(crate) fn ok(&mut self, from: u64, to: u64, kind: &str, key: &str, input: Value, value: Value) -> &mut Op {
-        self.push(from, Some(to), kind, key, input, Outcome::Ok(value))
+        self.push(from, Some(to), kind, key, input, OpResult::Ok(value))
     }
 
     pub(crate) fn fail(&mut self, from: u64, to: u64, kind: &str, key: &str, input: Value) -> &mut Op {
-        self.push(from, Some(to), kind, key, input, Outcome::Fail("refused".to_owned()))
+        self.push(from, Some(to), kind, key, input, OpResult::Fail("refused".to_owned()))
     }
 
     pub(crate) fn info(&mut self, from: u64, kind: &str, key: &str, input: Value) -> &mut Op {
-        self.push(from, None, kind, key, input, Outcome::Info("timeout".to_owned()))
+        self.push(from, None, kind, key, input, OpResult::Info("timeout".to_owned()))
     }
 
     fn push(
@@ -31,7 +31,7 @@ impl Script {
         kind: &str,
         key: &str,
         input: Value,
-        outcome: Outcome,
+        outcome: OpResult,
     ) -> &mut Op {
         let index = self.ops.len() as u64;
         self.ops.push(Op {

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use super::op::{Op, Outcome};
+use super::op::{Op, OpResult};
 
 /// The operations as a vector of Jepsen maps, invocations and completions in time order.
 #[must_use]
@@ -14,9 +14,9 @@ pub fn to_edn(ops: &[Op]) -> String {
         lines.push((op.invoke_ns, 1, line(op, "invoke", &op.input, op.invoke_ns)));
         let end = op.return_ns.unwrap_or(u64::MAX);
         let (kind, value) = match &op.outcome {
-            Outcome::Ok(value) => ("ok", value),
-            Outcome::Fail(_) => ("fail", &op.input),
-            Outcome::Info(_) => ("info", &op.input),
+            OpResult::Ok(value) => ("ok", value),
+            OpResult::Fail(_) => ("fail", &op.input),
+            OpResult::Info(_) => ("info", &op.input),
         };
         lines.push((end, 0, line(op, kind, value, end)));
     }
@@ -70,7 +70,7 @@ mod tests {
             input: json!([["r", 1, null]]),
             invoke_ns: 5,
             return_ns: Some(9),
-            outcome: Outcome::Ok(json!([["r", 1, [1, 2]]])),
+            outcome: OpResult::Ok(json!([["r", 1, [1, 2]]])),
             server: "s1".to_owned(),
             term: None,
             log_index: None,

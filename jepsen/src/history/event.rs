@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::op::{Op, Outcome};
+use super::op::{Op, OpResult};
 
 /// One line of `history.jsonl`: the begin or the end of a client's operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub enum Event {
     Return {
         index: u64,
         ns: u64,
-        outcome: Outcome,
+        outcome: OpResult,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         term: Option<u64>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -33,7 +33,7 @@ pub fn pair(events: Vec<Event>) -> Vec<Op> {
     for event in events {
         match event {
             Event::Invoke { index, process, kind, key, input, ns, server } => {
-                let outcome = Outcome::Info("never returned".to_owned());
+                let outcome = OpResult::Info("never returned".to_owned());
                 ops.insert(
                     index,
                     Op {
@@ -53,7 +53,7 @@ pub fn pair(events: Vec<Event>) -> Vec<Op> {
             }
             Event::Return { index, ns, outcome, term, log_index } => {
                 let Some(op) = ops.get_mut(&index) else { continue };
-                op.return_ns = (!matches!(outcome, Outcome::Info(_))).then_some(ns);
+                op.return_ns = (!matches!(outcome, OpResult::Info(_))).then_some(ns);
                 op.outcome = outcome;
                 op.term = term;
                 op.log_index = log_index;
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn an_operation_without_return_is_indeterminate() {
         let back =
-            Event::Return { index: 1, ns: 20, outcome: Outcome::Ok(json!(true)), term: None, log_index: Some(7) };
+            Event::Return { index: 1, ns: 20, outcome: OpResult::Ok(json!(true)), term: None, log_index: Some(7) };
         let ops = pair(vec![invoke(0), invoke(1), back]);
         assert!(ops[0].doubtful());
         assert_eq!(ops[0].end_ns(), u64::MAX);
@@ -98,7 +98,7 @@ mod tests {
         let back = Event::Return {
             index: 0,
             ns: 20,
-            outcome: Outcome::Info("timeout".to_owned()),
+            outcome: OpResult::Info("timeout".to_owned()),
             term: None,
             log_index: None,
         };

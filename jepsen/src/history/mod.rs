@@ -14,6 +14,6 @@ pub use dump::{Dump, Exit, LogId, Marker, MarkerKind, Sample};
 pub use edn::to_edn;
 pub use event::{Event, pair};
 pub use fault_record::{FaultRecord, FaultState, LeaderCase, Link};
-pub use op::{Op, Outcome};
+pub use op::{Op, OpResult};
 pub use recorder::{JsonLines, Meta, Pending, Recorder};
 pub use run_data::RunData;

@@ -7,7 +7,7 @@ use serde_json::Value;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Op {
     pub index: u64,
-    /// A process has one operation at a time, and none after an [`Outcome::Info`].
+    /// A process has one operation at a time, and none after an [`OpResult::Info`].
     pub process: u64,
     /// The workload and the call, `workload.call`, e.g. `register.cas`.
     pub kind: String,
@@ -16,7 +16,7 @@ pub struct Op {
     pub invoke_ns: u64,
     /// When the operation ended; `None`: it is indeterminate and may take effect at any later time.
     pub return_ns: Option<u64>,
-    pub outcome: Outcome,
+    pub outcome: OpResult,
     pub server: String,
     pub term: Option<u64>,
     /// The index that the response reports (`X-Consul-Index`, or that of a transaction's results).
@@ -26,7 +26,7 @@ pub struct Op {
 /// The outcome of an operation as the client knows it, as in Jepsen.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Outcome {
+pub enum OpResult {
     /// The operation succeeded with a complete, valid response.
     Ok(Value),
     /// The operation certainly never took effect.
@@ -52,21 +52,21 @@ impl Op {
     #[must_use]
     pub fn ok(&self) -> Option<&Value> {
         match &self.outcome {
-            Outcome::Ok(value) => Some(value),
-            Outcome::Fail(_) | Outcome::Info(_) => None,
+            OpResult::Ok(value) => Some(value),
+            OpResult::Fail(_) | OpResult::Info(_) => None,
         }
     }
 
     /// Whether the operation certainly never took effect.
     #[must_use]
     pub fn failed(&self) -> bool {
-        matches!(self.outcome, Outcome::Fail(_))
+        matches!(self.outcome, OpResult::Fail(_))
     }
 
     /// Whether the operation is indeterminate, i.e. may or may not have taken effect.
     #[must_use]
     pub fn doubtful(&self) -> bool {
-        matches!(self.outcome, Outcome::Info(_))
+        matches!(self.outcome, OpResult::Info(_))
     }
 
     /// When the operation ended; for an indeterminate one, `u64::MAX`.

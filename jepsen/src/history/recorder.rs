@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::dump::{Marker, MarkerKind};
 use super::event::Event;
-use super::op::Outcome;
+use super::op::OpResult;
 
 /// A file of JSON lines that several tasks can append to.
 #[derive(Debug)]
@@ -165,7 +165,7 @@ impl Recorder {
 
 impl Pending {
     /// Records the end of the operation. Call it after the last byte of the response was read.
-    pub fn end(self, outcome: Outcome, meta: Meta) {
+    pub fn end(self, outcome: OpResult, meta: Meta) {
         let event = Event::Return {
             index: self.index,
             ns: self.recorder.now_ns(),

@@ -141,7 +141,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::history::{Meta, Outcome, Recorder};
+    use crate::history::{Meta, OpResult, Recorder};
 
     #[test]
     fn a_recorded_run_can_be_loaded_despite_an_incomplete_last_line() {
@@ -150,7 +150,7 @@ mod tests {
         let recorder = Recorder::create(dir.path()).unwrap();
         let process = recorder.new_process();
         let op = recorder.invoke(process, "s1", "register.write", "k", json!(1));
-        op.end(Outcome::Ok(json!(true)), Meta { term: None, log_index: Some(9) });
+        op.end(OpResult::Ok(json!(true)), Meta { term: None, log_index: Some(9) });
         let _lost = recorder.invoke(process, "s1", "register.write", "k", json!(2));
         let path = dir.path().join("history.jsonl");
         let mut text = fs::read_to_string(&path).unwrap();

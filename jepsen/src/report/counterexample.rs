@@ -7,7 +7,7 @@ use super::html::seconds;
 use super::shrink::shrink;
 use crate::check::linear::{Answer, Call, Found, Slot, Timed, key_ops, search_key};
 use crate::check::{CheckerResult, Finding, Verdict};
-use crate::history::{Op, Outcome, RunData};
+use crate::history::{Op, OpResult, RunData};
 
 const MAX_LINES: usize = 10;
 
@@ -33,9 +33,9 @@ pub fn write(run: &RunData, checked: &[CheckerResult]) -> Option<String> {
 fn line(op: &Op) -> String {
     let end = op.return_ns.map_or("never".to_owned(), seconds);
     let said = match &op.outcome {
-        Outcome::Ok(value) => format!("ok {value}"),
-        Outcome::Fail(why) => format!("fail ({why})"),
-        Outcome::Info(why) => format!("unknown ({why})"),
+        OpResult::Ok(value) => format!("ok {value}"),
+        OpResult::Fail(why) => format!("fail ({why})"),
+        OpResult::Info(why) => format!("unknown ({why})"),
     };
     let said: String = said.chars().take(200).collect();
     format!(

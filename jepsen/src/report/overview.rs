@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::html::escape;
-use crate::history::{FaultState, Outcome, RunData};
+use crate::history::{FaultState, OpResult, RunData};
 
 const SECOND: u64 = 1_000_000_000;
 /// The width of one second in the chart, in pixels.
@@ -60,9 +60,9 @@ fn seconds(run: &RunData) -> Vec<Second> {
     let mut seconds = vec![Second::default(); usize::try_from(last).map_or(0, |last| last + 1)];
     for op in &run.history {
         let kind = match op.outcome {
-            Outcome::Ok(_) => 0,
-            Outcome::Fail(_) => 1,
-            Outcome::Info(_) => 2,
+            OpResult::Ok(_) => 0,
+            OpResult::Fail(_) => 1,
+            OpResult::Info(_) => 2,
         };
         if let Some(second) = usize::try_from(op.invoke_ns / SECOND).ok().and_then(|at| seconds.get_mut(at)) {
             second[kind] += 1;

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::check::slowness::Slowness;
 use crate::check::{CheckerResult, exit_code};
-use crate::history::{FaultRecord, Marker, Outcome, RunConfig, RunData};
+use crate::history::{FaultRecord, Marker, OpResult, RunConfig, RunData};
 
 /// `results.json`.
 #[derive(Clone, Debug, Serialize)]
@@ -41,13 +41,13 @@ impl Results {
         for op in &run.history {
             let count = operations.entry(op.kind.clone()).or_default();
             match op.outcome {
-                Outcome::Ok(_) => {
+                OpResult::Ok(_) => {
                     count.ok += 1;
                     let under = (run.config.faults_ns..run.config.heal_ns).contains(&op.invoke_ns);
                     count.ok_under_faults += u64::from(under);
                 }
-                Outcome::Fail(_) => count.fail += 1,
-                Outcome::Info(_) => count.info += 1,
+                OpResult::Fail(_) => count.fail += 1,
+                OpResult::Info(_) => count.info += 1,
             }
         }
         Self {

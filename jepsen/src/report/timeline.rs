@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::html::{escape, seconds};
 use crate::check::Finding;
 use crate::check::linear::{Found, key_ops, search_key};
-use crate::history::{FaultRecord, FaultState, Op, Outcome, RunData};
+use crate::history::{FaultRecord, FaultState, Op, OpResult, RunData};
 
 /// The greatest number of operations in the timeline of one key.
 const MAX_BARS: usize = 10_000;
@@ -121,9 +121,9 @@ fn fault_box(record: &FaultRecord, scale: &Scale) -> String {
 
 fn bar(op: &Op, column: usize, scale: &Scale, placement: &Placement, named: &BTreeSet<u64>, id: usize) -> String {
     let mut class = match op.outcome {
-        Outcome::Ok(_) => "bar ok",
-        Outcome::Fail(_) => "bar fail",
-        Outcome::Info(_) => "bar info",
+        OpResult::Ok(_) => "bar ok",
+        OpResult::Fail(_) => "bar fail",
+        OpResult::Info(_) => "bar info",
     }
     .to_owned();
     let place = placement.placed.get(&op.index);

@@ -15,7 +15,7 @@ use super::keys::Rotation;
 use super::session::Session;
 use super::spec::{Concurrency, Step, Workload};
 use super::txn::{self, Committed};
-use crate::history::{Meta, Outcome};
+use crate::history::{Meta, OpResult};
 
 pub struct AppendWorkload {
     keys: Rotation,
@@ -75,13 +75,13 @@ impl AppendWorkload {
         };
         match completion {
             Completion::Ok(Committed::Yes { rows, .. }, meta) => match output(&input, &before, &rows) {
-                Ok(value) => session.end(pending, Outcome::Ok(value), meta),
+                Ok(value) => session.end(pending, OpResult::Ok(value), meta),
                 Err(what) => session.unexpected(pending, &what),
             },
             // A refused transaction has a complete response, so the worker keeps its process id in the history.
-            Completion::Ok(Committed::No(why), meta) => pending.end(Outcome::Fail(why), meta),
-            Completion::Fail(why) => session.end(pending, Outcome::Fail(why), Meta::default()),
-            Completion::Info(why) => session.end(pending, Outcome::Info(why), Meta::default()),
+            Completion::Ok(Committed::No(why), meta) => pending.end(OpResult::Fail(why), meta),
+            Completion::Fail(why) => session.end(pending, OpResult::Fail(why), Meta::default()),
+            Completion::Info(why) => session.end(pending, OpResult::Info(why), Meta::default()),
             Completion::Unexpected(what) => session.unexpected(pending, &what),
         }
     }

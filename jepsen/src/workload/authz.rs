@@ -20,7 +20,7 @@ use super::session::Session;
 use super::spec::{Concurrency, Step, Workload};
 use crate::cluster::call;
 use crate::cluster::sidecars::Service::{self, Api, Db, Web};
-use crate::history::{Meta, Outcome};
+use crate::history::{Meta, OpResult};
 
 /// The intention of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,7 +217,7 @@ impl Route {
         let pending = session.invoke("authz.call", &self.key(), Value::Null);
         let passed = self.dial().await;
         let outcome =
-            passed.as_ref().map_or_else(|error| Outcome::Fail(error.to_string()), |&ok| Outcome::Ok(json!(ok)));
+            passed.as_ref().map_or_else(|error| OpResult::Fail(error.to_string()), |&ok| OpResult::Ok(json!(ok)));
         session.end(pending, outcome, Meta::default());
         let mut progress = progress.lock();
         let allows = self.rule(before.version) == Rule::Allow;

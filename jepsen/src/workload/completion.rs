@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::session::{ReplyResult, Session};
 use crate::client::{Failure, Reply};
-use crate::history::{Meta, Outcome, Pending};
+use crate::history::{Meta, OpResult, Pending};
 
 /// The parsed result of a client's request.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,15 +67,15 @@ impl<T: Clone> Completion<T> {
     pub fn end(self, session: &mut Session, pending: Pending, show: impl FnOnce(&T) -> Value) -> Option<T> {
         match self {
             Self::Ok(value, meta) => {
-                session.end(pending, Outcome::Ok(show(&value)), meta);
+                session.end(pending, OpResult::Ok(show(&value)), meta);
                 Some(value)
             }
             Self::Fail(why) => {
-                session.end(pending, Outcome::Fail(why), Meta::default());
+                session.end(pending, OpResult::Fail(why), Meta::default());
                 None
             }
             Self::Info(why) => {
-                session.end(pending, Outcome::Info(why), Meta::default());
+                session.end(pending, OpResult::Info(why), Meta::default());
                 None
             }
             Self::Unexpected(what) => {

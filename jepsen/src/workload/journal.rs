@@ -13,7 +13,7 @@ use super::completion::{Completion, consul, json as body_json};
 use super::session::Session;
 use super::txn::{self, Committed};
 use crate::client::Reply;
-use crate::history::Outcome;
+use crate::history::OpResult;
 
 /// The number of journal entries that are read back in one request.
 const BLOCK: u64 = 1000;
@@ -48,7 +48,7 @@ impl Journal {
         let completion = txn::commit(session, &steps, 1).await;
         if let Completion::Ok(Committed::No(why), meta) = completion {
             // A refused transaction has a complete response, so the worker keeps its process id in the history.
-            pending.end(Outcome::Fail(why), meta);
+            pending.end(OpResult::Fail(why), meta);
             return None;
         }
         let completion = completion.and_then(|committed| match committed {

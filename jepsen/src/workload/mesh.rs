@@ -13,7 +13,7 @@ use super::session::Session;
 use super::spec::{Concurrency, Step, Workload};
 use crate::cluster::call;
 use crate::cluster::mesh::{PATHS, Route};
-use crate::history::{Meta, Outcome};
+use crate::history::{Meta, OpResult};
 
 const PAUSE: Duration = Duration::from_millis(300);
 /// The fraction of the steps in which a denied route is called.
@@ -76,6 +76,6 @@ impl Workload for MeshWorkload {
 async fn record_call(session: &mut Session, route: Route) {
     let pending = session.invoke("mesh.call", &route.key(), json!({"allowed": route.is_allowed()}));
     let passed = call(route.upstream(), &route.destination.id()).await;
-    let outcome = passed.map_or_else(|error| Outcome::Fail(error.to_string()), |passed| Outcome::Ok(json!(passed)));
+    let outcome = passed.map_or_else(|error| OpResult::Fail(error.to_string()), |passed| OpResult::Ok(json!(passed)));
     session.end(pending, outcome, Meta::default());
 }

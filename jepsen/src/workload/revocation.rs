@@ -19,7 +19,7 @@ use super::session::Session;
 use super::spec::{Concurrency, Step, Workload};
 use super::tokens::{MANAGEMENT, ask, wait_for_management};
 use crate::cluster::sidecars::Service;
-use crate::history::{Meta, Outcome};
+use crate::history::{Meta, OpResult};
 
 const CALLERS: usize = 4;
 
@@ -68,7 +68,7 @@ impl RevocationWorkload {
     async fn call(session: &mut Session, key: &Key, service: Service) {
         let pending = session.invoke("revocation.call", &key.accessor, json!(service.name()));
         let answer = async { Handshake::dial_at(service.public_listener(), &key.identity).await?.exchange(b"?").await };
-        session.end(pending, Outcome::Ok(json!(answer.await.is_ok())), Meta::default());
+        session.end(pending, OpResult::Ok(json!(answer.await.is_ok())), Meta::default());
     }
 }
 

@@ -12,7 +12,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::client::{Client, Connect, Failure, Reply, Request};
-use crate::history::{MarkerKind, Meta, Outcome, Pending, Recorder};
+use crate::history::{MarkerKind, Meta, OpResult, Pending, Recorder};
 
 /// A worker of a test workload. After each operation that [`Session::end`] records as failed or indeterminate, it gets
 /// a new process id and a randomly chosen server of its datacenter; its random numbers continue.
@@ -169,8 +169,8 @@ impl Session {
 
     /// Records the end of an operation. Unless it succeeded, the worker gets a new process id and a randomly chosen
     /// server, which may be the same one. After [`Session::keep_server`] it always keeps its server.
-    pub fn end(&mut self, pending: Pending, outcome: Outcome, meta: Meta) {
-        let moves = !matches!(outcome, Outcome::Ok(_));
+    pub fn end(&mut self, pending: Pending, outcome: OpResult, meta: Meta) {
+        let moves = !matches!(outcome, OpResult::Ok(_));
         pending.end(outcome, meta);
         if moves {
             self.new_process();
@@ -180,7 +180,7 @@ impl Session {
     /// Records a response in an unknown format: a marker, and an indeterminate operation.
     pub fn unexpected(&mut self, pending: Pending, what: &str) {
         self.recorder.mark(MarkerKind::Unexpected, format!("{}: {what}", self.server()));
-        self.end(pending, Outcome::Info(format!("unexpected: {what}")), Meta::default());
+        self.end(pending, OpResult::Info(format!("unexpected: {what}")), Meta::default());
     }
 
     /// Keeps the worker on its server from now on, for the final reads.

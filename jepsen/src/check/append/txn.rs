@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::history::{Op, Outcome};
+use crate::history::{Op, OpResult};
 
 /// One step of a transaction: it reads a list or appends an element to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,9 +37,9 @@ pub struct Txn {
 /// When the operation is not a transaction.
 pub fn parse(op: &Op) -> Result<Txn, String> {
     let (status, value) = match &op.outcome {
-        Outcome::Ok(value) => (Status::Committed, value),
-        Outcome::Fail(_) => (Status::Aborted, &op.input),
-        Outcome::Info(_) => (Status::Doubtful, &op.input),
+        OpResult::Ok(value) => (Status::Committed, value),
+        OpResult::Fail(_) => (Status::Aborted, &op.input),
+        OpResult::Info(_) => (Status::Doubtful, &op.input),
     };
     let steps = value.as_array().and_then(|steps| steps.iter().map(micro).collect());
     let micros = steps.ok_or_else(|| format!("operation {} is not a transaction: {value}", op.index))?;

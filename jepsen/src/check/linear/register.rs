@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::search::Model;
-use crate::history::{Op, Outcome};
+use crate::history::{Op, OpResult};
 
 /// The value of a register; `None`: the key is absent.
 pub type Slot = Option<u64>;
@@ -86,9 +86,9 @@ pub(super) fn parse(op: &Op) -> Result<Option<(Call, Answer)>, String> {
         _ => return Err(wrong()),
     };
     let value = match &op.outcome {
-        Outcome::Fail(_) => return Ok(None),
-        Outcome::Info(_) => return Ok((call != Call::Read).then_some((call, Answer::Doubt))),
-        Outcome::Ok(value) => value,
+        OpResult::Fail(_) => return Ok(None),
+        OpResult::Info(_) => return Ok((call != Call::Read).then_some((call, Answer::Doubt))),
+        OpResult::Ok(value) => value,
     };
     let answer = match call {
         // Clients write only numbers. A read of anything else becomes a read of a number that was never written, so

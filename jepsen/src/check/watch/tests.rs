@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::check::testing::{Script, anomalies};
-use crate::history::{FaultRecord, Outcome, Sample};
+use crate::history::{FaultRecord, OpResult, Sample};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -152,7 +152,7 @@ fn a_change_with_an_indeterminate_write_hides_no_later_change() {
     let mut run = wait(12 * SECOND, 39 * SECOND, 10, 10, json!({"w": ["1", 10]}));
     assert_eq!(anomalies(&check(&run)), ["lost-wake-up"]);
     for op in run.history.iter_mut().filter(|op| op.invoke_ns == 20 * SECOND) {
-        op.outcome = Outcome::Info("no answer".to_owned());
+        op.outcome = OpResult::Info("no answer".to_owned());
     }
     assert_eq!(anomalies(&check(&run)), ["lost-wake-up"], "the change at 30 was acknowledged");
 }

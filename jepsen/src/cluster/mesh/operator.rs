@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::commands::{read, retry, servers, weft};
 use super::topology::{SITES, Site};
 use crate::cluster::Cluster;
-use crate::history::{Meta, Outcome, Pending};
+use crate::history::{Meta, OpResult, Pending};
 
 /// The key that holds the number of a snapshot, to prove that the snapshot was restored.
 const SNAPSHOT_KEY: &str = "snapshot";
@@ -279,7 +279,7 @@ impl Operator {
 /// Records the output or the error of a procedure.
 fn complete(pending: Pending, result: Result<String>) -> Result<()> {
     let outcome =
-        result.as_ref().map_or_else(|error| Outcome::Fail(format!("{error:#}")), |text| Outcome::Ok(json!(text)));
+        result.as_ref().map_or_else(|error| OpResult::Fail(format!("{error:#}")), |text| OpResult::Ok(json!(text)));
     pending.end(outcome, Meta::default());
     result.map(drop)
 }

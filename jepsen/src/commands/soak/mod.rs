@@ -14,7 +14,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 
-use self::summary::{Outcome, Summary};
+use self::summary::{RunResult, Summary};
 use super::ci::word;
 use super::namespaces;
 use super::run::RunOptions;
@@ -76,7 +76,7 @@ impl Soak {
             let turn = self.turn()?;
             let code = namespaces::run_self(&self.args(&drawn, &dir), self.options.backend() == Backend::Root)?;
             drop(turn);
-            let outcome = Outcome::of(&dir, code);
+            let outcome = RunResult::of(&dir, code);
             summary.add(&drawn, &outcome);
             summary.write(&home, &drawn, &outcome)?;
             if outcome.code == 0 {

@@ -17,7 +17,7 @@ use crate::history::{FaultState, RunData};
 
 /// The result of one test run of a soak.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct Outcome {
+pub(super) struct RunResult {
     /// The exit code of the test run, without the checker `coverage`: one short run need not have seen every fault.
     pub(super) code: u8,
     operations: usize,
@@ -31,7 +31,7 @@ pub(super) struct Outcome {
     verdicts: BTreeMap<String, String>,
 }
 
-impl Outcome {
+impl RunResult {
     /// Reads the result of a test run from its folder.
     pub(super) fn of(dir: &Path, code: u8) -> Self {
         let Ok(run) = RunData::load(dir) else { return Self { code: code.max(2), ..Self::default() } };
@@ -97,7 +97,7 @@ impl Summary {
         }
     }
 
-    pub(super) fn add(&mut self, drawn: &Drawn, outcome: &Outcome) {
+    pub(super) fn add(&mut self, drawn: &Drawn, outcome: &RunResult) {
         self.runs += 1;
         self.operations += outcome.operations;
         self.acknowledged += outcome.acknowledged;
@@ -122,7 +122,7 @@ impl Summary {
     }
 
     /// Writes `soak.jsonl` and `summary.json` after each run, so that an interrupted soak leaves its totals.
-    pub(super) fn write(&self, home: &Path, drawn: &Drawn, outcome: &Outcome) -> Result<()> {
+    pub(super) fn write(&self, home: &Path, drawn: &Drawn, outcome: &RunResult) -> Result<()> {
         let mut file = OpenOptions::new().create(true).append(true).open(home.join("soak.jsonl"))?;
         writeln!(file, "{}", json!({"run": self.runs, "drawn": drawn, "outcome": outcome}))?;
         Ok(std::fs::write(home.join("summary.json"), serde_json::to_vec_pretty(self)?)?)
@@ -158,15 +158,15 @@ mod tests {
         let drawn = Drawn { seed: 9, servers: 3, workloads: vec!["set"], faults: vec!["kill"] };
         let mut summary = Summary::new(1);
         assert_eq!(summary.code(), 2);
-        summary.add(&drawn, &Outcome { operations: 10, restarts: 2, ..Outcome::default() });
+        summary.add(&drawn, &RunResult { operations: 10, restarts: 2, ..RunResult::default() });
         assert_eq!(summary.code(), 0);
-        summary.add(&drawn, &Outcome { code: 1, operations: 5, ..Outcome::default() });
+        summary.add(&drawn, &RunResult { code: 1, operations: 5, ..RunResult::default() });
         assert_eq!((summary.code(), summary.operations, summary.restarts), (1, 15, 2));
         assert!(summary.to_string().contains("run 2 with seed 9: FALSE"));
     }
 
     #[test]
     fn an_unreadable_folder_is_unknown() {
-        assert_eq!(Outcome::of(Path::new("/nonexistent"), 0).code, 2);
+        assert_eq!(RunResult::of(Path::new("/nonexistent"), 0).code, 2);
     }
 }
