@@ -63,12 +63,15 @@ pub(super) async fn until_healthy(kubernetes: &Kubernetes, namespace: Option<&st
     let mut awaited = String::new();
     loop {
         let lines = check::installation(kubernetes, namespace).await;
-        let Some(failed) = lines.iter().find(|line| result(line) == "fail").filter(|_| start.elapsed() < wait) else {
+        let Some(failed) = lines.iter().find(|line| is_failure(line)) else { return lines };
+        if start.elapsed() >= wait {
             return lines;
+        }
+
+        let reason = match failed.finding.as_ref().and_then(|finding| finding.details.last()) {
+            Some(detail) => format!("{}: {}", failed.section, printable(detail)),
+            None => failed.section.to_owned(),
         };
-        let details = failed.finding.iter().flat_map(|finding| finding.details.last());
-        let reason =
-            details.fold(failed.section.to_owned(), |section, detail| format!("{section}: {}", printable(detail)));
         if reason != awaited {
             eprintln!("Waiting for {reason}");
             awaited = reason;
@@ -78,7 +81,11 @@ pub(super) async fn until_healthy(kubernetes: &Kubernetes, namespace: Option<&st
 }
 
 pub(super) fn has_failed(lines: &[Line]) -> bool {
-    lines.iter().any(|line| result(line) == "fail")
+    lines.iter().any(is_failure)
+}
+
+fn is_failure(line: &Line) -> bool {
+    line.finding.as_ref().is_some_and(|finding| !finding.is_warning)
 }
 
 fn result(line: &Line) -> &'static str {
@@ -93,7 +100,9 @@ pub(super) fn text(lines: &[Line]) -> String {
         for line in section {
             add(2, &format!("{:6}{}", result(line), line.title));
             let Some(finding) = &line.finding else { continue };
-            finding.details.iter().take(DETAILS_MAX).for_each(|detail| add(10, detail));
+            for detail in finding.details.iter().take(DETAILS_MAX) {
+                add(10, detail);
+            }
             if finding.details.len() > DETAILS_MAX {
                 add(10, &format!("and {} more", finding.details.len() - DETAILS_MAX));
             }

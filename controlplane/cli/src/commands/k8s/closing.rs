@@ -152,9 +152,11 @@ impl RequireMtls {
         if let Some(code) = self.flags.try_out(client, strict.collect()).await? {
             return Ok(code);
         }
+
         let annotation = access.close(Opening::PLAIN_TEXT).await.map_err(Failure::new)?;
-        let kept =
-            services.iter().filter(|name| defaults.get(*name).is_some_and(|it| it["MutualTLSMode"] == "permissive"));
+        let kept = services
+            .iter()
+            .filter(|name| defaults.get(*name).is_some_and(|entry| entry["MutualTLSMode"] == "permissive"));
         let kept: String = kept.map(|name| format!("The service-defaults of {name} keep it permissive.\n")).collect();
         output::finish(&format!("The namespace {} now has the annotation {annotation}.\n{kept}", self.flags.name))
     }
@@ -164,44 +166,14 @@ impl DefaultDeny {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let Session { access, client, services, .. } = &self.flags.open(env).await?;
         let name = &self.flags.name;
-        let edges: EdgesAnswer =
-            client.get("/v1/weft/edges").param("window", "1h").read().await.context("Error reading the calls")?;
-        let mut needed = BTreeMap::<_, BTreeSet<_>>::new();
-        // A service of the namespace may have no pod at the moment.
-        let is_own = |service: &str| {
-            services.contains(service) || (!access.mirror.is_empty() && split(service).0 == access.mirror)
-        };
-        for edge in edges.edges.iter().chain(&edges.incoming).filter(|it| {
-            it.calls.is_used() && is_own(it.to.as_str()) && it.allowed_by == Some(default_rule(it.to.as_str()))
-        }) {
-            needed.entry(edge.to.to_string()).or_default().insert(edge.from.to_string());
-        }
+        let needed = calls_allowed_by_default(access, client, services).await?;
+
         let intentions = stored(client, "service-intentions").await?;
-        let mut entries = BTreeMap::new();
-        for (to, callers) in &needed {
-            let mut entry =
-                intentions.get(to).cloned().unwrap_or_else(|| json!({"Kind": "service-intentions", "Name": to}));
-            if intentions.contains_key(to) && entry["Meta"][KUBERNETES_OWNER].is_null() {
-                return Err(Failure::new(format!(
-                    "The intentions of {to} are no resource: add {} to them",
-                    output::joined(callers, ", ")
-                )));
-            }
-            let added = callers.iter().map(|from| json!({"Name": from, "Action": "allow"}));
-            entry["Sources"] = sources(Some(&entry)).into_iter().chain(added).collect();
-            entries.insert(to.clone(), entry);
-            callers
-                .iter()
-                .try_for_each(|from| output::print(&output::printable(&format!("New intention: {from} => {to}"))))?;
-        }
-        for (key, stored) in services.iter().filter_map(|it| intentions.get_key_value(&default_entry(it))) {
-            let entry = entries.entry(key.clone()).or_insert_with(|| stored.clone());
-            entry["Sources"] =
-                sources(Some(entry)).into_iter().filter(|it| it["Name"] != ALL || it["Action"] != "allow").collect();
-        }
+        let entries = intentions_for_trial(&intentions, &needed, services)?;
         if let Some(code) = self.flags.try_out(client, entries.into_values().collect()).await? {
             return Ok(code);
         }
+
         for (to, callers) in &needed {
             output::print(&format!("Wrote {}.", access.allow(to, callers).await.map_err(Failure::new)?))?;
         }
@@ -209,13 +181,73 @@ impl DefaultDeny {
         until_written(async || {
             let all = stored(client, "service-intentions").await?;
             Ok(needed.iter().all(|(to, callers)| {
-                callers.iter().all(|from| sources(all.get(to)).iter().any(|it| it["Name"] == **from))
+                callers.iter().all(|from| sources(all.get(to)).iter().any(|source| source["Name"] == **from))
             }))
         })
         .await?;
+
         let annotation = access.close(Opening::DEFAULT_ALLOW).await.map_err(Failure::new)?;
         output::finish(&format!(
             "The namespace {name} now has the annotation {annotation}.\nKeep the intentions with your manifests: kubectl -n {name} get serviceintentions -o yaml\n"
         ))
     }
+}
+
+/// The names of callers, by the name of the service that they call.
+type CallersByService = BTreeMap<String, BTreeSet<String>>;
+
+/// The calls of the last hour to the namespace's services that only the namespace's default has allowed.
+async fn calls_allowed_by_default(
+    access: &Access,
+    client: &Client,
+    services: &BTreeSet<String>,
+) -> Result<CallersByService, Failure> {
+    let edges: EdgesAnswer =
+        client.get("/v1/weft/edges").param("window", "1h").read().await.context("Error reading the calls")?;
+
+    let mut calls = CallersByService::new();
+    for edge in edges.edges.iter().chain(&edges.incoming) {
+        let to = edge.to.as_str();
+        // A service of the namespace may have no pod at the moment.
+        let is_in_namespace = services.contains(to) || (!access.mirror.is_empty() && split(to).0 == access.mirror);
+        if edge.calls.is_used() && is_in_namespace && edge.allowed_by == Some(default_rule(to)) {
+            calls.entry(edge.to.to_string()).or_default().insert(edge.from.to_string());
+        }
+    }
+    Ok(calls)
+}
+
+/// The entries that change, by name: they gain the `needed` callers, and lose the source that allows everybody. Prints each
+/// new intention. The entries are edited as JSON, so that the fields of newer servers are kept.
+fn intentions_for_trial(
+    intentions: &BTreeMap<String, Value>,
+    needed: &CallersByService,
+    services: &BTreeSet<String>,
+) -> Result<BTreeMap<String, Value>, Failure> {
+    let mut entries = BTreeMap::new();
+    for (to, callers) in needed {
+        let mut entry = match intentions.get(to) {
+            None => json!({"Kind": "service-intentions", "Name": to}),
+            Some(stored) if stored["Meta"][KUBERNETES_OWNER].is_null() => {
+                let callers = output::joined(callers, ", ");
+                return Err(Failure::new(format!("The intentions of {to} are no resource: add {callers} to them")));
+            }
+            Some(stored) => stored.clone(),
+        };
+
+        let added = callers.iter().map(|from| json!({"Name": from, "Action": "allow"}));
+        entry["Sources"] = sources(Some(&entry)).into_iter().chain(added).collect();
+        entries.insert(to.clone(), entry);
+        for from in callers {
+            output::print(&output::printable(&format!("New intention: {from} => {to}")))?;
+        }
+    }
+
+    let allows_everybody = |source: &Value| source["Name"] == ALL && source["Action"] == "allow";
+    for service in services {
+        let Some((name, stored)) = intentions.get_key_value(&default_entry(service)) else { continue };
+        let entry = entries.entry(name.clone()).or_insert_with(|| stored.clone());
+        entry["Sources"] = sources(Some(entry)).into_iter().filter(|source| !allows_everybody(source)).collect();
+    }
+    Ok(entries)
 }

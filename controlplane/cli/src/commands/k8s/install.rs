@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
+use serde::Deserialize;
 use tokio::process::Command;
 use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure, plain_io};
 use weft_k8s::{chart, check};
@@ -48,6 +49,29 @@ pub(crate) struct Install {
     context: ContextFlag,
 }
 
+/// The output of `helm status`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct HelmRelease {
+    version: u64,
+    info: ReleaseInfo,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ReleaseInfo {
+    status: ReleaseStatus,
+}
+
+#[derive(Default, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum ReleaseStatus {
+    Uninstalling,
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
 impl Install {
     pub(super) async fn run(&self) -> CommandResult {
         if let Some(dir) = &self.write_chart {
@@ -58,17 +82,20 @@ impl Install {
         if self.dry_run {
             return self.helm(&["template"]).await.map(|()| DONE);
         }
+
         let kubernetes = self.context.connect().await?;
         let before = check::before_installing(&kubernetes).await;
         output::print(&text(&before))?;
         if has_failed(&before) {
             return Ok(FAILED);
         }
+
         self.end_refused_uninstall().await?;
         self.helm(&["upgrade", "--install", "--create-namespace", "--reset-then-reuse-values"]).await?;
         if self.wait.is_zero() {
             return Ok(DONE);
         }
+
         let lines = until_healthy(&kubernetes, Some(&self.namespace), self.wait.0).await;
         output::print(&text(&lines))?;
         Ok(if has_failed(&lines) { FAILED } else { DONE })
@@ -79,12 +106,12 @@ impl Install {
         let mut status = self.context.helm(&["status", "--output=json"], &self.namespace);
         // The upgrade reports a missing Helm, and a first installation has no status.
         let status = status.arg("--").arg(&self.name).output().await.map(|ended| ended.stdout).unwrap_or_default();
-        let release: serde_json::Value = weft_codec::json::from_slice(&status).unwrap_or_default();
-        if release["info"]["status"] != "uninstalling" {
+        let release: HelmRelease = weft_codec::json::from_slice(&status).unwrap_or_default();
+        if release.info.status != ReleaseStatus::Uninstalling {
             return Ok(());
         }
         let mut rollback = self.context.helm(&["rollback"], &self.namespace);
-        run_helm(rollback.arg("--").arg(&self.name).arg(release["version"].to_string())).await
+        run_helm(rollback.arg("--").arg(&self.name).arg(release.version.to_string())).await
     }
 
     /// Runs a command of Helm with the chart and the values.

@@ -38,10 +38,12 @@ pub(crate) struct Login {
 }
 
 impl Login {
+    /// Logs in until the controller has registered the pod, and writes the files that the proxy needs.
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let ca = env
             .plain("WEFT_CONTROLLER_CA")
             .ok_or_else(|| Failure::new("the variable WEFT_CONTROLLER_CA is not set"))?;
+
         let start = Instant::now();
         let mut backoff = RETRY;
         let mut printed = String::new();
@@ -59,8 +61,11 @@ impl Login {
             }
             tokio::time::sleep(backoff.pause()).await;
         };
+
         self.save(TOKEN_FILE, credentials.token.reveal())?;
         self.save(CA_FILE, &credentials.ca)?;
+
+        // Envoy's image has no weft, so its bootstrap configuration is generated here.
         if self.envoy {
             let mut weft = Command::new(std::env::current_exe().context("cannot find the weft binary")?);
             weft.args(["connect", "envoy", "--bootstrap"]).stdout(Stdio::piped());

@@ -46,6 +46,8 @@ impl Uninstall {
                 output::printable(&pods[..pods.len().min(NAMED_MAX)].join(", "))
             ))
         })?;
+
+        // Check that Helm knows the release before anything is stopped.
         let release = unused.release.as_str();
         let namespace = unused.namespace();
         if !self.prepare {
@@ -53,10 +55,12 @@ impl Uninstall {
                 run_helm(self.context.helm(&["status"], namespace).args(["--", release]).stdout(Stdio::null())).await;
             known.context("Nothing was removed; without a release of Helm, use --prepare")?;
         }
+
         unused.release_objects().await.map_err(Failure::new)?;
         if self.prepare {
             return output::finish("The controller is stopped, and no resource has its finalizer.\n");
         }
+
         run_helm(self.context.helm(&["uninstall", "--no-hooks"], namespace).args(["--", release])).await?;
         output::print(&format!(
             "\"kubectl delete namespace {namespace}\" removes the Secrets and the data of the servers."
