@@ -1,19 +1,23 @@
 //! What the controller knows of the Kubernetes cluster: one value that the watches replace, and the loops read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use weft_model::names::namespace::{DEFAULT, join};
 
-use crate::config::kinds::CUSTOM_KINDS;
-use crate::kubernetes::resource::{
-    ENDPOINT_SLICE, NAMESPACE, NODE, POD, REFERENCE_GRANT, ROUTING_KINDS, SERVICE, SERVICE_ACCOUNT,
+use crate::config::kinds::{CUSTOM_KINDS, CustomKind};
+use crate::kubernetes::api::{
+    BackendTlsPolicy, Gateway, GatewayClass, NodeStatus, ReferenceGrant, RouteObject, Service,
 };
-use crate::kubernetes::watch::{Table, Watch};
+use crate::kubernetes::resource::{
+    BACKEND_TLS_POLICY, ENDPOINT_SLICE, GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, NAMESPACE, NODE, POD,
+    REFERENCE_GRANT, SERVICE, SERVICE_ACCOUNT, TCP_ROUTE, TLS_ROUTE,
+};
+use crate::kubernetes::watch::{Table, Watch, changes, in_namespace};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
+use crate::lenient;
 use crate::names::INJECTED_LABEL;
 use crate::owners::Owners;
 use crate::owners::mirroring::mirror;
@@ -29,27 +33,42 @@ pub(crate) struct Cluster {
     /// The pods that have a proxy.
     pub(crate) pods: Table<Pod>,
     pub(crate) slices: Table<Slice>,
-    /// The other objects, by the plural of their kind.
-    pub(crate) objects: BTreeMap<&'static str, Table<Object>>,
+    pub(crate) namespaces: Table<Object>,
+    pub(crate) accounts: Table<Object>,
+    pub(crate) services: Table<Service>,
+    /// The EndpointSlices with all their ports and addresses. Only the sync to the catalog needs them, and `nodes`.
+    pub(crate) synced_slices: Table<Object>,
+    pub(crate) nodes: Table<NodeStatus>,
+    pub(crate) gateway_classes: Table<GatewayClass>,
+    pub(crate) gateways: Table<Gateway>,
+    pub(crate) routes: BTreeMap<Resource, Table<RouteObject>>,
+    pub(crate) tls_policies: Table<BackendTlsPolicy>,
+    pub(crate) grants: Table<ReferenceGrant>,
+    /// weft's own resources. Their specs stay JSON until they are decoded as config entries.
+    pub(crate) custom: BTreeMap<Resource, Table<Object>>,
     pub(crate) owners: Arc<Owners>,
 }
 
 impl Cluster {
-    /// The objects of one kind; none if the controller does not watch it.
-    pub(crate) fn table(&self, resource: &Resource) -> Table<Object> {
-        self.objects.get(resource.plural).cloned().unwrap_or_default()
+    /// The resources of one of weft's own kinds.
+    pub(crate) fn resources(&self, kind: &CustomKind) -> impl Iterator<Item = &Arc<Object>> + use<'_> {
+        self.custom.get(&kind.resource).into_iter().flat_map(Table::values)
     }
 
-    pub(crate) fn all(&self, resource: &Resource) -> impl Iterator<Item = &Arc<Object>> + use<'_> {
-        self.objects.get(resource.plural).into_iter().flat_map(Table::values)
+    pub(crate) fn service(&self, key: &Key) -> Option<&Service> {
+        self.services.get(key).map(Arc::as_ref)
     }
 
-    pub(crate) fn get(&self, resource: &Resource, key: &Key) -> Option<&Object> {
-        self.objects.get(resource.plural)?.get(key).map(|object| &**object)
+    pub(crate) fn account(&self, key: &Key) -> Option<&Object> {
+        self.accounts.get(key).map(Arc::as_ref)
+    }
+
+    pub(crate) fn class_of(&self, gateway: &Gateway) -> Option<&GatewayClass> {
+        self.gateway_classes.get(&Key::new("", &gateway.spec.gateway_class_name)).map(Arc::as_ref)
     }
 
     pub(crate) fn namespace(&self, name: &str) -> Option<&Object> {
-        self.get(&NAMESPACE, &Key::new("", name))
+        self.namespaces.get(&Key::new("", name)).map(Arc::as_ref)
     }
 
     /// The namespace with this name, if it belongs to the mesh.
@@ -80,15 +99,51 @@ impl Cluster {
 
     /// Whether the owners of names, or the objects of one of these kinds, differ from those of an earlier value.
     pub(crate) fn differs<'a>(&self, earlier: &Self, kinds: impl IntoIterator<Item = &'a Resource>) -> bool {
-        let mut tables =
-            kinds.into_iter().map(|kind| (self.objects.get(kind.plural), earlier.objects.get(kind.plural)));
-        self.has_other_owners(earlier)
-            || tables.any(|(now, then)| {
-                now.zip(then).map_or(now.is_some() != then.is_some(), |(now, then)| {
-                    !now.ptr_eq(then) && now.diff(then).next().is_some()
-                })
-            })
+        self.has_other_owners(earlier) || kinds.into_iter().any(|kind| self.kind_differs(earlier, kind))
     }
+
+    fn kind_differs(&self, earlier: &Self, kind: &Resource) -> bool {
+        match *kind {
+            POD => tables_differ(&self.pods, &earlier.pods),
+            ENDPOINT_SLICE => tables_differ(&self.synced_slices, &earlier.synced_slices),
+            NAMESPACE => tables_differ(&self.namespaces, &earlier.namespaces),
+            SERVICE_ACCOUNT => tables_differ(&self.accounts, &earlier.accounts),
+            SERVICE => tables_differ(&self.services, &earlier.services),
+            NODE => tables_differ(&self.nodes, &earlier.nodes),
+            GATEWAY_CLASS => tables_differ(&self.gateway_classes, &earlier.gateway_classes),
+            GATEWAY => tables_differ(&self.gateways, &earlier.gateways),
+            BACKEND_TLS_POLICY => tables_differ(&self.tls_policies, &earlier.tls_policies),
+            REFERENCE_GRANT => tables_differ(&self.grants, &earlier.grants),
+            HTTP_ROUTE | GRPC_ROUTE | TLS_ROUTE | TCP_ROUTE => {
+                optional_tables_differ(self.routes.get(kind), earlier.routes.get(kind))
+            }
+            _ => optional_tables_differ(self.custom.get(kind), earlier.custom.get(kind)),
+        }
+    }
+
+    /// Whether a namespace has an object of the Gateway API, or one of weft's resources.
+    pub(crate) fn has_configuration_in(&self, namespace: &str) -> bool {
+        has_rows_in(&self.grants, namespace)
+            || has_rows_in(&self.gateways, namespace)
+            || has_rows_in(&self.tls_policies, namespace)
+            || self.routes.values().any(|routes| has_rows_in(routes, namespace))
+            || self.custom.values().any(|resources| has_rows_in(resources, namespace))
+    }
+}
+
+fn tables_differ<T: PartialEq>(now: &Table<T>, earlier: &Table<T>) -> bool {
+    changes(earlier, now).next().is_some()
+}
+
+fn optional_tables_differ<T: PartialEq>(now: Option<&Table<T>>, earlier: Option<&Table<T>>) -> bool {
+    match (now, earlier) {
+        (Some(now), Some(earlier)) => tables_differ(now, earlier),
+        _ => now.is_some() != earlier.is_some(),
+    }
+}
+
+fn has_rows_in<T>(table: &Table<T>, namespace: &str) -> bool {
+    in_namespace(table, namespace).next().is_some()
 }
 
 /// Starts the watches, and waits until each has listed its objects: an incomplete list would look like deletions.
@@ -98,58 +153,82 @@ pub(crate) async fn watch(
     reporter: &Reporter,
     tasks: &mut JoinSet<()>,
 ) -> watch::Receiver<Cluster> {
-    let (sender, mut receiver) = watch::channel(Cluster::default());
-    let mut watches = vec![reduced(NAMESPACE, without_version), reduced(SERVICE, without_version)];
+    let (sender, receiver) = watch::channel(Cluster::default());
+    let mut watches =
+        Watches { kubernetes, reporter, tasks, cluster: sender, started: 0, listed: watch::Sender::default() };
+
+    watches.start(NAMESPACE, without_version, |cluster| &mut cluster.namespaces);
+    watches.start(SERVICE, |service| without_version(service).into_typed(), |cluster| &mut cluster.services);
+
     if settings.sync.to_catalog {
-        watches.extend([reduced(ENDPOINT_SLICE, without_version), reduced(NODE, addresses_only)]);
+        watches.start(ENDPOINT_SLICE, without_version, |cluster| &mut cluster.synced_slices);
+        watches.start(NODE, |node| lenient::decode(&node.status), |cluster| &mut cluster.nodes);
     }
+
     if settings.inject.enabled {
-        watches.push(reduced(SERVICE_ACCOUNT, without_version));
-        let routing = ROUTING_KINDS.into_iter().chain([REFERENCE_GRANT]);
-        let whole = routing.chain(CUSTOM_KINDS.iter().map(|kind| kind.resource));
-        watches.extend(whole.map(|resource| reduced(resource, |object| object)));
-        let of_slices = sender.clone();
-        let slices = Watch { resource: ENDPOINT_SLICE, labels: "", read: |slice| Slice::read(&slice) };
-        tasks.spawn(slices.run(kubernetes.clone(), reporter.clone(), move |table| {
-            of_slices.send_modify(|cluster| {
-                cluster.slices = table;
-                cluster.objects.entry("slices").or_default();
-            });
-        }));
-        let sender = sender.clone();
-        let pods = Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod) };
-        tasks.spawn(pods.run(kubernetes.clone(), reporter.clone(), move |table| {
-            sender.send_modify(|cluster| {
-                cluster.pods = table;
-                cluster.objects.entry(POD.plural).or_default();
-            });
-        }));
+        watches.start(POD, |pod| Pod::read(&pod.into_typed()), |cluster| &mut cluster.pods);
+        watches.start(ENDPOINT_SLICE, |slice| Slice::read(&slice), |cluster| &mut cluster.slices);
+        watches.start(SERVICE_ACCOUNT, without_version, |cluster| &mut cluster.accounts);
+        watches.start(GATEWAY_CLASS, Object::into_typed, |cluster| &mut cluster.gateway_classes);
+        watches.start(GATEWAY, Object::into_typed, |cluster| &mut cluster.gateways);
+        watches.start(BACKEND_TLS_POLICY, Object::into_typed, |cluster| &mut cluster.tls_policies);
+        watches.start(REFERENCE_GRANT, Object::into_typed, |cluster| &mut cluster.grants);
+        for kind in [HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE] {
+            watches.start(kind, Object::into_typed, move |cluster| cluster.routes.entry(kind).or_default());
+        }
+        for kind in CUSTOM_KINDS {
+            watches.start(
+                kind.resource,
+                |object| object,
+                move |cluster| cluster.custom.entry(kind.resource).or_default(),
+            );
+        }
     }
-    let kinds = watches.len() + 2 * usize::from(settings.inject.enabled);
-    for watch in watches {
-        let sender = sender.clone();
-        let plural = watch.resource.plural;
-        tasks.spawn(watch.run(kubernetes.clone(), reporter.clone(), move |table| {
-            sender.send_modify(|cluster| drop(cluster.objects.insert(plural, table)));
-        }));
-    }
-    // The wait cannot fail, because this function has a sender.
-    let _ = receiver.wait_for(|cluster| cluster.objects.len() == kinds).await;
+
+    // The wait cannot fail, because `watches` has a sender.
+    let _ = watches.listed.subscribe().wait_for(|listed| listed.len() == watches.started).await;
     receiver
 }
 
-fn reduced(resource: Resource, read: fn(Object) -> Object) -> Watch<Object> {
-    Watch { resource, labels: "", read }
+/// The watches that fill the tables of a [`Cluster`].
+struct Watches<'a> {
+    kubernetes: &'a Kubernetes,
+    reporter: &'a Reporter,
+    tasks: &'a mut JoinSet<()>,
+    cluster: watch::Sender<Cluster>,
+    started: usize,
+    /// The numbers of the watches that have published their first list.
+    listed: watch::Sender<BTreeSet<usize>>,
+}
+
+impl Watches<'_> {
+    /// Starts a watch that converts each object with `read`, and keeps the results in the table that `table_of` returns.
+    fn start<T: PartialEq + Send + Sync + 'static>(
+        &mut self,
+        resource: Resource,
+        read: fn(Object) -> T,
+        table_of: impl Fn(&mut Cluster) -> &mut Table<T> + Send + 'static,
+    ) {
+        let number = self.started;
+        self.started += 1;
+
+        let cluster = self.cluster.clone();
+        let listed = self.listed.clone();
+        // With a box, the watches of tables of one type share their code.
+        let publish: Box<dyn Fn(Table<T>) + Send> = Box::new(move |table| {
+            cluster.send_modify(|cluster| *table_of(cluster) = table);
+            listed.send_if_modified(|listed| listed.insert(number));
+        });
+
+        // The controller needs only the pods that have a proxy.
+        let labels = if resource == POD { INJECTED_LABEL } else { "" };
+        let watch = Watch { resource, labels, read };
+        weft_tasks::spawn_in(self.tasks, watch.run(self.kubernetes.clone(), self.reporter.clone(), publish));
+    }
 }
 
 /// Without its version, an object is unchanged after a change of fields that the controller does not read.
 fn without_version(mut object: Object) -> Object {
     object.metadata.resource_version = None;
     object
-}
-
-fn addresses_only(node: Object) -> Object {
-    let mut reduced = Object { status: json!({"addresses": node.status["addresses"]}), ..Object::default() };
-    reduced.metadata.name = node.metadata.name;
-    reduced
 }

@@ -9,8 +9,8 @@ use http_body_util::BodyExt as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use tokio::net::{TcpListener, TcpSocket};
 use weft_model::ErrorCode;
 
@@ -113,39 +113,40 @@ impl Http {
         weft_codec::json::from_slice(body).map_err(|error| Error::Invalid(format!("{}: {error}", request.name())))
     }
 
+    /// Sends a request within the timeout, and returns the body of a successful response.
     async fn exchange(&self, request: Request<'_>) -> Result<Bytes, Error> {
-        let mut builder = http::Request::builder().method(request.method).uri(request.path);
-        builder = builder.header(header::CONTENT_TYPE, request.content_type);
-        for (name, value) in request.headers {
-            builder = builder.header(*name, *value);
-        }
-        if let Some(token) = request.token {
-            builder = builder.header(header::AUTHORIZATION, format!("Bearer {token}"));
-        }
-        let built = builder.body(request.body.to_vec().into());
-        let built = built.map_err(|error| Error::Invalid(format!("{}: {error}", request.name())))?;
+        let outgoing = request.build()?;
         let exchange = async {
-            let (head, body) = self.client.send(built).await?.into_parts();
-            Ok::<_, kube::Error>((
-                head.status,
-                head.headers.get(ErrorCode::HEADER).cloned(),
-                body.collect().await?.to_bytes(),
-            ))
+            let (head, body) = self.client.send(outgoing).await?.into_parts();
+            Ok::<_, kube::Error>((head, body.collect().await?.to_bytes()))
         };
-        let (status, code, body) = match tokio::time::timeout(TIMEOUT, exchange).await {
+        let (head, body) = match tokio::time::timeout(TIMEOUT, exchange).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => {
                 return Err(Error::Unreachable(format!("cannot reach {}: {}", self.url, with_causes(&error))));
             }
             Err(_) => return Err(Error::Unreachable(format!("{} did not answer within {TIMEOUT:?}", self.url))),
         };
-        if status.is_success() {
+        if head.status.is_success() {
             return Ok(body);
         }
-        let message = serde_json::from_slice(&body).ok().and_then(|it: Value| Some(it["message"].as_str()?.to_owned()));
-        let text = message.unwrap_or_else(|| String::from_utf8_lossy(&body).trim().to_owned());
-        let code = ErrorCode::of_response(code.as_ref().map(AsRef::as_ref), &text);
-        Err(Error::Status { request: request.name(), status, text, code })
+
+        let text = error_message(&body);
+        let code = ErrorCode::of_response(head.headers.get(ErrorCode::HEADER).map(AsRef::as_ref), &text);
+        Err(Error::Status { request: request.name(), status: head.status, text, code })
+    }
+}
+
+/// The message of an error response. Kubernetes and the controller wrap it in JSON, and the servers send plain text.
+fn error_message(body: &[u8]) -> String {
+    #[derive(Deserialize)]
+    struct ErrorBody {
+        message: String,
+    }
+
+    match weft_codec::json::from_slice(body) {
+        Ok(ErrorBody { message }) => message,
+        Err(_) => String::from_utf8_lossy(body).trim().to_owned(),
     }
 }
 
@@ -165,6 +166,18 @@ impl<'a> Request<'a> {
         Self { method, path, content_type: JSON, token: None, headers: &[], body }
     }
 
+    fn build(&self) -> Result<http::Request<kube::client::Body>, Error> {
+        let mut builder = http::Request::builder().method(self.method).uri(self.path);
+        builder = builder.header(header::CONTENT_TYPE, self.content_type);
+        for (name, value) in self.headers {
+            builder = builder.header(*name, *value);
+        }
+        if let Some(token) = self.token {
+            builder = builder.header(header::AUTHORIZATION, format!("Bearer {token}"));
+        }
+        builder.body(self.body.to_vec().into()).map_err(|error| Error::Invalid(format!("{}: {error}", self.name())))
+    }
+
     fn name(&self) -> String {
         format!("{} {}", self.method, self.path.split('?').next().unwrap_or_default())
     }
@@ -178,7 +191,7 @@ pub(crate) fn encode(text: &str) -> String {
 
 /// Listens on an address. 0.0.0.0 includes IPv6, if the machine has it. After a hot restart, two processes share the port.
 pub(crate) fn listen(address: SocketAddr, is_shared: bool) -> std::io::Result<TcpListener> {
-    let at = |address: SocketAddr| {
+    let bind = |address: SocketAddr| {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         if address.is_ipv6() {
             rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
@@ -188,6 +201,11 @@ pub(crate) fn listen(address: SocketAddr, is_shared: bool) -> std::io::Result<Tc
         socket.bind(address)?;
         socket.listen(1024)
     };
-    let both = address.ip().is_unspecified().then(|| at((Ipv6Addr::UNSPECIFIED, address.port()).into()));
-    both.and_then(Result::ok).map_or_else(|| at(address), Ok)
+
+    if address.ip().is_unspecified()
+        && let Ok(dual_stack) = bind((Ipv6Addr::UNSPECIFIED, address.port()).into())
+    {
+        return Ok(dual_stack);
+    }
+    bind(address)
 }

@@ -29,6 +29,7 @@ mod generated;
 mod http;
 mod installation;
 mod kubernetes;
+mod lenient;
 mod names;
 mod new_ports;
 mod openings;

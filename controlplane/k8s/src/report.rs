@@ -56,7 +56,7 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    pub(crate) fn of(resource: Resource, object: &Object, message: impl Display) -> Self {
+    pub(crate) fn of<Spec, Status>(resource: Resource, object: &Object<Spec, Status>, message: impl Display) -> Self {
         Self { resource, key: object.key(), uid: object.uid().to_owned(), message: message.to_string() }
     }
 }
@@ -153,6 +153,7 @@ pub(crate) async fn publish(context: Context, replica: String) {
     loop {
         let findings = receiver.borrow_and_update().clone();
         let problems: BTreeSet<_> = findings.problems.values().flatten().cloned().collect();
+
         let report = report(&context, &replica, findings, &problems).await;
         if written.as_ref() != Some(&report) {
             let content = json!({"data": {CONFIG_MAP_KEY: json!(report).to_string()}});
@@ -161,12 +162,15 @@ pub(crate) async fn publish(context: Context, replica: String) {
                 Err(error) => tracing::debug!("cannot write the status of the controller: {error}"),
             }
         }
+
+        // Each problem gets one Event, and another one only if it disappears and returns.
         announced.retain(|problem| problems.contains(problem));
         let new: Vec<_> = problems.difference(&announced).take(PROBLEMS_MAX).cloned().collect();
         for problem in new {
             announce(&context, &problem).await;
             announced.insert(problem);
         }
+
         sleep(PAUSE_MIN).await;
         // The servers' leader can change without a new finding.
         let _ = timeout(PAUSE_MAX, receiver.changed()).await;

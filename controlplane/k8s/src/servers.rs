@@ -12,6 +12,7 @@ use weft_model::names::namespace::FULL_NAMES;
 use weft_model::secret::Secret;
 
 use crate::http::{Error, Http, Request, encode, unless};
+use crate::lenient;
 use crate::settings::Settings;
 
 /// A client of the servers, which changes to the next address when one does not answer. Cheap to clone.
@@ -29,6 +30,26 @@ pub(crate) struct Servers {
 pub(crate) struct Refusal {
     pub(crate) op_index: usize,
     pub(crate) what: String,
+}
+
+/// An ACL policy. A list of policies has no rules.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct AclPolicy {
+    #[serde(rename = "ID")]
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) rules: String,
+}
+
+/// An ACL token that was just created.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct AclToken {
+    #[serde(rename = "AccessorID")]
+    pub(crate) accessor_id: String,
+    #[serde(rename = "SecretID")]
+    pub(crate) secret_id: String,
 }
 
 impl Servers {
@@ -58,6 +79,15 @@ impl Servers {
     /// The JSON value of a key of the key/value store. `None` if the key does not exist.
     pub(crate) async fn value<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Error> {
         unless(StatusCode::NOT_FOUND, self.get(&format!("/v1/kv/{key}?raw")).await)
+    }
+
+    /// Like [`Self::get`], for a response that may have nulls in place of lists and maps.
+    pub(crate) async fn get_lenient<T: DeserializeOwned + Default>(&self, path: &str) -> Result<T, Error> {
+        Ok(lenient::decode(&self.get(path).await?))
+    }
+
+    pub(crate) async fn create_token(&self, token: &Value) -> Result<AclToken, Error> {
+        Ok(lenient::decode(&self.put("/v1/acl/token", token).await?))
     }
 
     /// Deletes an ACL token if it exists. The end of a pod is no reason to revoke its certificates.

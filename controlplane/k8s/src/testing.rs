@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::config::kinds::CUSTOM_KINDS;
-use crate::kubernetes::resource::{
-    ENDPOINT_SLICE, NAMESPACE, NODE, REFERENCE_GRANT, ROUTING_KINDS, SECRET, SERVICE, SERVICE_ACCOUNT,
-};
-use crate::kubernetes::{Object, text};
+use crate::kubernetes::resource::ROUTING_KINDS;
+use crate::kubernetes::watch::Table;
+use crate::kubernetes::{Key, Object};
+use crate::lenient;
 use crate::pod::Pod;
 use crate::settings::Settings;
 
@@ -55,26 +55,55 @@ pub(crate) fn cluster(yaml: &str) -> Cluster {
 }
 
 pub(crate) fn cluster_of(documents: Vec<Value>) -> Cluster {
-    let plain = [ENDPOINT_SLICE, NAMESPACE, NODE, REFERENCE_GRANT, SECRET, SERVICE, SERVICE_ACCOUNT];
-    let kinds: Vec<_> =
-        plain.into_iter().chain(ROUTING_KINDS).chain(CUSTOM_KINDS.iter().map(|kind| kind.resource)).collect();
     let mut cluster = Cluster::default();
     for (second, mut document) in (0..).zip(documents) {
         document["metadata"]["creationTimestamp"] = json!(jiff::Timestamp::from_second(second).unwrap());
         let kind = text(&document["kind"]).to_owned();
-        let object: Object = serde_json::from_value(document).unwrap();
-        if kind == ENDPOINT_SLICE.kind {
-            cluster.slices.insert(object.key(), Arc::new(crate::slices::Slice::read(&object)));
-        }
-        match kinds.iter().find(|resource| resource.kind == kind) {
-            Some(resource) => {
-                drop(cluster.objects.entry(resource.plural).or_default().insert(object.key(), Arc::new(object)))
-            }
-            None if kind == "Pod" => drop(cluster.pods.insert(object.key(), Arc::new(Pod::read(&object)))),
-            None => panic!("unknown kind {kind}"),
-        }
+        add(&mut cluster, &kind, serde_json::from_value(document).unwrap());
     }
     cluster
+}
+
+/// Adds an object to the table that the watch of its kind would fill.
+fn add(cluster: &mut Cluster, kind: &str, object: Object) {
+    let key = object.key();
+    if let Some(custom) = CUSTOM_KINDS.iter().find(|custom| custom.resource.kind == kind) {
+        return insert(cluster.custom.entry(custom.resource).or_default(), key, object);
+    }
+
+    match kind {
+        "Pod" => insert(&mut cluster.pods, key, Pod::read(&object.into_typed())),
+        "Namespace" => insert(&mut cluster.namespaces, key, object),
+        "ServiceAccount" => insert(&mut cluster.accounts, key, object),
+        "Service" => insert(&mut cluster.services, key, object.into_typed()),
+        "Node" => insert(&mut cluster.nodes, key, lenient::decode(&object.status)),
+        "GatewayClass" => insert(&mut cluster.gateway_classes, key, object.into_typed()),
+        "Gateway" => insert(&mut cluster.gateways, key, object.into_typed()),
+        "BackendTLSPolicy" => insert(&mut cluster.tls_policies, key, object.into_typed()),
+        "ReferenceGrant" => insert(&mut cluster.grants, key, object.into_typed()),
+        "EndpointSlice" => {
+            insert(&mut cluster.slices, key.clone(), crate::slices::Slice::read(&object));
+            insert(&mut cluster.synced_slices, key, object);
+        }
+        _ => {
+            let route = ROUTING_KINDS.into_iter().find(|route| route.kind == kind).expect("a known kind");
+            insert(cluster.routes.entry(route).or_default(), key, object.into_typed());
+        }
+    }
+}
+
+fn insert<T>(table: &mut Table<T>, key: Key, row: T) {
+    table.insert(key, Arc::new(row));
+}
+
+/// The items of a list; none if the value is missing.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The text of a string; empty if the value is missing.
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
 }
 
 /// A running pod with a transparent sidecar, whose application listens on port 8080.

@@ -7,8 +7,10 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::resource::LEASE;
-use super::{Key, Kubernetes, Object, text};
+use super::{Key, Kubernetes, Object};
 use crate::http::{Error, unless};
+use crate::kubernetes::api::LeaseSpec;
+use crate::lenient;
 
 /// Another replica takes the Lease after it has seen no renewal for this long.
 pub(crate) const DURATION: Duration = Duration::from_secs(15);
@@ -25,11 +27,17 @@ pub(crate) struct Lease {
     pub(crate) holder: String,
 }
 
+/// The latest version of the Lease, and when this replica first saw it.
+struct SeenVersion {
+    version: Option<String>,
+    since: Instant,
+}
+
 impl Lease {
     /// Waits until this replica holds the Lease. Returns the time from which it does.
     pub(crate) async fn acquire(&self) -> Instant {
         // The clocks of two machines differ, so only the time since this replica has seen the last renewal counts.
-        let mut seen = (None, Instant::now());
+        let mut seen = SeenVersion { version: None, since: Instant::now() };
         let mut has_warned = false;
         loop {
             let start = Instant::now();
@@ -45,17 +53,18 @@ impl Lease {
         }
     }
 
-    async fn try_acquire(&self, seen: &mut (Option<String>, Instant)) -> Result<bool, Error> {
+    async fn try_acquire(&self, seen: &mut SeenVersion) -> Result<bool, Error> {
         let written = match self.kubernetes.get(&LEASE, &self.key).await? {
             None => {
                 let lease = json!({"metadata": {"name": self.key.name}, "spec": self.spec()});
                 self.kubernetes.create(&LEASE, &self.key.namespace, lease).await
             }
             Some(lease) => {
-                if seen.0 != lease.metadata.resource_version {
-                    *seen = (lease.metadata.resource_version.clone(), Instant::now());
+                if seen.version != lease.metadata.resource_version {
+                    *seen = SeenVersion { version: lease.metadata.resource_version.clone(), since: Instant::now() };
                 }
-                if !holder(&lease).is_empty() && holder(&lease) != self.holder && seen.1.elapsed() < DURATION {
+                let holder = holder(&lease);
+                if !holder.is_empty() && holder != self.holder && seen.since.elapsed() < DURATION {
                     return Ok(false);
                 }
                 self.kubernetes.merge(&LEASE, &lease, json!({"spec": self.spec()})).await
@@ -101,6 +110,6 @@ impl Lease {
 }
 
 /// The replica that holds a Lease; empty if none does.
-pub(crate) fn holder(lease: &Object) -> &str {
-    text(&lease.spec["holderIdentity"])
+fn holder(lease: &Object) -> String {
+    lenient::decode::<LeaseSpec>(&lease.spec).holder_identity
 }

@@ -1,6 +1,7 @@
-//! The client of the API server. Objects are JSON values: the controller reads few of their fields, and leaves the
-//! others as they are.
+//! The client of the API server. Objects are read through the structs in [`api`], and changed with patches, so the
+//! fields that weft does not know stay as they are.
 
+pub(crate) mod api;
 pub(crate) mod lease;
 mod object;
 pub(crate) mod resource;
@@ -16,10 +17,12 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-pub(crate) use object::{Key, Labels, Object, items, selects, text};
+pub(crate) use object::{Key, Labels, Object, selects};
 pub(crate) use resource::Resource;
 
 use crate::http::{Error, Http, JSON, Request, encode, unless, with_causes};
+use crate::kubernetes::api::{AccessReviewStatus, PodObject};
+use crate::lenient;
 use crate::names::MANAGER;
 
 const MERGE_PATCH: &str = "application/merge-patch+json";
@@ -86,6 +89,37 @@ impl Kubernetes {
         Ok(self.read::<List>(&path).await?.items)
     }
 
+    /// Reads a pod. `None` if it does not exist.
+    pub(crate) async fn pod(&self, key: &Key) -> Result<Option<PodObject>, Error> {
+        Ok(self.get(&resource::POD, key).await?.map(Object::into_typed))
+    }
+
+    /// Like [`Self::list`], for pods.
+    pub(crate) async fn pods(&self, namespace: &str, labels: &str) -> Result<Vec<PodObject>, Error> {
+        self.list_typed(&resource::POD, namespace, labels).await
+    }
+
+    /// Like [`Self::list`], and decodes the objects.
+    pub(crate) async fn list_typed<Spec, Status>(
+        &self,
+        resource: &Resource,
+        namespace: &str,
+        labels: &str,
+    ) -> Result<Vec<Object<Spec, Status>>, Error>
+    where
+        Spec: DeserializeOwned + Default,
+        Status: DeserializeOwned + Default,
+    {
+        let objects = self.list(resource, namespace, labels).await?;
+        Ok(objects.into_iter().map(Object::into_typed).collect())
+    }
+
+    /// Sends an access review, and returns whether the access is allowed.
+    pub(crate) async fn is_allowed(&self, resource: &Resource, review: Value) -> Result<bool, Error> {
+        let review = self.create(resource, "", review).await?;
+        Ok(lenient::decode::<AccessReviewStatus>(&review.status).allowed)
+    }
+
     pub(crate) async fn create(&self, resource: &Resource, namespace: &str, object: Value) -> Result<Object, Error> {
         self.write(&Method::POST, &resource.path(namespace), JSON, &resource.typed(object)).await
     }
@@ -130,7 +164,11 @@ impl Kubernetes {
     }
 
     /// Deletes an object, but not a new one with its name.
-    pub(crate) async fn delete(&self, resource: &Resource, read: &Object) -> Result<(), Error> {
+    pub(crate) async fn delete<Spec, Status>(
+        &self,
+        resource: &Resource,
+        read: &Object<Spec, Status>,
+    ) -> Result<(), Error> {
         let options = json!({"preconditions": {"uid": read.metadata.uid}});
         let deleted = self.write(&Method::DELETE, &resource.path_of(&read.key()), JSON, &options).await;
         unless(StatusCode::NOT_FOUND, deleted).map(drop)

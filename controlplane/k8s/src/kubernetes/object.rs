@@ -8,10 +8,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference, Time};
 use kube::core::{DynamicResourceScope, Selector, SelectorExt as _};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::Resource;
+use crate::kubernetes::api::{SliceEndpoint, SlicePort, StoredStatus, Webhook};
+use crate::lenient;
 
 pub(crate) type Labels = BTreeMap<String, String>;
 
@@ -36,25 +39,94 @@ impl fmt::Display for Key {
     }
 }
 
-/// An object with the fields that the controller reads. A field that its kind does not have is `null`.
-#[derive(Clone, Default, PartialEq, Deserialize)]
-#[serde(default)]
-pub(crate) struct Object {
-    #[serde(deserialize_with = "metadata")]
+/// An object of the API server. It arrives with its spec and its status as JSON, and [`Object::into_typed`] turns it into
+/// one of the kinds in [`super::api`]. A field that its kind does not have is empty.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Object<Spec = Value, Status = Value> {
     pub(crate) metadata: ObjectMeta,
-    pub(crate) spec: Value,
-    pub(crate) status: Value,
+    pub(crate) spec: Spec,
+    pub(crate) status: Status,
     /// The content of a Secret or a ConfigMap.
-    pub(crate) data: Value,
+    pub(crate) data: BTreeMap<String, String>,
     /// The endpoints of an EndpointSlice.
-    pub(crate) endpoints: Value,
+    pub(crate) endpoints: Vec<SliceEndpoint>,
     /// The ports of an EndpointSlice.
-    pub(crate) ports: Value,
+    pub(crate) ports: Vec<SlicePort>,
     /// The webhooks of a webhook configuration.
-    pub(crate) webhooks: Value,
+    pub(crate) webhooks: Vec<Webhook>,
+}
+
+/// An object as the API server sends it.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RawObject {
+    #[serde(deserialize_with = "metadata")]
+    metadata: ObjectMeta,
+    spec: Value,
+    status: Value,
+    data: Value,
+    endpoints: Value,
+    ports: Value,
+    webhooks: Value,
+}
+
+impl<'de> Deserialize<'de> for Object {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let raw = RawObject::deserialize(deserializer)?;
+        Ok(Self {
+            metadata: raw.metadata,
+            spec: raw.spec,
+            status: raw.status,
+            data: lenient::decode(&raw.data),
+            endpoints: lenient::decode(&raw.endpoints),
+            ports: lenient::decode(&raw.ports),
+            webhooks: lenient::decode(&raw.webhooks),
+        })
+    }
 }
 
 impl Object {
+    /// Decodes the spec and the status, and drops the fields that weft does not read.
+    pub(crate) fn into_typed<Spec, Status>(self) -> Object<Spec, Status>
+    where
+        Spec: DeserializeOwned + Default,
+        Status: DeserializeOwned + Default,
+    {
+        Object {
+            metadata: self.metadata,
+            spec: lenient::decode(&self.spec),
+            status: lenient::decode(&self.status),
+            ..Object::default()
+        }
+    }
+
+    /// Like [`Self::into_typed`], for a caller that still needs the JSON.
+    pub(crate) fn to_typed<Spec, Status>(&self) -> Object<Spec, Status>
+    where
+        Spec: DeserializeOwned + Default,
+        Status: DeserializeOwned + Default,
+    {
+        Object {
+            metadata: self.metadata.clone(),
+            spec: lenient::decode(&self.spec),
+            status: lenient::decode(&self.status),
+            ..Object::default()
+        }
+    }
+}
+
+impl<Spec> Object<Spec> {
+    pub(crate) fn stored_status(&self) -> StoredStatus {
+        lenient::decode(&self.status)
+    }
+
+    /// A copy with the metadata and the status, which is all that an update of the status needs.
+    pub(crate) fn without_spec(&self) -> Object {
+        Object { metadata: self.metadata.clone(), status: self.status.clone(), ..Object::default() }
+    }
+}
+
+impl<Spec, Status> Object<Spec, Status> {
     pub(crate) fn name(&self) -> &str {
         self.metadata.name.as_deref().unwrap_or_default()
     }
@@ -96,15 +168,20 @@ impl Object {
         (self.metadata.creation_timestamp.as_ref().map(|time| time.0), self.key())
     }
 
+    /// The text of a key of a ConfigMap; empty if the key is missing.
+    pub(crate) fn config_value(&self, key: &str) -> &str {
+        self.data.get(key).map_or("", String::as_str)
+    }
+
     /// The text of a key of a Secret.
     pub(crate) fn secret(&self, key: &str) -> Option<String> {
-        let bytes = STANDARD.decode(self.data[key].as_str()?).ok()?;
+        let bytes = STANDARD.decode(self.data.get(key)?).ok()?;
         Some(weft_model::decode::text(&bytes).ok()?.into_owned())
     }
 }
 
 /// Shows only the name, because the object may be a Secret.
-impl fmt::Debug for Object {
+impl<Spec, Status> fmt::Debug for Object<Spec, Status> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Object({})", self.key())
     }
@@ -127,8 +204,12 @@ fn metadata<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ObjectMeta, D:
         finalizers: Option<Vec<String>>,
         owner_references: Option<Vec<OwnerReference>>,
     }
+
     let mut read = Metadata::deserialize(deserializer)?;
-    read.annotations.iter_mut().for_each(|all| drop(all.remove("kubectl.kubernetes.io/last-applied-configuration")));
+    if let Some(annotations) = &mut read.annotations {
+        annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
+    }
+
     Ok(ObjectMeta {
         name: read.name,
         namespace: read.namespace,
@@ -177,14 +258,4 @@ impl kube::Resource for Object {
 /// Whether a label selector selects these labels. An invalid selector selects nothing.
 pub(crate) fn selects(selector: &LabelSelector, labels: &Labels) -> bool {
     Selector::try_from(selector.clone()).is_ok_and(|selector| selector.matches(labels))
-}
-
-/// The items of a list; none if the value is missing.
-pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// The text of a string; empty if the value is missing.
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

@@ -58,9 +58,11 @@ const WATCH: &[&str] = &["list", "watch"];
 const READ: &[&str] = &["get", "list", "watch"];
 const APPLY: &[&str] = &["get", "create", "patch"];
 
+/// All rights that the controller can need, each with the setting that requires it.
 pub(crate) fn rights() -> Vec<Right> {
     use Scope::{Cluster, OwnNamespace, OwnObject, SyncNamespace};
     use When::{Access, Always, Gateways, Inject, NodeProxies, SyncToCatalog};
+
     let right = |when, scope, of: Resource, verbs| Right {
         when,
         scope,
@@ -71,6 +73,7 @@ pub(crate) fn rights() -> Vec<Right> {
     };
     let status =
         |of: Resource| Right { resource: format!("{}/status", of.plural), ..right(Inject, Cluster, of, &["patch"]) };
+
     let mut rights = vec![
         right(Always, OwnNamespace, SECRET, APPLY),
         right(Always, OwnNamespace, LEASE, APPLY),
@@ -103,6 +106,7 @@ pub(crate) fn rights() -> Vec<Right> {
         right(Gateways, Cluster, SERVICE, APPLY),
         right(Gateways, Cluster, SERVICE_ACCOUNT, APPLY),
     ];
+
     for resource in ROUTING_KINDS {
         rights.extend([right(Inject, Cluster, resource, WATCH), status(resource)]);
     }

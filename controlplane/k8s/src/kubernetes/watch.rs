@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use imbl::OrdMap;
 use kube::Api;
 use kube::runtime::watcher::{self, Event};
@@ -48,68 +49,42 @@ impl<T: PartialEq> Watch<T> {
         reporter: Reporter,
         publish: impl Fn(Table<T>),
     ) {
-        let api = Api::<Object>::all_with(kubernetes.0.client, &self.resource);
-        let config =
-            watcher::Config::default().labels(self.labels).fields(fields).page_size(PAGE).timeout(WATCH_SECONDS);
-        let mut events = watcher::watcher(api.clone(), config.clone()).boxed();
-        let mut retries = Retries::new(reporter, format!("watch of {}", self.resource.plural));
+        let mut events = Events::new(kubernetes, self.resource, self.labels, fields, reporter);
         let mut table = Table::new();
+        // The rows of a list that is still arriving. They replace `table` once the list is complete.
         let mut listed = Table::new();
-        let mut failed_at = None;
+
         loop {
-            // A watch that begins again sends no event if nothing has changed.
-            let event = tokio::select! {
-                event = events.next() => event,
-                () = tokio::time::sleep_until(failed_at.unwrap_or_else(Instant::now) + QUIET), if failed_at.is_some() => {
-                    failed_at = None;
-                    retries.succeeded();
-                    continue;
-                }
-            };
-            match event {
-                Some(Ok(Event::Init)) => listed = Table::new(),
-                Some(Ok(Event::InitApply(object))) => {
+            match events.next().await {
+                Some(Event::Init) => listed = Table::new(),
+                Some(Event::InitApply(object)) => {
                     let (key, value) = self.row(&table, object);
                     listed.insert(key, value);
                 }
-                Some(Ok(Event::InitDone)) => {
+                Some(Event::InitDone) => {
                     table = std::mem::take(&mut listed);
                     publish(table.clone());
                 }
-                Some(Ok(Event::Apply(object))) => {
+                Some(Event::Apply(object)) => {
                     let (key, value) = self.row(&table, object);
-                    if table.get(&key).is_none_or(|known| !Arc::ptr_eq(known, &value)) {
+                    let is_unchanged = table.get(&key).is_some_and(|known| Arc::ptr_eq(known, &value));
+                    if !is_unchanged {
                         table.insert(key, value);
                         publish(table.clone());
                     }
                 }
-                Some(Ok(Event::Delete(object))) => {
+                Some(Event::Delete(object)) => {
                     table.remove(&object.key());
                     publish(table.clone());
                 }
-                // The watcher lists all objects again by itself.
-                Some(Err(watcher::Error::WatchError(status))) if status.code == 410 => {}
-                Some(Err(watcher::Error::InitialListFailed(kube::Error::Api(status))))
-                    if status.code == 404 && self.resource.is_optional() =>
-                {
-                    // Objects are only deleted if the API server says so: a 404 may also come from a proxy before it.
+                None => {
+                    // The kind seems not to be installed. Known objects stay, because the 404 may come from a proxy in
+                    // front of the API server.
                     if table.is_empty() {
                         publish(table.clone());
                     }
                     sleep(MISSING_KIND_PAUSE).await;
                 }
-                // A watch from this version cannot begin, so the watcher has to begin with a list.
-                Some(Err(watcher::Error::WatchStartFailed(kube::Error::Api(status))))
-                    if matches!(status.code, 404 | 410) =>
-                {
-                    events = watcher::watcher(api.clone(), config.clone()).boxed();
-                    sleep(Duration::from_millis(100)).await;
-                }
-                Some(Err(error)) => {
-                    retries.failed(with_causes(&error)).await;
-                    failed_at = Some(Instant::now());
-                }
-                None => events = watcher::watcher(api.clone(), config.clone()).boxed(),
             }
         }
     }
@@ -120,6 +95,70 @@ impl<T: PartialEq> Watch<T> {
         let value = (self.read)(object);
         let known = table.get(&key).filter(|known| ***known == value).cloned();
         (key, known.unwrap_or_else(|| Arc::new(value)))
+    }
+}
+
+/// The events of a watch, which is resumed after errors.
+struct Events {
+    resource: Resource,
+    api: Api<Object>,
+    config: watcher::Config,
+    stream: BoxStream<'static, watcher::Result<Event<Object>>>,
+    retries: Retries,
+    /// The time of the last error, until the watch counts as working again.
+    failed_at: Option<Instant>,
+}
+
+impl Events {
+    fn new(kubernetes: Kubernetes, resource: Resource, labels: &str, fields: &str, reporter: Reporter) -> Self {
+        let api = Api::<Object>::all_with(kubernetes.0.client, &resource);
+        let config = watcher::Config::default().labels(labels).fields(fields).page_size(PAGE).timeout(WATCH_SECONDS);
+        let stream = watcher::watcher(api.clone(), config.clone()).boxed();
+        let retries = Retries::new(reporter, format!("watch of {}", resource.plural));
+        Self { resource, api, config, stream, retries, failed_at: None }
+    }
+
+    /// Waits for the next event. Returns `None` if the kind is optional, and the API server does not know it.
+    async fn next(&mut self) -> Option<Event<Object>> {
+        loop {
+            // A resumed watch sends no event if nothing has changed, so a time without errors counts as a success.
+            let recovered_at = self.failed_at.unwrap_or_else(Instant::now) + QUIET;
+            let event = tokio::select! {
+                event = self.stream.next() => event,
+                () = tokio::time::sleep_until(recovered_at), if self.failed_at.is_some() => {
+                    self.failed_at = None;
+                    self.retries.succeeded();
+                    continue;
+                }
+            };
+
+            match event {
+                Some(Ok(event)) => return Some(event),
+                // The watch has expired. The watcher lists all objects again by itself.
+                Some(Err(watcher::Error::WatchError(status))) if status.code == 410 => {}
+                Some(Err(watcher::Error::InitialListFailed(kube::Error::Api(status))))
+                    if status.code == 404 && self.resource.is_optional() =>
+                {
+                    return None;
+                }
+                // The watch cannot resume from its version, so it has to begin with a new list.
+                Some(Err(watcher::Error::WatchStartFailed(kube::Error::Api(status))))
+                    if matches!(status.code, 404 | 410) =>
+                {
+                    self.restart();
+                    sleep(Duration::from_millis(100)).await;
+                }
+                Some(Err(error)) => {
+                    self.retries.failed(with_causes(&error)).await;
+                    self.failed_at = Some(Instant::now());
+                }
+                None => self.restart(),
+            }
+        }
+    }
+
+    fn restart(&mut self) {
+        self.stream = watcher::watcher(self.api.clone(), self.config.clone()).boxed();
     }
 }
 

@@ -51,23 +51,22 @@ impl<K: Ord, T: Send + 'static> Writes<K, T> {
         for (key, work) in wanted {
             let mut write =
                 former.remove(&key).unwrap_or(Write { running: None, outcome: None, failures: 0, retry_at: None });
+            // Collect the result of a write that has ended since the last round.
             write.finish().now_or_never();
-            if write.running.is_none() && write.retry_at.is_none_or(|time| time <= now) {
-                let turns = Arc::clone(if write.failures == 0 { &self.first_tries } else { &self.retries });
-                let task = async move {
-                    let _turn = turns.acquire().await;
-                    work.await
-                };
-                let (task, handle) = task.remote_handle();
-                weft_tasks::spawn(task);
-                write.running = Some(handle);
-                if write.failures == 0 {
-                    awaited.push((key, write));
-                    continue;
-                }
+
+            let is_due = write.running.is_none() && write.retry_at.is_none_or(|time| time <= now);
+            let is_first_try = write.failures == 0;
+            if is_due {
+                write.running = Some(spawn_limited(if is_first_try { &self.first_tries } else { &self.retries }, work));
             }
-            self.objects.insert(key, write);
+            // The round does not wait for retries, which would probably hang again.
+            if is_due && is_first_try {
+                awaited.push((key, write));
+            } else {
+                self.objects.insert(key, write);
+            }
         }
+
         for (key, mut write) in awaited {
             // After the timeout, a later round gets the outcome.
             let _ = timeout_at(now + WAIT, write.finish()).await;
@@ -100,6 +99,22 @@ impl<T: 'static> Write<T> {
         let outcome = running.await;
         self.retry_at = outcome.is_err().then(|| Instant::now() + RETRY.pause_after(self.failures, rand::random()));
         self.failures = if outcome.is_err() { self.failures + 1 } else { 0 };
-        (self.running, self.outcome) = (None, Some(outcome));
+        self.running = None;
+        self.outcome = Some(outcome);
     }
+}
+
+/// Runs work in the background once it has a permit. Dropping the handle cancels it.
+fn spawn_limited<T: Send + 'static>(
+    permits: &Arc<Semaphore>,
+    work: impl Future<Output = T> + Send + 'static,
+) -> RemoteHandle<T> {
+    let permits = Arc::clone(permits);
+    let task = async move {
+        let _permit = permits.acquire().await;
+        work.await
+    };
+    let (task, handle) = task.remote_handle();
+    weft_tasks::spawn(task);
+    handle
 }
