@@ -15,12 +15,12 @@ use weft_model::names::namespace;
 use weft_model::settings::{GATEWAY_PROGRAM, ProxyProgram};
 
 use super::annotations::{self, Annotations, expected};
-use super::{ADMIN_PORT, LOGIN_CONTAINER, PROXY_CONTAINER, READY_PORT, REDIRECT_CONTAINER, Workload};
-use crate::kubernetes::items;
+use super::{ADMIN_PORT, LOGIN_CONTAINER, PROXY_CONTAINER, READY_PORT, REDIRECT_CONTAINER, Workload, manifest};
+use crate::kubernetes::api::Container;
 use crate::prober::{self, Probe};
 use crate::settings::Settings;
 use crate::webhook::login::{AUDIENCE, BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE};
-use crate::{cni, names};
+use crate::{cni, lenient, names};
 
 /// The user of the proxy, whose connections are not redirected. It is Consul's.
 pub(super) const PROXY_USER: u32 = 5995;
@@ -105,22 +105,28 @@ impl Containers<'_> {
     pub(super) fn rules(&self, workload: &Workload, excluded_inbound: &[u16]) -> Result<Vec<String>, String> {
         let mut line = format!("--ipv6 --proxy-inbound-port {}", super::PUBLIC_PORT);
         let mut add = |flag: &str, value: String| line += &format!(" --{flag} {value}");
+
+        // The first port needs no rule, because all unlisted ports lead to the first listener.
         for ((_, port), public) in workload.ports.iter().zip(workload.public_ports()).skip(1) {
             add("inbound-port", format!("{port}:{public}"));
         }
+
+        // Inbound connections that are not redirected: those to the sidecar's other listeners, and to excluded ports.
         let exposed = workload.exposed_paths().into_iter().map(|path| path.listener_port);
         let exposed = exposed.chain(workload.merged_metrics.iter().map(|probe| probe.listener_port));
-        exposed.chain(excluded_inbound.iter().copied()).for_each(|port| add("exclude-inbound-port", port.to_string()));
+        for port in exposed.chain(excluded_inbound.iter().copied()) {
+            add("exclude-inbound-port", port.to_string());
+        }
         if !workload.spare_ports().is_empty() {
             add("exclude-inbound-port", listed(workload.spare_ports()));
         }
+
+        // Outbound connections that bypass the proxy.
         for port in ports(self.annotations, annotations::EXCLUDE_OUTBOUND_PORTS, workload)? {
             add("exclude-outbound-port", port.to_string());
         }
         for network in self.annotations.list(annotations::EXCLUDE_OUTBOUND_CIDRS) {
-            let (address, length) = network.split_once('/').unwrap_or((network, "0"));
-            let most = address.parse::<IpAddr>().map(|address| if address.is_ipv4() { 32 } else { 128 });
-            if !most.is_ok_and(|most| length.parse::<u8>().is_ok_and(|length| length <= most)) {
+            if !is_network(network) {
                 return Err(expected(annotations::EXCLUDE_OUTBOUND_CIDRS, "a network such as 10.0.0.0/8", network));
             }
             add("exclude-outbound-cidr", network.to_owned());
@@ -130,6 +136,7 @@ impl Containers<'_> {
                 user.parse::<u32>().map_err(|_| expected(annotations::EXCLUDE_UIDS, "the number of a user", user))?;
             add("exclude-uid", number.to_string());
         }
+
         if self.annotations.switch(annotations::REFUSE_UNPROXIED)? == Some(true) {
             line += " --refuse-unproxied";
         }
@@ -149,8 +156,11 @@ impl Containers<'_> {
             container["env"] = json!([field("POD_UID", "metadata.uid")]);
             return container;
         }
+
         let security = &mut container["securityContext"];
-        (security["runAsUser"], security["runAsGroup"], security["runAsNonRoot"]) = (json!(0), json!(0), json!(false));
+        security["runAsUser"] = json!(0);
+        security["runAsGroup"] = json!(0);
+        security["runAsNonRoot"] = json!(false);
         security["capabilities"]["add"] = json!(["NET_ADMIN"]);
         container
     }
@@ -164,11 +174,13 @@ impl Containers<'_> {
         // Kubernetes expands `$(NAME)` in the value of a variable.
         let probes = [variable(prober::VARIABLE, &json!(probes).to_string().replace('$', "\\u0024"))];
         if self.program == Program::Weft {
-            sidecar["env"] = json!([items(&sidecar["env"]), &probes].concat());
+            manifest::append(&mut sidecar, "env", &probes);
             return Ok(vec![sidecar]);
         }
+
         let mut prober = self.container("weft-prober", &self.settings.image, "weft", &words("k8s prober"));
-        (prober["env"], prober["restartPolicy"]) = (json!(probes), json!("Always"));
+        prober["env"] = json!(probes);
+        prober["restartPolicy"] = json!("Always");
         prober["resources"] = self.settings.inject.init_resources.clone();
         Ok(vec![prober, sidecar])
     }
@@ -179,11 +191,11 @@ impl Containers<'_> {
         if self.program != Program::Envoy || grace_seconds == 0 {
             return;
         }
-        let arguments = items(&sidecar["args"]);
+        let arguments = lenient::decode::<Container>(sidecar).args;
         // Envoy takes this flag only once. Its default interval is 5 s.
-        let has_flag = arguments.iter().any(|word| crate::kubernetes::text(word).starts_with("--config-yaml"));
+        let has_flag = arguments.iter().any(|word| word.starts_with("--config-yaml"));
         if !has_flag {
-            sidecar["args"] = json!([arguments, &[json!("--config-yaml"), json!("stats_flush_interval: 1s")]].concat());
+            manifest::append(sidecar, "args", &[json!("--config-yaml"), json!("stats_flush_interval: 1s")]);
         }
         let seconds = grace_seconds.min(if has_flag { 6 } else { 2 });
         sidecar["lifecycle"] = json!({"preStop": {"sleep": {"seconds": seconds}}});
@@ -237,34 +249,21 @@ impl Containers<'_> {
     /// The flags with the limits for the clients of a gateway.
     pub(super) fn client_limits(&self) -> Result<Vec<Value>, String> {
         const KEY: &str = annotations::GATEWAY_LIMITS;
-        const NUMBERS: [&str; 5] = [
-            "max-connections",
-            "max-connections-per-address",
-            "max-client-memory",
-            "max-handshake-rate",
-            "min-body-rate",
-        ];
-        let is_timeout = |time: GoDuration| !time.0.is_zero() && time.0 <= Duration::from_hours(24);
         let mut seen = BTreeSet::new();
-        let flag = |item: &str| {
-            let (name, value) = item.split_once('=').unwrap_or((item, ""));
-            let (is_valid, what) = match name {
-                _ if !seen.insert(name.to_owned()) => (false, "each limit once"),
-                "handshake-timeout" | "header-timeout" => {
-                    (GoDuration::parse(value).is_ok_and(is_timeout), "a timeout above 0s and up to 24h")
-                }
-                _ => (
-                    NUMBERS.contains(&name) && value.parse::<u32>().is_ok(),
-                    "limits such as max-connections=1000,header-timeout=10s",
-                ),
-            };
-            match self.program {
-                Program::Envoy => Err(format!("{KEY}: Envoy has no such limits; use the built-in proxy")),
-                Program::Weft if is_valid => Ok(json!(format!("--{item}"))),
-                Program::Weft => Err(expected(KEY, what, item)),
+        let mut flags = Vec::new();
+        for limit in self.annotations.list(KEY) {
+            if self.program == Program::Envoy {
+                return Err(format!("{KEY}: Envoy has no such limits; use the built-in proxy"));
             }
-        };
-        self.annotations.list(KEY).map(flag).collect()
+
+            let (name, value) = limit.split_once('=').unwrap_or((limit, ""));
+            if !seen.insert(name) {
+                return Err(expected(KEY, "each limit once", limit));
+            }
+            check_limit(name, value).map_err(|what| expected(KEY, what, limit))?;
+            flags.push(json!(format!("--{limit}")));
+        }
+        Ok(flags)
     }
 
     fn container(&self, name: &str, image: &str, program: &str, arguments: &[String]) -> Value {
@@ -294,7 +293,10 @@ impl Containers<'_> {
         let settings = self.settings;
         let own = self.annotations.text(names::NAMESPACE_KEY).unwrap_or_default();
         let mut servers = settings.server_urls(settings.servers.grpc_port);
-        servers.extend(settings.any_server_url().filter(|_| self.program != Program::Envoy));
+        if self.program != Program::Envoy {
+            servers.extend(settings.any_server_url());
+        }
+
         let mut all = vec![
             ("CONNECT_PROXY_ID", namespace::join(own, &names::proxy(of_pod, pod))),
             ("CONNECT_NODE_NAME", names::node(&settings.cluster, node)),
@@ -329,6 +331,31 @@ impl Containers<'_> {
         }
         Ok(resources)
     }
+}
+
+/// Checks one limit for the clients of a gateway. The error describes what was expected.
+fn check_limit(name: &str, value: &str) -> Result<(), &'static str> {
+    const NUMBERS: [&str; 5] =
+        ["max-connections", "max-connections-per-address", "max-client-memory", "max-handshake-rate", "min-body-rate"];
+
+    if matches!(name, "handshake-timeout" | "header-timeout") {
+        let is_valid =
+            GoDuration::parse(value).is_ok_and(|time| !time.0.is_zero() && time.0 <= Duration::from_hours(24));
+        if !is_valid {
+            return Err("a timeout above 0s and up to 24h");
+        }
+    } else if !NUMBERS.contains(&name) || value.parse::<u32>().is_err() {
+        return Err("limits such as max-connections=1000,header-timeout=10s");
+    }
+    Ok(())
+}
+
+/// Whether a text is an IP address, with or without a prefix length.
+fn is_network(text: &str) -> bool {
+    let (address, length) = text.split_once('/').unwrap_or((text, "0"));
+    let Ok(address) = address.parse::<IpAddr>() else { return false };
+    let bits = if address.is_ipv4() { 32 } else { 128 };
+    length.parse::<u8>().is_ok_and(|length| length <= bits)
 }
 
 /// The ports that an annotation lists by number or by name.

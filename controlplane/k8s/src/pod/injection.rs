@@ -8,14 +8,16 @@ use weft_model::settings::{MESH_GATEWAY_PROGRAM, ProxyProgram};
 
 use super::annotations::{self, Annotations, with_defaults};
 use super::containers::{self, Containers, PROXY_USER, Program, variable};
-use super::workload::{Gateway, running_containers};
+use super::workload::Gateway;
 use super::{
-    CONTAINERS_MAX, LOGIN_CONTAINER, NodeState, PROXY_CONTAINER, REDIRECT_CONTAINER, Workload, metrics, on_node, probes,
+    CONTAINERS_MAX, LOGIN_CONTAINER, NodeState, PROXY_CONTAINER, REDIRECT_CONTAINER, Workload, manifest, metrics,
+    on_node, probes,
 };
-use crate::kubernetes::{Labels, Object, items, text};
+use crate::kubernetes::api::{Container, PodObject, PodSpec};
+use crate::kubernetes::{Labels, Object};
+use crate::lenient;
 use crate::names::{GATEWAY_LABEL, INJECT_LABEL, INJECTED_LABEL, NAMESPACE_KEY, ON_NODE};
 use crate::owners::mirroring::Mirroring;
-use crate::prober::Probe;
 use crate::settings::Settings;
 
 /// The containers of the sidecars of other meshes, which redirect the same connections.
@@ -40,7 +42,7 @@ pub(crate) struct Injection {
 }
 
 /// Whether a pod of a namespace in the mesh asks for a proxy, by its own annotations or by the defaults.
-pub(crate) fn is_wanted(pod: &Object, namespace: &Object, settings: &Settings) -> Result<bool, String> {
+pub(crate) fn is_wanted(pod: &PodObject, namespace: &Object, settings: &Settings) -> Result<bool, String> {
     if pod.label(GATEWAY_LABEL).is_some() {
         return Ok(true);
     }
@@ -50,10 +52,10 @@ pub(crate) fn is_wanted(pod: &Object, namespace: &Object, settings: &Settings) -
 }
 
 /// Whether a pod that exists has no proxy, although a new one would get it.
-pub(crate) fn lacks_proxy(pod: &Object, namespace: &Object, settings: &Settings) -> bool {
+pub(crate) fn lacks_proxy(pod: &PodObject, namespace: &Object, settings: &Settings) -> bool {
     pod.label(INJECTED_LABEL).is_none()
         && namespace.name() != settings.namespace
-        && pod.spec["hostNetwork"] != true
+        && !pod.spec.host_network
         && is_wanted(pod, namespace, settings) == Ok(true)
 }
 
@@ -70,124 +72,230 @@ pub(crate) fn enrol(pod: Object, around: Surroundings<'_>) -> Result<Injection, 
     add_proxy(pod, around, true)
 }
 
-fn add_proxy(mut pod: Object, around: Surroundings<'_>, is_running: bool) -> Result<Injection, String> {
+/// Decides whether a pod can get a proxy, and adds it if so.
+fn add_proxy(mut object: Object, around: Surroundings<'_>, is_running: bool) -> Result<Injection, String> {
     let Surroundings { settings, namespace, .. } = around;
-    if !pod.spec["containers"][0].is_object() {
-        return Err("expected a pod with containers".to_owned());
-    }
-    let all = items(&pod.spec["containers"]).iter().chain(items(&pod.spec["initContainers"]));
-    let names: Vec<_> = all.map(|container| text(&container["name"])).collect();
+    first_container(&mut object.spec)?;
+    let pod: PodObject = object.to_typed();
     if !settings.is_in_mesh(namespace) || !is_wanted(&pod, namespace, settings)? {
         return Ok(Injection::default());
     }
+
+    let containers = pod.spec.containers.iter().chain(&pod.spec.init_containers);
+    let names: Vec<_> = containers.map(|container| container.name.as_str()).collect();
     // The copy of a pod, from a backup or from `kubectl debug`, has its containers already, but may lack the label.
     if names.contains(&LOGIN_CONTAINER) {
-        return Ok(Injection { pod: Some(labelled(pod, "true")), warnings: Vec::new() });
+        return Ok(Injection { pod: Some(labelled(object, "true")), warnings: Vec::new() });
     }
-    let waits_for_node = names.contains(&REDIRECT_CONTAINER);
     if names.len() > CONTAINERS_MAX.into() {
         return Err(format!("a pod with a proxy can have at most {CONTAINERS_MAX} containers"));
     }
-    let skipped =
-        |why: String| Ok(Injection { pod: None, warnings: vec![format!("the pod gets no proxy of weft: {why}")] });
     if let Some(other) = names.iter().find(|name| OTHER_SIDECARS.contains(name) || **name == PROXY_CONTAINER) {
-        return skipped(format!("it has the sidecar {other}"));
+        return Ok(skipped(&format!("it has the sidecar {other}")));
     }
-    if pod.spec["hostNetwork"] == true {
-        return skipped("it uses the network of its node".to_owned());
+    if pod.spec.host_network {
+        return Ok(skipped("it uses the network of its node"));
     }
+
     // The default of a namespace is for its gateways, so only the pod's own annotation counts.
     let limits = annotations::GATEWAY_LIMITS;
     if pod.label(GATEWAY_LABEL).is_none() && Annotations(pod.annotations()).text(limits).is_some() {
         return Err(format!("annotation {limits}: only for gateways: set the limits of a sidecar in ServiceDefaults"));
     }
+
     let warnings = Annotations(pod.annotations()).warnings();
-    // The pod keeps the values that apply now, whatever happens to the defaults later.
-    let mut annotations = with_defaults(pod.annotations(), namespace.annotations(), &settings.inject.defaults);
-    annotations.remove(annotations::EXPOSED_PATHS);
-    annotations.insert(annotations::SPARE_PORTS.to_owned(), "true".to_owned());
-    annotations.insert(annotations::IPV6.to_owned(), "true".to_owned());
-    annotations.remove(annotations::NODE_STATE);
-    annotations.remove(NAMESPACE_KEY);
-    if is_running {
-        // Prometheus would look for the new port before a proxy has it, and after the pod has left the mesh.
-        annotations.remove(annotations::MERGE_METRICS);
-    } else if pod.label(GATEWAY_LABEL).is_some() {
-        choose_gateway_proxy(settings, &mut pod.spec["containers"][0], &mut annotations);
-    } else {
-        metrics::record_own(settings, &mut annotations)?;
+    let waits_for_node = names.contains(&REDIRECT_CONTAINER);
+    let injector = Injector { around, pod, object, is_running, waits_for_node };
+    Ok(Injection { pod: Some(injector.run()?), warnings })
+}
+
+fn skipped(why: &str) -> Injection {
+    Injection { pod: None, warnings: vec![format!("the pod gets no proxy of weft: {why}")] }
+}
+
+fn first_container(spec: &mut Value) -> Result<&mut Value, String> {
+    manifest::first_container(spec).ok_or_else(|| "expected a pod with containers".to_owned())
+}
+
+/// Adds the proxy to one pod.
+struct Injector<'a> {
+    around: Surroundings<'a>,
+    /// The pod for reading. It keeps the original spec, and collects the new annotations.
+    pod: PodObject,
+    /// The pod as JSON, whose spec is edited. It keeps the original annotations until the end.
+    object: Object,
+    /// Whether the pod runs already, so that its spec cannot change.
+    is_running: bool,
+    /// Whether the pod already has the init container that waits for a node proxy.
+    waits_for_node: bool,
+}
+
+impl Injector<'_> {
+    /// Returns the pod with a node proxy if it can have one, and otherwise with a proxy in its own containers.
+    fn run(mut self) -> Result<Object, String> {
+        let Surroundings { settings, namespace, account, .. } = self.around;
+        let effective = self.effective_annotations()?;
+        self.pod.metadata.annotations = Some(effective.clone());
+        let mut workload = Workload::read(&self.pod)?;
+
+        // A later change of the account must not rename a pod, whose token has the former name.
+        let service = workload.service(settings, namespace, account)?;
+        let (_, local_name) = split(&service);
+        self.annotate(annotations::SERVICE, local_name);
+
+        let given = Annotations(&effective);
+        let program = match &workload.gateway {
+            Some(gateway) => gateway.program,
+            None => Program::of_sidecar(given)?,
+        };
+        let containers = Containers { settings, annotations: given, program };
+        let label = if self.gets_node_proxy(&workload, program) {
+            self.request_node_proxy(&containers, &workload)?;
+            ON_NODE
+        } else {
+            self.add_containers(&containers, &mut workload)?;
+            "true"
+        };
+
+        self.pod.metadata.annotations.get_or_insert_default().extend(recorded(&workload, given));
+        Ok(labelled(Object { metadata: self.pod.metadata, ..self.object }, label))
     }
-    let wants_proxy = pod.annotations().get(annotations::INJECT).cloned();
-    if Mirroring::of(settings, namespace) != Mirroring::Off {
-        annotations.insert(NAMESPACE_KEY.to_owned(), namespace.name().to_owned());
+
+    fn annotate(&mut self, key: &str, value: &str) {
+        self.pod.metadata.annotations.get_or_insert_default().insert(key.to_owned(), value.to_owned());
     }
-    pod.metadata.annotations = Some(annotations.clone());
-    let mut workload = Workload::read(&pod)?;
-    // A later change of the account must not rename a pod, whose token has the former name.
-    let service = workload.service(settings, namespace, around.account)?;
-    pod.metadata
-        .annotations
-        .get_or_insert_default()
-        .insert(annotations::SERVICE.to_owned(), split(&service).1.to_owned());
-    let given = Annotations(&annotations);
-    let program =
-        workload.gateway.as_ref().map_or_else(|| Program::of_sidecar(given), |gateway| Ok(gateway.program))?;
-    let containers = Containers { settings, annotations: given, program };
-    // In a user namespace, the rules could not tell the connections of the node's proxy from those of the application.
-    let fits_node = workload.gateway.is_none()
-        && workload.is_transparent
-        && program == Program::Weft
-        && pod.spec["hostUsers"] != false;
-    // When a job has ended, its network is gone before a proxy of the node could report the last calls.
-    let is_new_job =
-        !is_running && !waits_for_node && matches!(text(&pod.spec["restartPolicy"]), "Never" | "OnFailure");
-    if fits_node && !is_new_job && (settings.has_node_proxies(namespace) || waits_for_node) {
+
+    /// The pod's annotations with the defaults filled in. The pod keeps these values even if the defaults change later.
+    fn effective_annotations(&mut self) -> Result<Labels, String> {
+        let Surroundings { settings, namespace, .. } = self.around;
+        let mut effective = with_defaults(self.pod.annotations(), namespace.annotations(), &settings.inject.defaults);
+
+        // Only weft may set these annotations.
+        effective.remove(annotations::EXPOSED_PATHS);
+        effective.remove(annotations::NODE_STATE);
+        effective.remove(NAMESPACE_KEY);
+        effective.insert(annotations::SPARE_PORTS.to_owned(), "true".to_owned());
+        effective.insert(annotations::IPV6.to_owned(), "true".to_owned());
+        if Mirroring::of(settings, namespace) != Mirroring::Off {
+            effective.insert(NAMESPACE_KEY.to_owned(), namespace.name().to_owned());
+        }
+
+        if self.is_running {
+            // Prometheus would look for the new port before a proxy has it, and after the pod has left the mesh.
+            effective.remove(annotations::MERGE_METRICS);
+        } else if self.pod.label(GATEWAY_LABEL).is_some() {
+            choose_gateway_proxy(settings, first_container(&mut self.object.spec)?, &mut effective);
+        } else {
+            metrics::record_own(settings, &mut effective)?;
+        }
+        Ok(effective)
+    }
+
+    const fn is_new_job(&self) -> bool {
+        !self.is_running && !self.waits_for_node && self.pod.spec.is_job()
+    }
+
+    fn gets_node_proxy(&self, workload: &Workload, program: Program) -> bool {
+        let is_requested = self.waits_for_node || self.around.settings.has_node_proxies(self.around.namespace);
+        let is_supported = workload.gateway.is_none() && workload.is_transparent && program == Program::Weft;
+        // In a user namespace, the rules could not tell the connections of the node's proxy from those of the application.
+        let has_host_users = self.pod.spec.host_users != Some(false);
+        // When a job has ended, its network is gone before a node proxy could report the last calls.
+        is_requested && is_supported && has_host_users && !self.is_new_job()
+    }
+
+    /// Marks the pod so that its node runs a proxy for it. A new pod also gets an init container that waits for the proxy.
+    fn request_node_proxy(&mut self, containers: &Containers<'_>, workload: &Workload) -> Result<(), String> {
+        // Refuse now what the node could not run later.
         workload.check_ports(BTreeSet::new())?;
-        on_node::NodeProxy::of(settings, &pod)?;
-        let own = pod.metadata.annotations.get_or_insert_default();
-        let state = if is_running { NodeState::Joining } else { NodeState::Joined };
-        own.insert(annotations::NODE_STATE.to_owned(), state.as_str().to_owned());
-        // The pod leaves the mesh when the default of its namespace changes.
-        own.remove(annotations::INJECT);
-        own.extend(wants_proxy.map(|value| (annotations::INJECT.to_owned(), value)));
-        own.extend(recorded(&workload, given));
-        if !is_running && !waits_for_node {
-            name_upstreams(&mut pod.spec, &workload);
-            pod.spec["initContainers"] =
-                json!([&[containers.redirect(None)], items(&pod.spec["initContainers"])].concat());
+        on_node::NodeProxy::of(self.around.settings, &self.pod)?;
+
+        let state = if self.is_running { NodeState::Joining } else { NodeState::Joined };
+        self.annotate(annotations::NODE_STATE, state.as_str());
+
+        // Only the pod's own choice is kept, so that the pod leaves the mesh when the default of its namespace changes.
+        self.pod.metadata.annotations.get_or_insert_default().remove(annotations::INJECT);
+        if let Some(choice) = self.object.annotations().get(annotations::INJECT).cloned() {
+            self.annotate(annotations::INJECT, &choice);
         }
-        return Ok(Injection { pod: Some(labelled(pod, ON_NODE)), warnings });
-    }
-    if is_running {
-        return Err(
-            "the node runs only transparent proxies of weft, for pods with the users of the host: restart the pod, which gets a sidecar".to_owned()
-        );
-    }
-    let mut added = vec![containers.login(around.controller_ca)];
-    match workload.gateway.clone() {
-        Some(gateway) => {
-            run_gateway(&mut pod.spec["containers"][0], &containers, &gateway)?;
-            allow_low_ports(&mut pod.spec);
+
+        if !self.is_running && !self.waits_for_node {
+            name_upstreams(&mut self.object.spec, workload);
+            manifest::prepend(&mut self.object.spec, "initContainers", &[containers.redirect(None)]);
         }
-        None => {
-            let mut probes = Vec::new();
-            if workload.is_transparent {
-                added.push(redirect(&mut pod.spec, &containers, &mut workload, &mut probes)?);
+        Ok(())
+    }
+
+    /// Adds the containers and volumes with which the pod runs its own proxy, as a gateway or as a sidecar.
+    fn add_containers(&mut self, containers: &Containers<'_>, workload: &mut Workload) -> Result<(), String> {
+        if self.is_running {
+            return Err("the node runs only transparent proxies of weft, for pods with the users of the host: \
+                        restart the pod, which gets a sidecar"
+                .to_owned());
+        }
+
+        let mut added = vec![containers.login(self.around.controller_ca)];
+        if let Some(gateway) = &workload.gateway {
+            run_gateway(first_container(&mut self.object.spec)?, containers, gateway)?;
+            self.allow_low_ports();
+        } else {
+            added.extend(self.sidecar_containers(containers, workload)?);
+            name_upstreams(&mut self.object.spec, workload);
+        }
+
+        // The proxy starts first, so that the pod's own init containers can call the mesh.
+        manifest::prepend(&mut self.object.spec, "initContainers", &added);
+        manifest::append(&mut self.object.spec, "volumes", &Containers::volumes());
+        Ok(())
+    }
+
+    /// Returns the containers for a sidecar. For a transparent proxy, this also rewrites the application's probes.
+    fn sidecar_containers(
+        &mut self,
+        containers: &Containers<'_>,
+        workload: &mut Workload,
+    ) -> Result<Vec<Value>, String> {
+        let mut added = Vec::new();
+        let mut probes = Vec::new();
+        if workload.is_transparent {
+            check_users(&self.pod.spec)?;
+            let mut excluded = containers::ports(containers.annotations, annotations::EXCLUDE_INBOUND_PORTS, workload)?;
+            if containers.annotations.switch(annotations::OVERWRITE_PROBES)?.unwrap_or(true) {
+                let rewritten = probes::rewrite(manifest::all_containers(&mut self.object.spec), &excluded);
+                workload.probes = rewritten.paths;
+                probes = rewritten.probes;
+                excluded.extend(probes.iter().map(|probe| probe.listener_port));
             }
-            probes.extend(workload.merged_metrics.clone());
-            workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect())?;
-            added.extend(containers.sidecars(&probes)?);
-            if let Some(sidecar) = added.last_mut().filter(|_| is_new_job) {
-                containers.await_last_report(sidecar, pod.spec["terminationGracePeriodSeconds"].as_u64().unwrap_or(30));
-            }
-            name_upstreams(&mut pod.spec, &workload);
+            added.push(containers.redirect(Some(containers.rules(workload, &excluded)?)));
         }
+
+        probes.extend(workload.merged_metrics.clone());
+        workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect())?;
+        added.extend(containers.sidecars(&probes)?);
+
+        if self.is_new_job()
+            && let Some(sidecar) = added.last_mut()
+        {
+            let grace_seconds =
+                self.pod.spec.termination_grace_period_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+            containers.await_last_report(sidecar, grace_seconds.unwrap_or(30));
+        }
+        Ok(added)
     }
-    pod.metadata.annotations.get_or_insert_default().extend(recorded(&workload, given));
-    // The proxy starts first, so that the pod's own init containers can call the mesh.
-    pod.spec["initContainers"] = json!([&added[..], items(&pod.spec["initContainers"])].concat());
-    pod.spec["volumes"] = json!([items(&pod.spec["volumes"]), &Containers::volumes()].concat());
-    Ok(Injection { pod: Some(labelled(pod, "true")), warnings })
+
+    /// Lets a gateway listen on ports such as 80 without a capability.
+    fn allow_low_ports(&mut self) {
+        const SYSCTL: &str = "net.ipv4.ip_unprivileged_port_start";
+        if self.pod.spec.security_context.sysctls.iter().any(|sysctl| sysctl.name == SYSCTL) {
+            return;
+        }
+
+        let context = &mut self.object.spec["securityContext"];
+        if !context.is_object() {
+            *context = json!({});
+        }
+        manifest::append(context, "sysctls", &[json!({"name": SYSCTL, "value": "0"})]);
+    }
 }
 
 fn labelled(mut pod: Object, value: &str) -> Object {
@@ -197,95 +305,70 @@ fn labelled(mut pod: Object, value: &str) -> Object {
 
 /// A gateway with the image of weft runs the built-in proxy. The chart writes `auto`, because it cannot know the default.
 fn choose_gateway_proxy(settings: &Settings, container: &mut Value, all: &mut Labels) {
+    let has_weft_image = lenient::decode::<Container>(container).image.trim() == settings.image;
     let chosen = Annotations(all).text(annotations::GATEWAY_PROXY);
     if chosen == Some("auto") && settings.default_of(&MESH_GATEWAY_PROGRAM) == ProxyProgram::Envoy {
         container["image"] = json!(settings.envoy_image);
         all.insert(annotations::GATEWAY_PROXY.to_owned(), "envoy".to_owned());
-    } else if chosen == Some("auto") || (chosen.is_none() && text(&container["image"]).trim() == settings.image) {
+    } else if chosen == Some("auto") || (chosen.is_none() && has_weft_image) {
         all.insert(annotations::GATEWAY_PROXY.to_owned(), "weft".to_owned());
     }
 }
 
 /// Makes the first container of a gateway's pod run the proxy. Its image, ports and resources stay.
 fn run_gateway(container: &mut Value, containers: &Containers<'_>, gateway: &Gateway) -> Result<(), String> {
+    let given: Container = lenient::decode(container);
     // The chart adds a space to the image, so that the API server refuses a pod that has not passed the webhook.
-    container["image"] = json!(text(&container["image"]).trim());
+    container["image"] = json!(given.image.trim());
+
     let proxy = containers.proxy()?;
     for field in ["command", "args", "securityContext"] {
         container[field] = proxy[field].clone();
     }
-    container["args"] = json!([items(&proxy["args"]), &containers.client_limits()?].concat());
-    container["volumeMounts"] = json!([items(&container["volumeMounts"]), items(&proxy["volumeMounts"])].concat());
-    if !proxy["env"].is_null() {
-        container["env"] = json!([items(&proxy["env"]), items(&container["env"])].concat());
+    manifest::append(container, "args", &containers.client_limits()?);
+    manifest::append(container, "volumeMounts", manifest::list(&proxy, "volumeMounts"));
+    let variables = manifest::list(&proxy, "env");
+    if !variables.is_empty() {
+        manifest::prepend(container, "env", variables);
     }
-    if container["readinessProbe"].is_null() {
+
+    if given.readiness_probe.is_none() {
         container["readinessProbe"] = json!({"tcpSocket": {"port": gateway.port}, "periodSeconds": 2});
     }
     Ok(())
 }
 
-/// Lets a gateway listen on ports such as 80 without a capability.
-fn allow_low_ports(spec: &mut Value) {
-    const SYSCTL: &str = "net.ipv4.ip_unprivileged_port_start";
-    let given = items(&spec["securityContext"]["sysctls"]);
-    if given.iter().all(|sysctl| sysctl["name"] != SYSCTL) {
-        let all = [given, &[json!({"name": SYSCTL, "value": "0"})]].concat();
-        let mut context = spec["securityContext"].as_object().cloned().unwrap_or_default();
-        context.insert("sysctls".to_owned(), all.into());
-        spec["securityContext"] = context.into();
+/// Checks that no container runs as the proxy's user.
+fn check_users(spec: &PodSpec) -> Result<(), String> {
+    for container in spec.running_containers() {
+        let user = container.security_context.run_as_user.or(spec.security_context.run_as_user);
+        if user == Some(PROXY_USER.into()) {
+            let name = &container.name;
+            return Err(format!(
+                "the container {name} runs as user {PROXY_USER}, whose connections bypass the proxy: choose another user"
+            ));
+        }
     }
-}
-
-/// Rewrites the probes of a pod, and returns the container that redirects its connections.
-fn redirect(
-    spec: &mut Value,
-    containers: &Containers<'_>,
-    workload: &mut Workload,
-    probes: &mut Vec<Probe>,
-) -> Result<Value, String> {
-    let user = |container: &Value| {
-        container["securityContext"]["runAsUser"].as_u64().or(spec["securityContext"]["runAsUser"].as_u64())
-    };
-    if let Some(container) = running_containers(spec).find(|container| user(container) == Some(PROXY_USER.into())) {
-        let name = text(&container["name"]);
-        return Err(format!(
-            "the container {name} runs as user {PROXY_USER}, whose connections bypass the proxy: choose another user"
-        ));
-    }
-    let mut excluded = containers::ports(containers.annotations, annotations::EXCLUDE_INBOUND_PORTS, workload)?;
-    if containers.annotations.switch(annotations::OVERWRITE_PROBES)?.unwrap_or(true) {
-        let rewritten = probes::rewrite(all_containers(spec), &excluded);
-        (workload.probes, *probes) = (rewritten.paths, rewritten.probes);
-        excluded.extend(probes.iter().map(|probe| probe.listener_port));
-    }
-    Ok(containers.redirect(Some(containers.rules(workload, &excluded)?)))
-}
-
-fn all_containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
-    let fields = spec.as_object_mut().into_iter().flatten();
-    let lists = fields.filter(|(field, _)| matches!(field.as_str(), "containers" | "initContainers"));
-    lists.filter_map(|(_, list)| list.as_array_mut()).flatten()
+    Ok(())
 }
 
 /// Gives the containers Consul's variables with the local address of each upstream.
 fn name_upstreams(spec: &mut Value, workload: &Workload) {
-    let variables = workload.upstreams.iter().flat_map(|upstream| {
-        let name = upstream
-            .destination_name
-            .as_str()
-            .to_uppercase()
-            .replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
-        let port = upstream.local_bind_port.to_string();
-        [
-            variable(&format!("{name}_CONNECT_SERVICE_HOST"), "127.0.0.1"),
-            variable(&format!("{name}_CONNECT_SERVICE_PORT"), &port),
-        ]
-    });
-    let variables: Vec<_> = variables.collect();
-    for container in all_containers(spec).filter(|container| container.is_object() && !variables.is_empty()) {
+    if workload.upstreams.is_empty() {
+        return;
+    }
+
+    let mut variables = Vec::new();
+    for upstream in &workload.upstreams {
+        let name = upstream.destination_name.as_str().to_uppercase();
+        let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+        variables.push(variable(&format!("{name}_CONNECT_SERVICE_HOST"), "127.0.0.1"));
+        variables.push(variable(&format!("{name}_CONNECT_SERVICE_PORT"), &upstream.local_bind_port.to_string()));
+    }
+
+    for container in manifest::all_containers(spec).filter(|container| container.is_object()) {
         // The container's own variables come last, so that they win, and can refer to these.
-        container["env"] = json!([&variables[..], items(&container["env"])].concat());
+        manifest::prepend(container, "env", &variables);
     }
 }
 

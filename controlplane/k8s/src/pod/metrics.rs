@@ -34,7 +34,11 @@ pub(super) fn record_own(settings: &Settings, all: &mut Labels) -> Result<(), St
 /// The request for the application's metrics. `None` if they are not merged.
 pub(super) fn merged(given: Annotations<'_>, ports: &ContainerPorts) -> Result<Option<Probe>, String> {
     let is_merged = given.switch(annotations::MERGE_METRICS)?.unwrap_or_default();
-    let Some(port) = given.text(annotations::OWN_METRICS_PORT).filter(|_| is_merged) else { return Ok(None) };
+    if !is_merged {
+        return Ok(None);
+    }
+
+    let Some(port) = given.text(annotations::OWN_METRICS_PORT) else { return Ok(None) };
     let port = ports.number(port).ok_or_else(|| expected(annotations::OWN_METRICS_PORT, "a port", port))?;
     let path = format!("/{}", given.text(annotations::OWN_METRICS_PATH).unwrap_or("metrics").trim_start_matches('/'));
     Ok(Some(Probe { listener_port: MERGED_PORT, scheme: Scheme::Metrics, port, path, ..Probe::default() }))

@@ -7,6 +7,7 @@
 pub(crate) mod annotations;
 mod containers;
 pub(crate) mod injection;
+pub(crate) mod manifest;
 mod metrics;
 #[cfg(test)]
 mod moving_tests;
@@ -24,9 +25,10 @@ use std::net::IpAddr;
 
 pub(crate) use containers::Program;
 pub(crate) use on_node::{NodeProxy, NodeState};
-pub(crate) use workload::{Workload, port_number};
+pub(crate) use workload::Workload;
 
-use crate::kubernetes::{Labels, Object, items, text};
+use crate::kubernetes::Labels;
+use crate::kubernetes::api::{ConditionStatus, PodObject, PodPhase};
 
 /// The port of a sidecar for the first port of its application. The following numbers are for the other ports.
 pub(crate) const PUBLIC_PORT: u16 = 20000;
@@ -69,6 +71,20 @@ pub(crate) struct Place {
 }
 
 impl Place {
+    /// `None` until the pod has a node and an address.
+    fn read(pod: &PodObject) -> Option<Self> {
+        let status = &pod.status;
+        if pod.spec.node_name.is_empty() || status.host_ip.is_empty() || status.pod_ip.is_empty() {
+            return None;
+        }
+        Some(Self {
+            node: pod.spec.node_name.clone(),
+            node_address: status.host_ip.clone(),
+            address: status.pod_ip.clone(),
+            second_address: status.pod_ips.get(1).and_then(|entry| entry.ip.parse().ok()),
+        })
+    }
+
     pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
         self.address.parse().ok().into_iter().chain(self.second_address)
     }
@@ -87,18 +103,13 @@ impl Pod {
         self.workload.as_ref().ok()?.on_node
     }
 
-    pub(crate) fn read(pod: &Object) -> Self {
-        let [node, node_address, address] =
-            [&pod.spec["nodeName"], &pod.status["hostIP"], &pod.status["podIP"]].map(|value| text(value).to_owned());
-        let second_address = text(&pod.status["podIPs"][1]["ip"]).parse().ok();
-        let has_ended = matches!(text(&pod.status["phase"]), "Succeeded" | "Failed");
-        let runs = !has_ended && [&node, &node_address, &address].iter().all(|part| !part.is_empty());
-        let is_ready =
-            items(&pod.status["conditions"]).iter().any(|it| it["type"] == "Ready" && it["status"] == "True");
+    pub(crate) fn read(pod: &PodObject) -> Self {
+        let has_ended = matches!(pod.status.phase, PodPhase::Succeeded | PodPhase::Failed);
+        let is_ready = pod.status.condition("Ready", &ConditionStatus::True).is_some();
         Self {
             uid: pod.uid().to_owned(),
             labels: pod.labels().clone(),
-            place: runs.then_some(Place { node, node_address, address, second_address }),
+            place: if has_ended { None } else { Place::read(pod) },
             // A pod that is being deleted gets no new calls, but its proxy needs its registration until the end.
             is_ready: is_ready && !pod.is_being_deleted(),
             is_terminating: is_ready && pod.is_being_deleted(),

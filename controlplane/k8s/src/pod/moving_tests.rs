@@ -11,10 +11,10 @@ use super::tests::annotated;
 use super::{NodeState, Pod, REDIRECT_CONTAINER, annotations as keys};
 use crate::config::destinations::app_protocol;
 use crate::config::tests::{namespace, service};
-use crate::kubernetes::{Key, Object, items, text};
+use crate::kubernetes::{Key, Object};
 use crate::openings::Opening;
 use crate::settings::Settings;
-use crate::testing::cluster_of;
+use crate::testing::{cluster_of, items, text};
 
 fn since(began: Release) -> Settings {
     let mut settings = crate::testing::settings().with_release(began);
@@ -35,7 +35,8 @@ fn sidecar(settings: &Settings, namespace: &Value, mut pod: Object) -> Option<Va
         (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1", "podIPs": addresses}));
     let cluster = cluster_of(vec![namespace.clone()]);
     let key = Key::new("shop", "a");
-    let registration = register(settings, &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&pod)).unwrap();
+    let registration =
+        register(settings, &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&pod.to_typed())).unwrap();
     registration.instances.last().map(|instance| serde_json::from_str(&instance.service).unwrap())
 }
 
@@ -74,7 +75,11 @@ fn the_name_of_a_port_declares_its_protocol_in_new_installations() {
         let mut service = service("shop", "web", &json!({}));
         service["spec"]["ports"][0] = port.clone();
         service["spec"]["ports"][0]["port"] = json!(80);
-        assert_eq!(app_protocol(&since(began), &serde_json::from_value(service).unwrap(), 80), expected, "{port}");
+        assert_eq!(
+            app_protocol(&since(began), &serde_json::from_value::<Object>(service).unwrap().into_typed(), 80),
+            expected,
+            "{port}"
+        );
     }
 }
 
@@ -124,7 +129,7 @@ fn a_lost_label_does_not_open_a_closed_namespace() {
     let leaves = |mode: &str, own: Value| {
         let shop = json!({"metadata": {"name": "shop", "annotations": {Opening::PLAIN_TEXT.annotation: mode}}});
         let shop = serde_json::from_value(shop).unwrap();
-        crate::enrolment::leaves(&since(Release::V0_3), &shop, &Pod::read(&annotated(&own))).ok()
+        crate::enrolment::leaves(&since(Release::V0_3), &shop, &Pod::read(&annotated(&own).to_typed())).ok()
     };
     let found = [
         leaves("strict", json!({})),

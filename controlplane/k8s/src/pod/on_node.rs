@@ -12,7 +12,8 @@ use serde_json::json;
 use super::annotations::{self, Annotations};
 use super::containers::{self, Containers, Program};
 use super::{Workload, probes};
-use crate::kubernetes::{Object, text};
+use crate::kubernetes::Object;
+use crate::kubernetes::api::PodObject;
 use crate::names::{INJECTED_LABEL, ON_NODE};
 use crate::prober;
 use crate::settings::Settings;
@@ -37,7 +38,7 @@ pub(crate) enum NodeState {
 
 impl NodeState {
     /// `None` unless the node runs the pod's proxy.
-    pub(crate) fn of(pod: &Object) -> Option<Self> {
+    pub(crate) fn of<Spec, Status>(pod: &Object<Spec, Status>) -> Option<Self> {
         let all = [Self::OlderConnections, Self::Joined, Self::Leaving, Self::Left];
         let state = all.into_iter().find(|state| pod.annotation(annotations::NODE_STATE) == Some(state.as_str()));
         (pod.label(INJECTED_LABEL) == Some(ON_NODE)).then(|| state.unwrap_or(Self::Joining))
@@ -72,13 +73,14 @@ pub(crate) struct NodeProxy {
 }
 
 impl NodeProxy {
-    pub(crate) fn of(settings: &Settings, pod: &Object) -> Result<Self, String> {
+    pub(crate) fn of(settings: &Settings, pod: &PodObject) -> Result<Self, String> {
         let workload = Workload::read(pod)?;
         let annotations = Annotations(pod.annotations());
         let containers = Containers { settings, annotations, program: Program::Weft };
-        let mut variables = containers.variables([pod.namespace(), pod.name(), text(&pod.spec["nodeName"])], ".");
-        variables
-            .extend(workload.merged_metrics.iter().map(|it| (prober::VARIABLE.to_owned(), json!([it]).to_string())));
+        let mut variables = containers.variables([pod.namespace(), pod.name(), pod.spec.node_name.as_str()], ".");
+        variables.extend(
+            workload.merged_metrics.iter().map(|probe| (prober::VARIABLE.to_owned(), json!([probe]).to_string())),
+        );
         let excluded = containers::ports(annotations, annotations::EXCLUDE_INBOUND_PORTS, &workload)?;
         let threads = containers.threads()?.map_or(THREADS, |wanted| wanted.get().min(THREADS_MAX));
         let arguments = Containers::built_in_proxy(".", &format!("--concurrency {threads}"));

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::selection::{target, tcp_ports};
+use super::selection::target;
 use super::{PUBLIC_PORT, Workload};
-use crate::kubernetes::Object;
+use crate::kubernetes::api::Service;
 
 /// A port of the application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,35 +27,49 @@ pub(crate) struct Ports {
 impl Ports {
     /// The default port is the one that the annotation has chosen, else the first target of the Service with the name
     /// of the pod's service or of the oldest one, else the first port of the containers. `services` are sorted by age.
-    pub(crate) fn of(workload: &Workload, name: &str, services: &[&Object]) -> Self {
-        let targets = |service: &&Object| -> Vec<u16> {
-            let all = tcp_ports(service).filter_map(|(number, port)| target(workload, number, port));
-            all.filter(|number| !workload.has_chosen_ports && !workload.is_of_sidecar(*number)).collect()
-        };
-        let first = |service: Option<&&Object>| targets(service?).first().copied();
-        let default = first(services.iter().find(|service| service.name() == name).or(services.first()));
+    pub(crate) fn of(workload: &Workload, name: &str, services: &[&Service]) -> Self {
+        let main_service = services.iter().find(|service| service.name() == name).or(services.first());
+        let default = main_service.and_then(|service| targets(workload, service).next());
+        let all_targets: Vec<_> = services.iter().flat_map(|service| targets(workload, service)).collect();
+        let spare = workload.spare_ports();
+
         let declared = workload.ports.iter().cloned().zip(workload.public_ports());
         let all = declared.map(|((name, number), public)| Port { name, number, public }).collect();
-        let all_spare = workload.spare_ports();
-        let mut this = Self { all, default: 0 };
-        let mut spare = all_spare.clone();
+        let mut ports = Self { all, default: 0 };
+
         // The kernel redirects undeclared ports to the first listener. A new Service must not give it another meaning.
-        let main = if spare.is_empty() { default } else { services.iter().flat_map(targets).next() };
-        if let Some(number) = main.filter(|number| workload.ports.len() <= 1 && !this.has(*number)) {
-            this.all = vec![Port { name: number.to_string(), number, public: PUBLIC_PORT }];
+        let first_target = if spare.is_empty() { default } else { all_targets.first().copied() };
+        if let Some(number) = first_target
+            && workload.ports.len() <= 1
+            && !ports.has(number)
+        {
+            ports.all = vec![Port { name: number.to_string(), number, public: PUBLIC_PORT }];
         }
-        let undeclared = services.iter().flat_map(targets).map(|number| (number.to_string(), number));
-        for (name, number) in workload.ports.iter().cloned().chain(undeclared) {
+
+        let undeclared = all_targets.into_iter().map(|number| (number.to_string(), number));
+        ports.add_on_spare_listeners(workload.ports.iter().cloned().chain(undeclared), &spare);
+
+        let first = ports.all.first().map(|port| port.number);
+        ports.default = default.filter(|number| ports.has(*number)).or(first).unwrap_or_default();
+        ports
+    }
+
+    /// Gives each wanted port that has no listener yet a spare port of the sidecar, as long as some are left.
+    fn add_on_spare_listeners(&mut self, wanted: impl Iterator<Item = (String, u16)>, spare: &BTreeSet<u16>) {
+        let mut free = spare.clone();
+        for (name, number) in wanted {
+            if free.is_empty() || self.has(number) {
+                continue;
+            }
+
             // The listener follows from the number, so that it stays when other Services come and go.
-            let preferred = all_spare.iter().nth(usize::from(number) % all_spare.len().max(1));
-            let public = preferred.and_then(|preferred| spare.range(preferred..).chain(&spare).next()).copied();
-            if let Some(public) = public.filter(|_| !this.has(number)) {
-                spare.remove(&public);
-                this.all.push(Port { name, number, public });
+            if let Some(preferred) = spare.iter().nth(usize::from(number) % spare.len())
+                && let Some(&public) = free.range(preferred..).next().or(free.first())
+            {
+                free.remove(&public);
+                self.all.push(Port { name, number, public });
             }
         }
-        this.default = default.filter(|it| this.has(*it)).or(this.all.first().map(|it| it.number)).unwrap_or_default();
-        this
     }
 
     pub(crate) fn has(&self, number: u16) -> bool {
@@ -64,7 +78,9 @@ impl Ports {
 
     /// Whether a sidecar that has the other ports needs no new listener for these.
     pub(crate) fn has_only_listeners_of(&self, other: &Self) -> bool {
-        self.all.iter().all(|port| other.all.iter().any(|it| (it.number, it.public) == (port.number, port.public)))
+        self.all
+            .iter()
+            .all(|port| other.all.iter().any(|known| (known.number, known.public) == (port.number, port.public)))
     }
 
     /// The name of a port in the catalog. A single port has none.
@@ -81,8 +97,14 @@ impl Ports {
     pub(super) fn redirected(&self, workload: &Workload) -> BTreeSet<u16> {
         self.all
             .iter()
-            .filter(|port| workload.public_ports().any(|it| it == port.public))
+            .filter(|port| workload.public_ports().any(|public| public == port.public))
             .map(|port| port.number)
             .collect()
     }
+}
+
+/// The ports that a Service opens on a pod. It opens none if the pod's annotation has chosen the ports.
+fn targets(workload: &Workload, service: &Service) -> impl Iterator<Item = u16> {
+    let numbers = service.tcp_ports().filter_map(move |port| target(workload, port));
+    numbers.filter(move |number| !workload.has_chosen_ports && !workload.is_of_sidecar(*number))
 }

@@ -7,13 +7,11 @@ use serde_json::{Value, json};
 use weft_model::catalog::ExposePath;
 
 use super::CONTAINERS_MAX;
-use super::workload::{ContainerPorts, running_containers};
-use crate::kubernetes::{items, text};
+use super::workload::ContainerPorts;
+use crate::kubernetes::api::{Container, PodSpec, ProbeHandler, ProbeScheme, ProbeTarget};
+use crate::lenient;
 use crate::prober::{Probe, Scheme};
 
-/// The probes, each with the port for the first container, as in Consul.
-const PROBES: [(&str, u16); 3] = [("livenessProbe", 20300), ("readinessProbe", 20400), ("startupProbe", 20500)];
-const HOOKS: [&str; 2] = ["/lifecycle/postStart/httpGet", "/lifecycle/preStop/httpGet"];
 const HOOKS_PORT: u16 = 20299;
 
 /// The result of rewriting probes.
@@ -23,34 +21,66 @@ pub(super) struct Rewritten {
     pub(super) probes: Vec<Probe>,
 }
 
+/// A probe that a container has.
+struct DeclaredProbe<'a> {
+    field: &'static str,
+    /// The port that the sidecar uses for this probe of the pod's first container, as in Consul.
+    first_port: u16,
+    handler: &'a ProbeHandler,
+}
+
+fn probes_of(container: &Container) -> impl Iterator<Item = DeclaredProbe<'_>> {
+    let probes = [
+        ("livenessProbe", 20300, &container.liveness_probe),
+        ("readinessProbe", 20400, &container.readiness_probe),
+        ("startupProbe", 20500, &container.startup_probe),
+    ];
+    probes.into_iter().filter_map(|(field, first_port, handler)| {
+        Some(DeclaredProbe { field, first_port, handler: handler.as_ref()? })
+    })
+}
+
+/// The HTTP requests of a container's hooks, each with its field in `lifecycle`.
+const fn hooks_of(container: &Container) -> [(&'static str, &ProbeTarget); 2] {
+    [("postStart", &container.lifecycle.post_start.http_get), ("preStop", &container.lifecycle.pre_stop.http_get)]
+}
+
 /// Points the probes and hooks of the containers to the sidecar, except those of the ports that are not redirected.
 pub(super) fn rewrite<'a>(containers: impl Iterator<Item = &'a mut Value>, excluded: &[u16]) -> Rewritten {
     let mut rewritten = Rewritten::default();
-    for (position, container) in (0..CONTAINERS_MAX).zip(containers) {
-        let ports = ContainerPorts::of([&*container]);
-        let redirected = |handler: &Value| {
-            ports.resolve(&handler["port"]).filter(|port| !excluded.contains(port) && text(&handler["host"]).is_empty())
+    for (position, manifest) in (0..CONTAINERS_MAX).zip(containers) {
+        let container: Container = lenient::decode(manifest);
+        let ports = ContainerPorts::of([&container]);
+        let redirected_port = |target: &ProbeTarget| {
+            let port = ports.resolve(target.port.as_ref()?)?;
+            (target.host.is_empty() && !excluded.contains(&port)).then_some(port)
         };
-        for (field, first_port) in PROBES {
-            let (Some(probe), listener_port) = (container.get_mut(field), first_port + position) else { continue };
-            if let Some(port) = redirected(&probe["grpc"]) {
+
+        for DeclaredProbe { field, first_port, handler } in probes_of(&container) {
+            let listener_port = first_port + position;
+            let probe = &mut manifest[field];
+            if let Some(port) = redirected_port(&handler.grpc) {
                 probe["grpc"]["port"] = json!(listener_port);
                 rewritten.paths.push(grpc(listener_port, port));
-            } else if let Some(port) = redirected(&probe["httpGet"]) {
-                probe["httpGet"] = rewritten.add(http(&probe["httpGet"], listener_port, port));
-            } else if let Some(port) = redirected(&probe["tcpSocket"]) {
-                // The sidecar would accept the connection, whatever the state of the application.
-                probe.as_object_mut().map(|fields| fields.shift_remove("tcpSocket"));
+            } else if let Some(port) = redirected_port(&handler.http_get) {
+                probe["httpGet"] = rewritten.add(http(&handler.http_get, listener_port, port));
+            } else if let Some(port) = redirected_port(&handler.tcp_socket) {
+                // The sidecar would accept any connection, so the prober connects to the application and answers in HTTP.
+                if let Some(fields) = probe.as_object_mut() {
+                    fields.shift_remove("tcpSocket");
+                }
                 let path = "/".to_owned();
                 probe["httpGet"] =
                     rewritten.add(Probe { listener_port, scheme: Scheme::Tcp, port, path, ..Probe::default() });
             }
         }
-        for pointer in HOOKS {
-            let Some(hook) = container.pointer_mut(pointer) else { continue };
-            if let Some(port) = redirected(hook) {
+
+        for (field, request) in hooks_of(&container) {
+            if let Some(port) = redirected_port(request) {
+                // A hook has effects, so other pods must not be able to guess its path.
                 let hook_path = Some(format!("/{:032x}", rand::random::<u128>()));
-                *hook = rewritten.add(Probe { hook_path, ..http(hook, HOOKS_PORT, port) });
+                manifest["lifecycle"][field]["httpGet"] =
+                    rewritten.add(Probe { hook_path, ..http(request, HOOKS_PORT, port) });
             }
         }
     }
@@ -58,15 +88,16 @@ pub(super) fn rewrite<'a>(containers: impl Iterator<Item = &'a mut Value>, exclu
 }
 
 /// The ports of a pod that the kubelet calls.
-pub(crate) fn ports(spec: &Value) -> BTreeSet<u16> {
-    let mut found = BTreeSet::new();
-    for container in running_containers(spec) {
-        let probes =
-            PROBES.iter().flat_map(|(field, _)| ["grpc", "httpGet", "tcpSocket"].map(|kind| &container[field][kind]));
-        let handlers = probes.chain(HOOKS.iter().filter_map(|pointer| container.pointer(pointer)));
-        found.extend(handlers.filter_map(|handler| ContainerPorts::of([container]).resolve(&handler["port"])));
+pub(crate) fn ports(spec: &PodSpec) -> BTreeSet<u16> {
+    let mut probed = BTreeSet::new();
+    for container in spec.running_containers() {
+        let declared = ContainerPorts::of([container]);
+        let probes = probes_of(container)
+            .flat_map(|DeclaredProbe { handler, .. }| [&handler.grpc, &handler.http_get, &handler.tcp_socket]);
+        let hooks = hooks_of(container).map(|(_, request)| request);
+        probed.extend(probes.chain(hooks).filter_map(|target| declared.resolve(target.port.as_ref()?)));
     }
-    found
+    probed
 }
 
 impl Rewritten {
@@ -78,16 +109,14 @@ impl Rewritten {
     }
 }
 
-fn http(handler: &Value, listener_port: u16, port: u16) -> Probe {
-    let header = |header: &Value| (text(&header["name"]).to_owned(), text(&header["value"]).to_owned());
-    let path = text(&handler["path"]);
+fn http(request: &ProbeTarget, listener_port: u16, port: u16) -> Probe {
     Probe {
         listener_port,
         hook_path: None,
-        scheme: if handler["scheme"] == "HTTPS" { Scheme::Https } else { Scheme::Http },
+        scheme: if request.scheme == ProbeScheme::Https { Scheme::Https } else { Scheme::Http },
         port,
-        path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
-        headers: items(&handler["httpHeaders"]).iter().map(header).collect(),
+        path: format!("/{}", request.path.strip_prefix('/').unwrap_or(&request.path)),
+        headers: request.http_headers.iter().map(|header| (header.name.clone(), header.value.clone())).collect(),
     }
 }
 

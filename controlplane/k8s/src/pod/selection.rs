@@ -3,24 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::Value;
-
 use super::Workload;
 use super::ports::Ports;
-use super::workload::port_number;
-use crate::kubernetes::{Labels, Object, items, text};
+use crate::kubernetes::Labels;
+use crate::kubernetes::api::{PortRef, Service, ServicePort};
 use crate::names;
 
 /// The Services by their namespace and the first pair of their selector, so that the Services of a pod are found
 /// without a look at all.
 #[derive(Default)]
-pub(crate) struct ServiceIndex(BTreeMap<[String; 3], Vec<Arc<Object>>>);
+pub(crate) struct ServiceIndex(BTreeMap<[String; 3], Vec<Arc<Service>>>);
 
 impl ServiceIndex {
-    pub(crate) fn of<'a>(services: impl Iterator<Item = &'a Arc<Object>>) -> Self {
+    pub(crate) fn of<'a>(services: impl Iterator<Item = &'a Arc<Service>>) -> Self {
         let mut index = Self::default();
         for service in services {
-            if let Some((key, value)) = selector(service).next() {
+            if let Some((key, value)) = service.pod_selector().and_then(Labels::first_key_value) {
                 index
                     .0
                     .entry([service.namespace(), key, value].map(str::to_owned))
@@ -32,53 +30,22 @@ impl ServiceIndex {
     }
 
     /// The Services that select a pod, from the oldest to the newest.
-    pub(crate) fn selecting(&self, namespace: &str, labels: &Labels) -> Vec<&Object> {
+    pub(crate) fn selecting(&self, namespace: &str, labels: &Labels) -> Vec<&Service> {
         let candidates =
             labels.iter().filter_map(|(key, value)| self.0.get(&[namespace, key, value].map(str::to_owned)));
         let mut found: Vec<_> =
-            candidates.flatten().map(|service| &**service).filter(|it| selects(it, labels)).collect();
+            candidates.flatten().map(|service| &**service).filter(|service| service.selects(labels)).collect();
         found.sort_by_cached_key(|service| service.age());
         found
     }
 }
 
-fn selector(service: &Object) -> impl Iterator<Item = (&str, &str)> {
-    // Kubernetes ignores the selector of an ExternalName.
-    let pairs = service.spec["selector"].as_object().filter(|_| service.spec["type"] != "ExternalName");
-    pairs.into_iter().flatten().map(|(key, value)| (key.as_str(), text(value)))
-}
-
-/// Whether a Service selects the pods of its namespace with these labels.
-pub(crate) fn selects(service: &Object, labels: &Labels) -> bool {
-    selector(service).next().is_some()
-        && selector(service).all(|(key, value)| labels.get(key).is_some_and(|it| it == value))
-}
-
-/// The TCP ports of a Service, each with its number.
-pub(crate) fn tcp_ports(service: &Object) -> impl Iterator<Item = (u16, &Value)> {
-    let ports = items(&service.spec["ports"]).iter().filter(|port| matches!(text(&port["protocol"]), "" | "TCP"));
-    ports.filter_map(|port| Some((port_number(&port["port"])?, port)))
-}
-
-/// The first cluster IP of a Service; `None` if it is headless.
-pub(crate) fn cluster_ip(service: &Object) -> Option<&str> {
-    service.spec["clusterIP"].as_str().filter(|address| !matches!(*address, "" | "None"))
-}
-
-/// The cluster IPs of a Service, one for each of its address families.
-pub(crate) fn cluster_ips(service: &Object) -> impl Iterator<Item = &str> {
-    let further = items(&service.spec["clusterIPs"]).iter().skip(1).map(text);
-    cluster_ip(service).into_iter().chain(further)
-}
-
-/// The addresses and host names of a Service's load balancer.
-pub(crate) fn load_balancer(service: &Object) -> impl Iterator<Item = &str> {
-    let ingress = items(&service.status["loadBalancer"]["ingress"]).iter();
-    ingress.filter_map(|ingress| ingress["ip"].as_str().or_else(|| ingress["hostname"].as_str()))
-}
-
-pub(super) fn target(workload: &Workload, number: u16, port: &Value) -> Option<u16> {
-    if port["targetPort"].is_null() { Some(number) } else { workload.declared_ports.resolve(&port["targetPort"]) }
+/// The port of a pod to which a port of a Service leads; `None` if the pod has no port with the target's name.
+pub(super) fn target(workload: &Workload, port: &ServicePort) -> Option<u16> {
+    match &port.target_port {
+        Some(target) => workload.declared_ports.resolve(target),
+        None => Some(port.number),
+    }
 }
 
 /// How the ports of a Service lead to a pod that it selects.
@@ -93,18 +60,21 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    pub(crate) fn of(cluster: &str, service: &Object, workload: &Workload, ports: &Ports) -> Self {
+    pub(crate) fn of(cluster: &str, service: &Service, workload: &Workload, ports: &Ports) -> Self {
         let mut selection =
             Self { service: service.name().to_owned(), targets: BTreeMap::new(), closed_ports: Vec::new() };
         let place = (cluster, service.namespace());
-        for (number, port) in tcp_ports(service) {
-            let Some(target) = target(workload, number, port) else { continue };
+        for port in service.tcp_ports() {
+            let Some(target) = target(workload, port) else { continue };
             if ports.has(target) {
-                let of_name = port["targetPort"].as_str().map(|name| names::port_tag(place, name, target));
-                let tags = selector(service).map(|(key, value)| names::label_tag(place, key, value)).chain(of_name);
-                selection.targets.insert(number, (target, tags.collect()));
+                let labels = service.pod_selector().into_iter().flatten();
+                let mut tags: Vec<_> = labels.map(|(key, value)| names::label_tag(place, key, value)).collect();
+                if let Some(PortRef::Name(name)) = &port.target_port {
+                    tags.push(names::port_tag(place, name, target));
+                }
+                selection.targets.insert(port.number, (target, tags));
             } else if !workload.accepts_plain_text(target) {
-                selection.closed_ports.push(number);
+                selection.closed_ports.push(port.number);
             }
         }
         selection

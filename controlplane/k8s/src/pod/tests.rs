@@ -11,7 +11,7 @@ use super::selection::ServiceIndex;
 use super::*;
 use crate::config::tests::{namespace, service};
 use crate::endpoints::Pods;
-use crate::kubernetes::Key;
+use crate::kubernetes::{Key, Object};
 use crate::testing::{cluster_of, compare, object, pod, repository, settings};
 
 fn admit(pod: Object, namespace: &Value) -> Result<Injection, String> {
@@ -42,7 +42,7 @@ fn a_mesh_gateway_needs_the_namespace_of_the_installation_or_an_annotation() {
     (pod.spec["nodeName"], pod.status) = (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
     let cluster = cluster_of(vec![namespace("shop")]);
     let key = Key::new("shop", "a");
-    assert!(register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&pod)).is_err());
+    assert!(register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&pod.to_typed())).is_err());
 }
 
 #[test]
@@ -59,9 +59,10 @@ fn pods_get_their_containers_and_instances() {
             (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
         let cluster = cluster_of(vec![with_gateways()]);
         let key = Key::new("shop", "a");
-        let instances = register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&injected))
-            .unwrap()
-            .instances;
+        let instances =
+            register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&injected.to_typed()))
+                .unwrap()
+                .instances;
         result["instances"] =
             instances.iter().map(|instance| serde_json::from_str::<Value>(&instance.service).unwrap()).collect();
         compare(&dir.join(format!("{name}.golden.yaml")), &serde_saphyr::to_string(&result).unwrap());
@@ -154,7 +155,7 @@ fn the_name_of_a_service_comes_from_the_account() {
         pod.spec["serviceAccountName"] = json!(account);
         settings.bootstrap_token = settings.bootstrap_token.filter(|_| has_acls);
         let account = serde_json::from_value(json!({"metadata": {"annotations": of_account}})).unwrap();
-        Workload::read(&pod).unwrap().service(&settings, &Object::default(), Some(&account)).ok()
+        Workload::read(&pod.to_typed()).unwrap().service(&settings, &Object::default(), Some(&account)).ok()
     };
     let none = json!({});
     let renamed = json!({keys::SERVICE_NAME: "shop"});

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 
-use serde_json::Value;
 use weft_model::catalog::{ExposePath, ServiceKind, TransparentProxy, Upstream};
 use weft_model::names::namespace::{DEFAULT, join};
 
 use super::annotations::{self, Annotations, expected};
 use super::{ADMIN_PORT, NodeState, PUBLIC_PORT, Program, READY_PORT, metrics, upstreams};
-use crate::kubernetes::{Labels, Object, items, text};
+use crate::kubernetes::api::{Container, PodObject, PortRef};
+use crate::kubernetes::{Labels, Object};
 use crate::names::{GATEWAY_LABEL, INJECT_LABEL, MESH_GATEWAYS_ANNOTATION, NAMESPACE_KEY, is_label};
 use crate::prober::Probe;
 use crate::settings::{Settings, may_use};
@@ -80,13 +80,44 @@ pub(crate) enum WanAddress {
 pub(crate) struct ContainerPorts(Vec<(String, u16)>);
 
 impl ContainerPorts {
-    pub(crate) fn of<'a>(containers: impl IntoIterator<Item = &'a Value>) -> Self {
-        let ports = containers.into_iter().flat_map(|container| items(&container["ports"]));
-        let tcp = ports.filter(|port| matches!(text(&port["protocol"]), "" | "TCP"));
-        Self(
-            tcp.filter_map(|port| Some((text(&port["name"]).to_owned(), port_number(&port["containerPort"])?)))
-                .collect(),
-        )
+    pub(crate) fn of<'a>(containers: impl IntoIterator<Item = &'a Container>) -> Self {
+        let ports = containers.into_iter().flat_map(|container| &container.ports);
+        let tcp = ports.filter(|port| port.protocol.is_tcp() && port.container_port != 0);
+        Self(tcp.map(|port| (port.name.clone(), port.container_port)).collect())
+    }
+
+    /// The ports that the annotation `connect-service-port` lists.
+    fn chosen_by(&self, annotations: Annotations<'_>) -> Result<Vec<u16>, String> {
+        let what = "the number of a port, or the name of a container's port";
+        let listed = annotations.list(annotations::PORT);
+        listed.map(|port| self.number(port).ok_or_else(|| expected(annotations::PORT, what, port))).collect()
+    }
+
+    /// The ports in the mesh, each with a unique name: the chosen ones, or else all declared ones.
+    fn in_mesh(&self, chosen: &[u16]) -> Result<Vec<(String, u16)>, String> {
+        let numbers =
+            if chosen.is_empty() { self.0.iter().map(|(_, number)| *number).collect() } else { chosen.to_vec() };
+
+        let mut seen_names = BTreeSet::new();
+        let mut seen_numbers = BTreeSet::new();
+        let mut ports = Vec::new();
+        for number in numbers {
+            if !seen_numbers.insert(number) {
+                continue;
+            }
+            // Two containers can give their ports the same name.
+            let name = self.name(number);
+            let unique_name = if seen_names.insert(name.clone()) { name } else { number.to_string() };
+            ports.push((unique_name, number));
+        }
+
+        if ports.len() > PORTS_MAX {
+            return Err(format!(
+                "the pod has more than {PORTS_MAX} ports: choose some with the annotation {}",
+                annotations::PORT
+            ));
+        }
+        Ok(ports)
     }
 
     /// The port that a text gives by its number or by its name.
@@ -96,8 +127,12 @@ impl ContainerPorts {
     }
 
     /// The port that a field such as `targetPort` gives by its number or by its name.
-    pub(crate) fn resolve(&self, port: &Value) -> Option<u16> {
-        port_number(port).or_else(|| self.number(port.as_str()?))
+    pub(crate) fn resolve(&self, port: &PortRef) -> Option<u16> {
+        match port {
+            PortRef::Number(0) => None,
+            PortRef::Number(number) => Some(*number),
+            PortRef::Name(name) => self.number(name),
+        }
     }
 
     /// The ports that have names.
@@ -112,41 +147,14 @@ impl ContainerPorts {
     }
 }
 
-pub(crate) fn port_number(value: &Value) -> Option<u16> {
-    value.as_u64().and_then(|number| u16::try_from(number).ok()).filter(|number| *number != 0)
-}
-
-/// The containers that run as long as the pod: the ordinary ones, and sidecars.
-pub(super) fn running_containers(spec: &Value) -> impl Iterator<Item = &Value> {
-    let sidecars = items(&spec["initContainers"]).iter().filter(|container| container["restartPolicy"] == "Always");
-    items(&spec["containers"]).iter().chain(sidecars)
-}
-
 impl Workload {
-    pub(crate) fn read(pod: &Object) -> Result<Self, String> {
+    /// Reads a pod's labels, annotations and ports. The error names the first invalid one.
+    pub(crate) fn read(pod: &PodObject) -> Result<Self, String> {
         let annotations = Annotations(pod.annotations());
-        let declared_ports = ContainerPorts::of(running_containers(&pod.spec));
-        let chosen = annotations.list(annotations::PORT).map(|port| {
-            let what = "the number of a port, or the name of a container's port";
-            declared_ports.number(port).ok_or_else(|| expected(annotations::PORT, what, port))
-        });
-        let chosen = chosen.collect::<Result<Vec<_>, _>>()?;
-        let numbers =
-            if chosen.is_empty() { declared_ports.0.iter().map(|port| port.1).collect() } else { chosen.clone() };
-        let mut names = BTreeSet::new();
-        let mut seen = BTreeSet::new();
-        let mut ports = Vec::new();
-        for number in numbers.into_iter().filter(|number| seen.insert(*number)) {
-            // Two containers can give their ports the same name.
-            let name = Some(declared_ports.name(number)).filter(|name| names.insert(name.clone()));
-            ports.push((name.unwrap_or_else(|| number.to_string()), number));
-        }
-        if ports.len() > PORTS_MAX {
-            return Err(format!(
-                "the pod has more than {PORTS_MAX} ports: choose some with the annotation {}",
-                annotations::PORT
-            ));
-        }
+        let declared_ports = ContainerPorts::of(pod.spec.running_containers());
+        let chosen = declared_ports.chosen_by(annotations)?;
+        let ports = declared_ports.in_mesh(&chosen)?;
+
         let probes = annotations.text(annotations::EXPOSED_PATHS).map_or(Ok(Vec::new()), weft_codec::json::from_str);
         let metrics_port = annotations.number(annotations::METRICS_PORT, "a port")?.map_or(METRICS_PORT, NonZero::get);
         let fallback_name = pod.label("app.kubernetes.io/name").or_else(|| pod.label("app"));
@@ -154,17 +162,19 @@ impl Workload {
             pod.label(GATEWAY_LABEL).map(|kind| Gateway::read(kind, chosen.first(), annotations)).transpose()?;
         let has_metrics = annotations.switch(annotations::METRICS)?.unwrap_or_default()
             && gateway.as_ref().is_none_or(|gateway| gateway.program == Program::Weft);
+        let merged_metrics = metrics::merged(annotations, &declared_ports)?;
+
         let is_disabled = pod.label(INJECT_LABEL) == Some("disabled");
         Ok(Self {
-            merged_metrics: metrics::merged(annotations, &declared_ports)?.filter(|_| gateway.is_none()),
+            merged_metrics: if gateway.is_some() { None } else { merged_metrics },
             has_ipv6: annotations.switch(annotations::IPV6)?.unwrap_or_default(),
             on_node: NodeState::of(pod),
             wants_proxy: if is_disabled { Some(false) } else { annotations.switch(annotations::INJECT)? },
             gateway,
-            account: pod.spec["serviceAccountName"].as_str().unwrap_or("default").to_owned(),
+            account: pod.spec.account().to_owned(),
             is_mirrored: annotations.text(NAMESPACE_KEY).is_some(),
             requested_name: annotations.text(annotations::SERVICE).map(str::to_owned),
-            fallback_name: fallback_name.unwrap_or_else(|| text(&pod.spec["containers"][0]["name"])).to_owned(),
+            fallback_name: fallback_name.unwrap_or_else(|| pod.spec.first_container_name()).to_owned(),
             upstreams: upstreams::read(annotations, &declared_ports)?,
             has_spare_ports: annotations.switch(annotations::SPARE_PORTS)?.unwrap_or_default(),
             excluded_ports: annotations
@@ -189,19 +199,22 @@ impl Workload {
         namespace: &Object,
         account: Option<&Object>,
     ) -> Result<String, String> {
+        let has_acls = settings.bootstrap_token.is_some();
         let annotated = account.and_then(|account| Annotations(account.annotations()).text(annotations::SERVICE_NAME));
         // In a mirrored namespace, no other tenant shares the account `default`. Without ACLs, labels give a better name.
-        let is_own = |name: &&str| *name != "default" || (self.is_mirrored && settings.bootstrap_token.is_some());
-        let of_account = annotated.or_else(|| Some(self.account.as_str()).filter(is_own));
-        let name = match (self.requested_name.as_deref(), of_account, settings.bootstrap_token.is_some()) {
-            (_, None, true) => {
+        let is_account_usable = self.account != "default" || (self.is_mirrored && has_acls);
+        let of_account = annotated.or(is_account_usable.then_some(self.account.as_str()));
+
+        // With ACLs, only the account decides. Without them, the pod may request any name.
+        let name = match (self.requested_name.as_deref(), of_account) {
+            (_, None) if has_acls => {
                 return Err(
                     "the service account of a pod is its identity in the mesh, and all pods share the account \
                             \"default\": create an account with the name of the service, and set serviceAccountName"
                         .to_owned(),
                 );
             }
-            (Some(requested), Some(own), true) if requested != own => {
+            (Some(requested), Some(own)) if has_acls && requested != own => {
                 return Err(format!(
                     "annotation {}: the service account {} runs the service {own:?}, not {requested:?}: use another account, \
                      or give it the annotation {}",
@@ -210,8 +223,9 @@ impl Workload {
                     annotations::SERVICE_NAME
                 ));
             }
-            (requested, own, _) => requested.or(own).unwrap_or(&self.fallback_name),
+            (requested, own) => requested.or(own).unwrap_or(&self.fallback_name),
         };
+
         if !is_label(name) || name == "consul" {
             return Err(format!(
                 "{name:?} cannot be the name of a service: expected a letter and up to 62 letters, digits and '-' in lower case, and not \
@@ -220,7 +234,10 @@ impl Workload {
             ));
         }
         self.check_mesh_gateway(settings, namespace)?;
-        may_use(namespace, name).map(|()| join(if self.is_mirrored { namespace.name() } else { DEFAULT }, name))
+        may_use(namespace, name)?;
+
+        let mesh_namespace = if self.is_mirrored { namespace.name() } else { DEFAULT };
+        Ok(join(mesh_namespace, name))
     }
 
     /// A value that is equal for workloads with the same result of [`Self::service`].
@@ -252,23 +269,28 @@ impl Workload {
 
     /// The ports of the sidecar for the targets of Services that no container declares.
     pub(super) fn spare_ports(&self) -> BTreeSet<u16> {
+        if !self.has_spare_ports || self.has_chosen_ports {
+            return BTreeSet::new();
+        }
+
         let is_used =
             |port: &u16| self.declared_ports.0.iter().any(|(_, number)| number == port) || self.is_of_sidecar(*port);
-        let all = (PUBLIC_PORT..).take(PORTS_MAX).filter(|_| self.has_spare_ports && !self.has_chosen_ports);
-        all.filter(|port| !is_used(port)).collect()
+        (PUBLIC_PORT..).take(PORTS_MAX).filter(|port| !is_used(port)).collect()
     }
 
     /// Whether the sidecar listens on a port. No Service may open its admin interface or its upstreams.
     pub(super) fn is_of_sidecar(&self, port: u16) -> bool {
         let mut own = self.public_ports().chain([ADMIN_PORT, TransparentProxy::PORT]);
-        own.any(|it| it == port) || self.is_exposed(port) || self.upstreams.iter().any(|it| it.local_bind_port == port)
+        own.any(|listener| listener == port)
+            || self.is_exposed(port)
+            || self.upstreams.iter().any(|upstream| upstream.local_bind_port == port)
     }
 
     fn is_exposed(&self, port: u16) -> bool {
         port == READY_PORT
             || (port == metrics::MERGED_PORT && self.merged_metrics.is_some())
             || self.metrics_port == Some(port)
-            || self.probes.iter().any(|it| it.listener_port == port)
+            || self.probes.iter().any(|probe| probe.listener_port == port)
     }
 
     pub(crate) fn is_excluded(&self, port: u16) -> bool {
@@ -304,9 +326,12 @@ impl Workload {
         let exposed = self.exposed_paths().into_iter().map(|path| path.listener_port);
         let of_sidecar =
             self.public_ports().chain(exposed).chain(of_prober).chain([ADMIN_PORT, TransparentProxy::PORT]);
-        let of_upstreams =
-            self.upstreams.iter().map(|it| (it.local_bind_port, format!("the upstream {}", it.destination_name)));
+        let of_upstreams = self
+            .upstreams
+            .iter()
+            .map(|upstream| (upstream.local_bind_port, format!("the upstream {}", upstream.destination_name)));
         let of_application = self.ports.iter().map(|(_, port)| (*port, "the application".to_owned()));
+
         let mut users = BTreeMap::new();
         for (port, user) in
             of_sidecar.map(|port| (port, "the sidecar".to_owned())).chain(of_application).chain(of_upstreams)
@@ -333,6 +358,8 @@ impl Gateway {
             }
         };
         let port = port.copied().unwrap_or(default_port);
+
+        // The address and the port at which other datacenters reach the gateway.
         let address = match (annotations.text(annotations::WAN_SOURCE), annotations.text(annotations::WAN_STATIC)) {
             (None, _) => None,
             (Some("Service"), _) => Some(WanAddress::Service),
@@ -342,6 +369,7 @@ impl Gateway {
             (Some(other), _) => return Err(expected(annotations::WAN_SOURCE, "Service, NodeIP or Static", other)),
         };
         let wan_port = annotations.number(annotations::WAN_PORT, "a port")?.map_or(port, NonZero::get);
+
         Ok(Self {
             kind,
             program: Program::of_gateway(annotations, Program::Envoy)?,
