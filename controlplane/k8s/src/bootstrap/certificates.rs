@@ -31,18 +31,35 @@ pub(crate) struct Authority {
     pub(crate) key: Secret,
 }
 
+/// A new certificate and its private key, in PEM.
+pub(crate) struct Issued {
+    pub(crate) certificate: String,
+    pub(crate) key: Secret,
+}
+
+impl Issued {
+    fn new(certificate: &rcgen::Certificate, key: &KeyPair) -> Self {
+        Self { certificate: certificate.pem(), key: key.serialize_pem().as_str().into() }
+    }
+
+    /// The `stringData` of a Secret with this certificate.
+    pub(super) fn secret_data(&self) -> Value {
+        json!({CERTIFICATE: self.certificate, PRIVATE_KEY: self.key.reveal()})
+    }
+}
+
 impl Authority {
-    /// The content of the Secret of a new authority.
-    pub(super) fn generate(common_name: &str) -> Result<Value, Error> {
+    /// Creates a new authority.
+    pub(super) fn generate(common_name: &str) -> Result<Issued, Error> {
         let mut params = params(common_name, &[], AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate().map_err(failed)?;
-        Ok(json!({CERTIFICATE: params.self_signed(&key).map_err(failed)?.pem(), PRIVATE_KEY: key.serialize_pem()}))
+        Ok(Issued::new(&params.self_signed(&key).map_err(failed)?, &key))
     }
 
-    /// The content of the Secret of a new server certificate for these host names and addresses.
-    pub(crate) fn issue(&self, names: &[String]) -> Result<Value, Error> {
+    /// Creates a new server certificate for these host names and addresses.
+    pub(crate) fn issue(&self, names: &[String]) -> Result<Issued, Error> {
         let signer = KeyPair::from_pem(self.key.reveal()).map_err(failed)?;
         let issuer = Issuer::from_ca_cert_pem(&self.certificate, signer).map_err(failed)?;
         let mut params = params(names.first().map_or("", String::as_str), names, LEAF_DAYS)?;
@@ -50,9 +67,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let key = KeyPair::generate().map_err(failed)?;
-        Ok(
-            json!({CERTIFICATE: params.signed_by(&key, &issuer).map_err(failed)?.pem(), PRIVATE_KEY: key.serialize_pem()}),
-        )
+        Ok(Issued::new(&params.signed_by(&key, &issuer).map_err(failed)?, &key))
     }
 
     /// Whether a certificate expires soon or is not valid yet, has other names, or comes from another authority.
@@ -96,7 +111,8 @@ fn params(common_name: &str, names: &[String], days: u32) -> Result<CertificateP
     params.distinguished_name.push(DnType::CommonName, common_name);
     let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(Timestamp::now().as_second().unsigned_abs());
     // The clocks of other machines may be behind.
-    (params.not_before, params.not_after) = (now - DAY, now + DAY * days);
+    params.not_before = now - DAY;
+    params.not_after = now + DAY * days;
     Ok(params)
 }
 
@@ -108,11 +124,10 @@ fn failed(error: rcgen::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubernetes::text;
 
     fn authority() -> Authority {
-        let content = Authority::generate("test").unwrap();
-        Authority { certificate: text(&content[CERTIFICATE]).to_owned(), key: text(&content[PRIVATE_KEY]).into() }
+        let Issued { certificate, key } = Authority::generate("test").unwrap();
+        Authority { certificate, key }
     }
 
     #[test]
@@ -120,7 +135,7 @@ mod tests {
         let own = authority();
         let names = ["server.dc1.consul".to_owned(), "0:0::1".to_owned(), "10.0.0.1".to_owned()];
         let issued = own.issue(&names).unwrap();
-        let certificate = text(&issued[CERTIFICATE]);
+        let certificate = &issued.certificate;
         assert!(!own.is_due(certificate, &names));
         assert!(own.is_due(certificate, &names[..2]));
         assert!(authority().is_due(certificate, &names));

@@ -20,7 +20,7 @@ pub(crate) use certificates::{Authority, CERTIFICATE, PRIVATE_KEY, expiry};
 use crate::controller::Context;
 use crate::http::{Error, unless};
 use crate::kubernetes::resource::{MUTATING_WEBHOOKS, NAMESPACE, SECRET, VALIDATING_WEBHOOKS};
-use crate::kubernetes::{Key, Kubernetes, Object, items};
+use crate::kubernetes::{Key, Kubernetes, Object};
 use crate::report::Reporter;
 use crate::servers::Servers;
 use crate::settings::{SecretKey, Settings, TlsSettings};
@@ -66,7 +66,7 @@ impl Secrets<'_> {
     }
 
     async fn authority(self, name: &str, common_name: &str) -> Result<Authority, Error> {
-        let secret = self.ensure(name, || Authority::generate(common_name)).await?;
+        let secret = self.ensure(name, || Ok(Authority::generate(common_name)?.secret_data())).await?;
         Ok(Authority { certificate: field(&secret, CERTIFICATE)?, key: field(&secret, PRIVATE_KEY)?.as_str().into() })
     }
 
@@ -80,9 +80,10 @@ impl Secrets<'_> {
             Authority { certificate, key: self.value(key, String::new).await?.as_str().into() }
         };
         for wanted in &tls.certificates {
-            let secret = self.ensure(&wanted.secret, || authority.issue(&wanted.names)).await?;
+            let secret = self.ensure(&wanted.secret, || Ok(authority.issue(&wanted.names)?.secret_data())).await?;
             if authority.is_due(&secret.secret(CERTIFICATE).unwrap_or_default(), &wanted.names) {
-                self.kubernetes.merge(&SECRET, &secret, json!({"stringData": authority.issue(&wanted.names)?})).await?;
+                let renewed = authority.issue(&wanted.names)?.secret_data();
+                self.kubernetes.merge(&SECRET, &secret, json!({"stringData": renewed})).await?;
                 tracing::info!("renewed the certificate in the Secret {}", wanted.secret);
             }
         }
@@ -111,6 +112,7 @@ pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Res
     let release = defaults::record(kubernetes, settings).await?;
     let settings = &Arc::new(settings.clone().with_release(release));
     let secrets = Secrets { kubernetes, settings };
+
     if let Some(place) = &settings.join_secret {
         secrets.value(place, || STANDARD.encode(rand::random::<[u8; 32]>())).await?;
     }
@@ -118,6 +120,8 @@ pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Res
         Some(tls) => Some(secrets.certify_agents(tls).await?),
         None => None,
     };
+
+    // With ACLs, every role gets a Secret with a token. The controller keeps only its own token.
     let mut token = None;
     if let Some(place) = &settings.bootstrap_token {
         secrets.value(place, new_token).await?;
@@ -126,6 +130,7 @@ pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Res
         }
         token = Some(secrets.token(tokens::CONTROLLER).await?);
     }
+
     Ok(Context {
         settings: Arc::clone(settings),
         kubernetes: kubernetes.clone(),
@@ -166,6 +171,7 @@ async fn claim_name(context: &Context) -> Result<(), Error> {
     if let Some(own) = datacenters.first().filter(|own| !own.eq_ignore_ascii_case(&settings.datacenter)) {
         return Err(Error::Invalid(format!("the servers belong to the datacenter {own}: set global.datacenter to it")));
     }
+
     let system = kubernetes.get(&NAMESPACE, &Key::new("", "kube-system")).await?.unwrap_or_default();
     let own = format!("{}/{} in the cluster {}", settings.namespace, settings.name, system.uid());
     let key = format!("weft-k8s/{}/installation", settings.cluster);
@@ -205,14 +211,17 @@ async fn maintain_once(context: &Context) -> Result<(), Error> {
 
 async fn maintain_webhooks(context: &Context) -> Result<(), Error> {
     let Context { settings, kubernetes, .. } = context;
+    if !settings.inject.enabled {
+        return Ok(());
+    }
+
     let key = Key::new("", &settings.name);
     let bundle = STANDARD.encode(&context.authority.certificate);
-    for resource in [MUTATING_WEBHOOKS, VALIDATING_WEBHOOKS].iter().filter(|_| settings.inject.enabled) {
+    for resource in &[MUTATING_WEBHOOKS, VALIDATING_WEBHOOKS] {
         let configuration: Object = kubernetes.read(&resource.path_of(&key)).await?;
-        let stale =
-            items(&configuration.webhooks).iter().filter(|webhook| webhook["clientConfig"]["caBundle"] != bundle);
+        let stale = configuration.webhooks.iter().filter(|webhook| webhook.client_config.ca_bundle != bundle);
         let patches: Vec<_> =
-            stale.map(|webhook| json!({"name": webhook["name"], "clientConfig": {"caBundle": bundle}})).collect();
+            stale.map(|webhook| json!({"name": webhook.name, "clientConfig": {"caBundle": bundle}})).collect();
         if !patches.is_empty() {
             kubernetes.merge_by_name(resource, &key, json!({"webhooks": patches})).await?;
         }

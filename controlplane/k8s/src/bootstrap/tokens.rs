@@ -2,13 +2,12 @@
 
 use http::StatusCode;
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use weft_model::ErrorCode;
 use weft_model::secret::Secret;
 
 use crate::http::{Error, unless};
-use crate::kubernetes::text;
-use crate::servers::Servers;
+use crate::servers::{AclPolicy, Servers};
 use crate::settings::Settings;
 
 pub(super) const CONTROLLER: &str = "controller";
@@ -44,8 +43,8 @@ pub(super) fn roles(settings: &Settings) -> impl Iterator<Item = &str> {
 /// Whether the servers know the controller's token, and the policies of all roles cover all namespaces.
 pub(super) async fn are_current(servers: &Servers, settings: &Settings) -> bool {
     for role in roles(settings) {
-        match servers.get::<Value>(&format!("/v1/acl/policy/name/{}_{role}", settings.owner())).await {
-            Ok(policy) if !text(&policy["Rules"]).contains(&namespace_rules(role)) => return false,
+        match servers.get_lenient::<AclPolicy>(&format!("/v1/acl/policy/name/{}_{role}", settings.owner())).await {
+            Ok(policy) if !policy.rules.contains(&namespace_rules(role)) => return false,
             Err(error) if error.is(StatusCode::FORBIDDEN) => return false,
             Ok(_) | Err(_) => {}
         }
@@ -59,23 +58,30 @@ pub(super) async fn create(management: &Servers, settings: &Settings, role: &str
     let description = format!("{role} of the Kubernetes cluster {}", settings.cluster);
     let policy =
         |more: &str| json!({"Name": name, "Description": description, "Rules": rules(role, &settings.cluster) + more});
-    let policies: Vec<Value> = management.get("/v1/acl/policies").await?;
-    let id = policies.iter().find(|stored| stored["Name"] == name).map(|stored| format!("/{}", text(&stored["ID"])));
-    let path = format!("/v1/acl/policy{}", id.as_deref().unwrap_or_default());
+
+    let policies: Vec<AclPolicy> = management.get_lenient("/v1/acl/policies").await?;
+    let stored = policies.iter().find(|stored| stored.name == name);
+    let path = match stored {
+        Some(stored) => format!("/v1/acl/policy/{}", stored.id),
+        None => "/v1/acl/policy".to_owned(),
+    };
+
     match management.put::<IgnoredAny>(&path, &policy(&namespace_rules(role))).await {
-        // The servers are older, or in the middle of their upgrade. The maintenance tries again. `f6b08cca` has no code.
-        Err(Error::Status { text, code, .. }) if code == Some(ErrorCode::TooEarly) || text.contains("namespace") => {
-            match id {
-                Some(_) => {}
-                None if settings.mirrors_namespaces() => {
+        Ok(_) => {}
+        // A stored policy stays, and a new one is written without namespaces. The maintenance tries again later.
+        Err(Error::Status { text, code, .. }) if lacks_namespaces(code, &text) => {
+            if stored.is_none() {
+                if settings.mirrors_namespaces() {
                     let remedy = "upgrade the servers, or set connectInject.consulNamespaces.mirroringK8S to false";
                     return Err(Error::Invalid(format!("the servers have no namespaces ({text}): {remedy}")));
                 }
-                None => drop(management.put::<IgnoredAny>(&path, &policy("")).await?),
+                management.put::<IgnoredAny>(&path, &policy("")).await?;
             }
         }
-        outcome => drop(outcome?),
+        Err(error) => return Err(error),
     }
+
+    // The servers refuse this request if they do not know the token.
     let own = management.with_token(Some(secret.clone()));
     if unless(StatusCode::FORBIDDEN, own.get::<IgnoredAny>("/v1/acl/token/self").await)?.is_none() {
         // The token is not local, because a secondary datacenter forwards the writes of config entries to the primary.
@@ -83,4 +89,10 @@ pub(super) async fn create(management: &Servers, settings: &Settings, role: &str
         management.put::<IgnoredAny>("/v1/acl/token", &token).await?;
     }
     Ok(())
+}
+
+/// Whether a policy was refused because the servers do not support namespaces yet. During their upgrade they send an error
+/// code. The release `f6b08cca` has no code for this error, so only the text identifies it.
+fn lacks_namespaces(code: Option<ErrorCode>, text: &str) -> bool {
+    code == Some(ErrorCode::TooEarly) || text.contains("namespace")
 }

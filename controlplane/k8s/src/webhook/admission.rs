@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use json_patch::jsonptr::PointerBuf;
+use json_patch::{AddOperation, PatchOperation, RemoveOperation};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -12,16 +14,21 @@ use weft_model::names::namespace::DEFAULT;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::config::resources::notices;
 use crate::controller::Context;
+use crate::kubernetes::api::PodSpec;
 use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT};
-use crate::kubernetes::{Key, Object};
+use crate::kubernetes::{Key, Labels, Object};
+use crate::lenient::{self, WithJson};
 use crate::owners::mirroring::mirror;
 use crate::owners::uses::Subject;
 use crate::owners::{Owners, store};
-use crate::pod::Workload;
 use crate::pod::injection::{Injection, Surroundings, inject};
+use crate::pod::{Workload, manifest};
 
 /// The longest time that a review waits for the owners of names. The API server waits for ten seconds.
 const OWNERS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most containers that a review decodes. Anybody can send a review, and an empty container takes about 500 times
+/// as much memory as its JSON.
+const DECODED_CONTAINERS_MAX: usize = 1000;
 
 #[derive(Deserialize)]
 pub(super) struct Review {
@@ -32,9 +39,15 @@ pub(super) struct Review {
 #[serde(default, rename_all = "camelCase")]
 struct ReviewRequest {
     uid: String,
-    kind: Value,
+    kind: WithJson<ReviewedKind>,
     namespace: String,
     object: Option<Object>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ReviewedKind {
+    kind: String,
 }
 
 /// Puts a proxy into a new pod, or refuses a pod that could not work with one.
@@ -43,53 +56,78 @@ pub(super) async fn mutate(context: &Context, Review { request }: Review) -> Val
     // kubectl's copy of the pod is in the annotations of the request, but not in these.
     let annotations = pod.metadata.annotations.clone();
     let labels = pod.metadata.labels.clone();
+
     let response = injection(context, &request.namespace, pod).await.map(|Injection { pod, warnings }| {
         let Some(pod) = pod else { return json!({"warnings": warnings}) };
-        let fields = ["initContainers", "containers", "volumes", "securityContext"].into_iter();
-        let fields = fields.filter(|field| !pod.spec[field].is_null());
-        let mut patch: Vec<_> = fields.map(|field| add(format!("/spec/{field}"), &pod.spec[field])).collect();
-        for (field, before, after) in
-            [("annotations", annotations, pod.annotations()), ("labels", labels, pod.labels())]
-        {
-            let Some(before) = before else {
-                patch.push(add(format!("/metadata/{field}"), &json!(after)));
-                continue;
-            };
-            let path = |key: &str| format!("/metadata/{field}/{}", key.replace('~', "~0").replace('/', "~1"));
-            let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
-            patch.extend(changed.map(|(key, value)| add(path(key), &json!(value))));
-            patch.extend(
-                before
-                    .keys()
-                    .filter(|key| !after.contains_key(*key))
-                    .map(|key| json!({"op": "remove", "path": path(key)})),
-            );
-        }
+        let mut patch = spec_operations(&pod.spec);
+        patch.extend(metadata_operations("annotations", annotations.as_ref(), pod.annotations()));
+        patch.extend(metadata_operations("labels", labels.as_ref(), pod.labels()));
         json!({"warnings": warnings, "patchType": "JSONPatch", "patch": STANDARD.encode(json!(patch).to_string())})
     });
     reviewed(&request.uid, response)
 }
 
-fn add(path: String, value: &Value) -> Value {
-    json!({"op": "add", "path": path, "value": value})
+/// Replaces the fields of a pod's spec that the injection may have changed.
+fn spec_operations(spec: &Value) -> Vec<PatchOperation> {
+    let mut operations = Vec::new();
+    for field in ["initContainers", "containers", "volumes", "securityContext"] {
+        if !spec[field].is_null() {
+            operations.push(add(&["spec", field], spec[field].clone()));
+        }
+    }
+    operations
 }
 
-async fn injection(context: &Context, namespace: &str, pod: Object) -> Result<Injection, String> {
+/// Changes the labels or the annotations key by key, so that keys which are in neither version stay.
+fn metadata_operations(field: &str, before: Option<&Labels>, after: &Labels) -> Vec<PatchOperation> {
+    let Some(before) = before else { return vec![add(&["metadata", field], json!(after))] };
+
+    let mut operations = Vec::new();
+    for (key, value) in after {
+        if before.get(key) != Some(value) {
+            operations.push(add(&["metadata", field, key], json!(value)));
+        }
+    }
+    for key in before.keys() {
+        if !after.contains_key(key) {
+            let path = PointerBuf::from_tokens(["metadata", field, key.as_str()]);
+            operations.push(PatchOperation::Remove(RemoveOperation { path }));
+        }
+    }
+    operations
+}
+
+fn add(path: &[&str], value: Value) -> PatchOperation {
+    PatchOperation::Add(AddOperation { path: PointerBuf::from_tokens(path.iter().copied()), value })
+}
+
+/// Adds the proxy to a pod, and checks that its namespace may use the name of its service.
+async fn injection(context: &Context, namespace: &str, mut pod: Object) -> Result<Injection, String> {
+    if manifest::container_count(&pod.spec) > DECODED_CONTAINERS_MAX {
+        return Err(format!("expected a pod with at most {DECODED_CONTAINERS_MAX} containers"));
+    }
+    // The injection does not read the status, so it is not worth decoding.
+    pod.status = Value::Null;
+
     // The objects are read for each pod: a namespace often gets its label just before its first pod.
-    let keys =
-        (Key::new("", namespace), Key::new(namespace, pod.spec["serviceAccountName"].as_str().unwrap_or("default")));
+    let namespace_key = Key::new("", namespace);
+    let account_key = Key::new(namespace, lenient::decode::<PodSpec>(&pod.spec).account());
     let read = tokio::try_join!(
-        context.kubernetes.get(&NAMESPACE, &keys.0),
-        context.kubernetes.get(&SERVICE_ACCOUNT, &keys.1)
+        context.kubernetes.get(&NAMESPACE, &namespace_key),
+        context.kubernetes.get(&SERVICE_ACCOUNT, &account_key)
     );
     let (found, account) = read.map_err(|error| error.to_string())?;
     let namespace = found.ok_or_else(|| format!("the namespace {namespace} does not exist"))?;
+
     let controller_ca = &context.authority.certificate;
     let settings = &*context.settings;
     let account = account.as_ref();
     let mut injection = inject(pod, Surroundings { settings, namespace: &namespace, account, controller_ca })?;
-    let service = injection.pod.as_ref().map(|pod| Workload::read(pod)?.service(settings, &namespace, account));
-    if let Some(Ok(service)) = service {
+
+    if let Some(pod) = &injection.pod
+        && let Ok(workload) = Workload::read(&pod.to_typed())
+        && let Ok(service) = workload.service(settings, &namespace, account)
+    {
         injection.warnings.extend(check_owners(context, &namespace, vec![Subject::Service(service)]).await?);
     }
     Ok(injection)
@@ -97,7 +135,7 @@ async fn injection(context: &Context, namespace: &str, pod: Object) -> Result<In
 
 /// Refuses a resource that is no valid config entry or belongs to another namespace, and warns about settings without effect.
 pub(super) async fn validate(context: &Context, Review { request }: Review) -> Value {
-    let kind = CUSTOM_KINDS.iter().find(|kind| request.kind["kind"] == kind.resource.kind);
+    let kind = CUSTOM_KINDS.iter().find(|kind| request.kind.kind == kind.resource.kind);
     let Some((kind, object)) = kind.zip(request.object) else { return reviewed(&request.uid, Ok(json!({}))) };
     let checked = async {
         let key = Key::new("", &request.namespace);
@@ -136,6 +174,22 @@ async fn check_owners(
 fn reviewed(uid: &str, outcome: Result<Value, String>) -> Value {
     let is_allowed = outcome.is_ok();
     let mut response = outcome.unwrap_or_else(|message| json!({"status": {"code": 400, "message": message}}));
-    (response["uid"], response["allowed"]) = (json!(uid), json!(is_allowed));
+    response["uid"] = json!(uid);
+    response["allowed"] = json!(is_allowed);
     json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_patch_escapes_keys_and_leaves_unchanged_ones_alone() {
+        let before: Labels = lenient::decode(&json!({"a/b": "1", "c~d": "1", "same": "1"}));
+        let after: Labels = lenient::decode(&json!({"a/b": "2", "same": "1"}));
+        assert_eq!(
+            json!(metadata_operations("labels", Some(&before), &after)).to_string(),
+            r#"[{"op":"add","path":"/metadata/labels/a~1b","value":"2"},{"op":"remove","path":"/metadata/labels/c~0d"}]"#
+        );
+    }
 }

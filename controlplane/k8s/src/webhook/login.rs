@@ -2,6 +2,7 @@
 //! token for its service when the controller has registered it.
 
 use http::{Method, StatusCode};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use weft_model::ErrorCode;
@@ -13,8 +14,10 @@ use weft_model::secret::Secret;
 use super::Refusal;
 use crate::controller::Context;
 use crate::http::{Error, Http, Request, encode};
-use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE_ACCOUNT, TOKEN_REVIEW};
-use crate::kubernetes::{Key, items, text};
+use crate::kubernetes::api::TokenReviewStatus;
+use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT, TOKEN_REVIEW};
+use crate::kubernetes::{Key, Labels, Object};
+use crate::lenient;
 use crate::names::{self, POD_UID_META};
 use crate::owners::mirroring::is_in_default;
 use crate::owners::store;
@@ -83,12 +86,12 @@ pub(super) async fn credentials(context: &Context, pod: &Key, uid: &str) -> Resu
         services.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("the pod {pod} is not registered: {why}")))?;
     let mut token = Secret::default();
     if context.settings.bootstrap_token.is_some() {
-        token = create_token(context, (pod, uid), &services).await.map_err(unavailable)?;
+        token = create_token(context, pod, uid, &services).await.map_err(unavailable)?;
     }
     Ok(Credentials { token, ca: context.servers_ca.as_deref().unwrap_or_default().to_owned() })
 }
 
-async fn create_token(context: &Context, (pod, uid): (&Key, &str), services: &[String]) -> Result<Secret, Error> {
+async fn create_token(context: &Context, pod: &Key, uid: &str, services: &[String]) -> Result<Secret, Error> {
     let Context { settings, servers, .. } = context;
     let identities: Vec<_> = services.iter().map(|name| json!({"ServiceName": name})).collect();
     // With the UID of the pod as its accessor ID, a pod has one token at a time.
@@ -99,17 +102,18 @@ async fn create_token(context: &Context, (pod, uid): (&Key, &str), services: &[S
     if settings.enforces_owners() || !is_in_default(&services[0]) {
         wanted["TemplatedPolicies"] = json!([{"TemplateName": Template::Proxy.as_str()}]);
     }
+
     servers.delete_token(uid).await?;
-    let token: Value = match servers.put("/v1/acl/token", &wanted).await {
+    let token = match servers.create_token(&wanted).await {
         // Older servers lack the templated policy.
         Err(Error::Status { code: Some(ErrorCode::TooEarly | ErrorCode::UnknownTemplate), .. })
             if is_in_default(&services[0]) =>
         {
-            servers.put("/v1/acl/token", &plain).await?
+            servers.create_token(&plain).await?
         }
         outcome => outcome?,
     };
-    Ok(text(&token["SecretID"]).into())
+    Ok(token.secret_id.as_str().into())
 }
 
 /// The pod for which a token was issued.
@@ -122,28 +126,29 @@ pub(super) struct Bearer {
 
 pub(super) async fn identify(context: &Context, token: &Secret) -> Result<Bearer, Refusal> {
     let review = json!({"spec": {"token": token, "audiences": [AUDIENCE]}});
-    let status = context.kubernetes.create(&TOKEN_REVIEW, "", review).await.map_err(unavailable)?.status;
-    if status["authenticated"] != true || !items(&status["audiences"]).contains(&json!(AUDIENCE)) {
+    let review = context.kubernetes.create(&TOKEN_REVIEW, "", review).await.map_err(unavailable)?;
+    let TokenReviewStatus { authenticated, audiences, user } = lenient::decode(&review.status);
+    if !authenticated || !audiences.iter().any(|audience| audience == AUDIENCE) {
         return Err((
             StatusCode::FORBIDDEN,
             format!("expected a valid token of a service account with the audience {AUDIENCE:?}"),
         ));
     }
-    let extra = |key: &str| status["user"]["extra"][format!("authentication.kubernetes.io/{key}")][0].as_str();
-    let account =
-        text(&status["user"]["username"]).strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
-    let (Some((namespace, account)), Some(pod), Some(uid)) = (account, extra("pod-name"), extra("pod-uid")) else {
-        return Err((StatusCode::FORBIDDEN, "expected a token that is bound to a pod".to_owned()));
-    };
-    let node = extra("node-name").map(str::to_owned);
+
+    let unbound = || (StatusCode::FORBIDDEN, "expected a token that is bound to a pod".to_owned());
+    let account = user.username.strip_prefix("system:serviceaccount:").ok_or_else(unbound)?;
+    let (namespace, account) = account.split_once(':').ok_or_else(unbound)?;
+    let pod = user.binding("pod-name").ok_or_else(unbound)?;
+    let uid = user.binding("pod-uid").ok_or_else(unbound)?;
+    let node = user.binding("node-name").map(str::to_owned);
     Ok(Bearer { pod: Key::new(namespace, pod), uid: uid.to_owned(), account: account.to_owned(), node })
 }
 
 /// The services whose identities a pod gets once the catalog has its proxy, or why it gets none yet. The names come from
 /// Kubernetes: with its token, a pod could change its own registration.
 async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Vec<String>, String>, Error> {
-    let Context { settings, kubernetes, servers, .. } = context;
-    let pod = kubernetes.get(&POD, key).await?.filter(|pod| pod.uid() == uid).map(|pod| Pod::read(&pod));
+    let Context { settings, kubernetes, .. } = context;
+    let pod = kubernetes.pod(key).await?.filter(|pod| pod.uid() == uid).map(|pod| Pod::read(&pod));
     let Some(Pod { place: Some(place), workload: Ok(workload), .. }) = pod else {
         return Ok(Err("it has no address, or an invalid annotation: see \"kubectl describe pod\"".to_owned()));
     };
@@ -151,35 +156,74 @@ async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Ve
     let Some(namespace) = namespace.filter(|namespace| settings.is_in_mesh(namespace)) else {
         return Ok(Err("its namespace is not in the mesh".to_owned()));
     };
+
     let account = kubernetes.get(&SERVICE_ACCOUNT, &Key::new(&key.namespace, &workload.account)).await?;
     let service = match workload.service(settings, &namespace, account.as_ref()) {
         Ok(service) => service,
         Err(why) => return Ok(Err(why)),
     };
+
     let node = names::node(&settings.cluster, &place.node);
-    let filter = format!("ID == {}", json!(join(split(&service).0, &names::proxy(&key.namespace, &key.name))));
-    let found: Value =
-        servers.get(&format!("/v1/catalog/node-services/{}?filter={}", encode(&node), encode(&filter))).await?;
-    if found["Services"][0]["Meta"][POD_UID_META] != uid {
+    let proxy_id = join(split(&service).0, &names::proxy(&key.namespace, &key.name));
+    if !is_registered(context, &node, &proxy_id, uid).await? {
         return Ok(Err("\"kubectl describe pod\" and \"weft k8s check\" show the reason".to_owned()));
     }
+
     let is_terminating = workload.gateway.is_some_and(|gateway| gateway.kind == ServiceKind::TerminatingGateway);
     let linked = if is_terminating { linked_services(context, &service).await? } else { Vec::new() };
-    let linked = linked.into_iter().filter(|name| may_use(&namespace, name).is_ok());
-    let mut services: Vec<_> = std::iter::once(service).chain(linked).collect();
+    permitted_identities(context, &namespace, service, linked).await
+}
+
+/// Whether the catalog has a proxy with this ID for the pod with this UID.
+async fn is_registered(context: &Context, node: &str, proxy_id: &str, uid: &str) -> Result<bool, Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct NodeServices {
+        services: Vec<Instance>,
+    }
+
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct Instance {
+        meta: Labels,
+    }
+
+    let filter = format!("ID == {}", json!(proxy_id));
+    let path = format!("/v1/catalog/node-services/{}?filter={}", encode(node), encode(&filter));
+    let NodeServices { services } = context.servers.get_lenient(&path).await?;
+    let registered_uid = services.first().and_then(|proxy| proxy.meta.get(POD_UID_META));
+    Ok(registered_uid.is_some_and(|registered| registered == uid))
+}
+
+/// Returns a pod's own service, followed by the `linked` services that its namespace may use. The inner error says why
+/// the pod gets no identity at all.
+async fn permitted_identities(
+    context: &Context,
+    namespace: &Object,
+    service: String,
+    linked: Vec<String>,
+) -> Result<Result<Vec<String>, String>, Error> {
+    let Context { settings, servers, .. } = context;
+    let mut services = vec![service];
+    services.extend(linked.into_iter().filter(|name| may_use(namespace, name).is_ok()));
+
     let subjects = services.iter().cloned().map(Subject::Service).filter(|subject| subject.is_enforced(settings));
-    let owners = store::read(context, &namespace, &subjects.collect::<Vec<_>>()).await?;
-    let check = |name: &String| owners.check(settings, &key.namespace, &Subject::Service(name.clone()));
-    if let Err(why) = check(&services[0]) {
+    let owners = store::read(context, namespace, &subjects.collect::<Vec<_>>()).await?;
+    let check_owner = |name: &String| owners.check(settings, namespace.name(), &Subject::Service(name.clone()));
+    if let Err(why) = check_owner(&services[0]) {
         return Ok(Err(why));
     }
-    services.retain(|name| check(name).is_ok());
-    for name in services.iter().filter(|_| !settings.allows_mesh_gateways(&namespace)) {
-        // The identity of a mesh gateway is enough to register another instance of it.
+    services.retain(|name| check_owner(name).is_ok());
+
+    // The identity of a mesh gateway is enough to register another instance of it.
+    if !settings.allows_mesh_gateways(namespace) {
         let filter = encode("ServiceKind == \"mesh-gateway\"");
-        let gateways: Value = servers.get(&format!("/v1/catalog/service/{}?filter={filter}", encode(name))).await?;
-        if !items(&gateways).is_empty() {
-            return Ok(Err(format!("{name} is the name of a mesh gateway, which its namespace may not run")));
+        for name in &services {
+            let gateways: Vec<IgnoredAny> =
+                servers.get_lenient(&format!("/v1/catalog/service/{}?filter={filter}", encode(name))).await?;
+            if !gateways.is_empty() {
+                return Ok(Err(format!("{name} is the name of a mesh gateway, which its namespace may not run")));
+            }
         }
     }
     Ok(Ok(services))
@@ -187,11 +231,20 @@ async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Ve
 
 /// The services whose certificates a terminating gateway needs.
 async fn linked_services(context: &Context, gateway: &str) -> Result<Vec<String>, Error> {
-    let entry = context.servers.get::<Value>(&format!("/v1/config/terminating-gateway/{}", encode(gateway))).await;
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct Entry {
+        services: Vec<LinkedService>,
+    }
+
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct LinkedService {
+        name: String,
+    }
+
+    let entry =
+        context.servers.get_lenient::<Entry>(&format!("/v1/config/terminating-gateway/{}", encode(gateway))).await;
     let entry = crate::http::unless(StatusCode::NOT_FOUND, entry)?.unwrap_or_default();
-    Ok(items(&entry["Services"])
-        .iter()
-        .map(|service| text(&service["Name"]).to_owned())
-        .filter(|name| is_service_identity(name))
-        .collect())
+    Ok(entry.services.into_iter().map(|service| service.name).filter(|name| is_service_identity(name)).collect())
 }

@@ -26,10 +26,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use weft_http::{Body, Handler, Stop};
 
-use crate::bootstrap::{CERTIFICATE, PRIVATE_KEY};
 use crate::controller::Context;
 use crate::http::{Error, JSON, with_causes};
-use crate::kubernetes::text;
 
 /// A review of a change has two objects of up to 1.5 MiB.
 const REVIEW_BYTES_MAX: usize = 4 << 20;
@@ -49,6 +47,15 @@ const CERTIFICATE_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The status and the message of a refused request.
 type Refusal = (StatusCode, String);
 
+/// The requests that have a body.
+#[derive(Clone, Copy)]
+enum Endpoint {
+    Login,
+    Node,
+    Mutate,
+    Validate,
+}
+
 struct Server {
     context: Context,
     reviews: Semaphore,
@@ -67,11 +74,13 @@ pub(crate) async fn serve(context: Context, listener: TcpListener) {
         clients: Mutex::default(),
     });
     let mut tasks = JoinSet::new();
+
     loop {
         let acceptor = match acceptor(&server.context) {
             Ok(acceptor) => acceptor,
             Err(error) => return tracing::error!("{error}"),
         };
+
         let renewal = Instant::now() + CERTIFICATE_AGE_MAX;
         while Instant::now() < renewal {
             let Ok((stream, client)) = listener.accept().await else {
@@ -79,6 +88,8 @@ pub(crate) async fn serve(context: Context, listener: TcpListener) {
                 sleep(Duration::from_millis(50)).await;
                 continue;
             };
+
+            // Ended connections are removed first, so that `tasks` counts the open ones.
             while tasks.try_join_next().is_some() {}
             if let Some(budget) = server.admit(client.ip(), tasks.len()) {
                 weft_tasks::spawn_in(&mut tasks, connection(Arc::clone(&server), budget, acceptor.clone(), stream));
@@ -91,8 +102,8 @@ pub(crate) async fn serve(context: Context, listener: TcpListener) {
 fn acceptor(context: &Context) -> Result<TlsAcceptor, Error> {
     let issued = context.authority.issue(&[context.settings.controller_host()])?;
     let config = || -> Result<_, Box<dyn std::error::Error>> {
-        let certificate = CertificateDer::from_pem_slice(text(&issued[CERTIFICATE]).as_bytes())?;
-        let key = PrivateKeyDer::from_pem_slice(text(&issued[PRIVATE_KEY]).as_bytes())?;
+        let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes())?;
+        let key = PrivateKeyDer::from_pem_slice(issued.key.reveal().as_bytes())?;
         Ok(ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key)?)
     };
     let mut config =
@@ -139,33 +150,41 @@ impl Server {
         (Arc::strong_count(&budget) <= connections_per_client(open)).then_some(budget)
     }
 
+    /// Routes a request, and handles it within the client's `budget` of bytes and the limit of concurrent requests.
     async fn answer(&self, budget: &Semaphore, request: Request<Incoming>) -> Result<Value, Refusal> {
         let (head, body) = request.into_parts();
-        let (path, limit) = match (head.method, head.uri.path()) {
+        let endpoint = match (head.method, head.uri.path()) {
             (Method::GET, "/ready") => return Ok(json!(true)),
-            (Method::POST, path @ ("/login" | node::PATH)) => (path, LOGIN_BYTES_MAX),
-            (Method::POST, path @ ("/mutate" | "/validate")) => (path, REVIEW_BYTES_MAX),
+            (Method::POST, "/login") => Endpoint::Login,
+            (Method::POST, node::PATH) => Endpoint::Node,
+            (Method::POST, "/mutate") => Endpoint::Mutate,
+            (Method::POST, "/validate") => Endpoint::Validate,
             _ => {
-                return Err((
-                    StatusCode::NOT_FOUND,
-                    "expected POST /mutate, /validate, /login or /node, or GET /ready".to_owned(),
-                ));
+                let why = "expected POST /mutate, /validate, /login or /node, or GET /ready";
+                return Err((StatusCode::NOT_FOUND, why.to_owned()));
             }
         };
+        let (limit, slots) = match endpoint {
+            Endpoint::Login | Endpoint::Node => (LOGIN_BYTES_MAX, &self.logins),
+            Endpoint::Mutate | Endpoint::Validate => (REVIEW_BYTES_MAX, &self.reviews),
+        };
+
+        // The request takes a shared slot only after its body has arrived, so a slow client delays nobody else.
         let announced = body.size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok());
         let bytes = announced.unwrap_or(limit).min(limit).max(REQUEST_BYTES_MIN);
         let _bytes = budget.acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).await;
         let body = read(body, limit).await?;
-        let _request = if limit == LOGIN_BYTES_MAX { &self.logins } else { &self.reviews }.acquire().await;
+        let _slot = slots.acquire().await;
+
         let review = || {
             weft_codec::json::from_slice(&body)
                 .map_err(|error| (StatusCode::BAD_REQUEST, format!("expected an AdmissionReview: {error}")))
         };
-        match path {
-            "/login" => login::answer(&self.context, &body).await,
-            node::PATH => node::answer(&self.context, &body).await,
-            "/mutate" => Ok(admission::mutate(&self.context, review()?).await),
-            _ => Ok(admission::validate(&self.context, review()?).await),
+        match endpoint {
+            Endpoint::Login => login::answer(&self.context, &body).await,
+            Endpoint::Node => node::answer(&self.context, &body).await,
+            Endpoint::Mutate => Ok(admission::mutate(&self.context, review()?).await),
+            Endpoint::Validate => Ok(admission::validate(&self.context, review()?).await),
         }
     }
 }
