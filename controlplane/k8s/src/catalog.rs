@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use weft_model::names::namespace::{DEFAULT, join, split};
 
 use crate::http::{Error, encode};
-use crate::kubernetes::{Key, Labels, text};
+use crate::kubernetes::{Key, Labels};
+use crate::lenient::{self, string_enum};
 use crate::names::{self, CLUSTER_META, DIGEST_META, EXTERNAL_SOURCE, SOURCE_META};
 use crate::servers::{Refusal, Servers};
 
@@ -42,14 +43,23 @@ struct State {
     is_ready: Option<bool>,
 }
 
+/// The fields that name the service in the definition of an instance.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ServiceName {
+    namespace: String,
+    service: String,
+}
+
 impl Instance {
-    pub(crate) fn new((node, node_address): (&str, &str), id: String, mut service: Value, is_ready: bool) -> Self {
-        let id = join(text(&service["Namespace"]), &id);
+    pub(crate) fn new(node: &str, node_address: &str, id: String, mut service: Value, is_ready: bool) -> Self {
+        let ServiceName { namespace, service: name } = lenient::decode(&service);
+        let id = join(&namespace, &id);
         service["ID"] = json!(id);
         service["Meta"][EXTERNAL_SOURCE.0] = json!(EXTERNAL_SOURCE.1);
         let digest = names::digest(&format!("{node_address}{service}"), 16);
         service["Meta"][DIGEST_META] = json!(digest);
-        let state = State { name: text(&service["Service"]).to_owned(), digest, is_ready: Some(is_ready) };
+        let state = State { name, digest, is_ready: Some(is_ready) };
         // The copy lacks the spare capacity, which can be as large as the text.
         let service = service.to_string().as_str().into();
         Self { slot: (node.to_owned(), id), node_address: node_address.to_owned(), service, state }
@@ -57,6 +67,13 @@ impl Instance {
 
     pub(crate) const fn set_ready(&mut self, is_ready: bool) {
         self.state.is_ready = Some(is_ready);
+    }
+}
+
+string_enum! {
+    /// The status of a health check.
+    enum CheckStatus {
+        Passing = "passing",
     }
 }
 
@@ -71,6 +88,17 @@ struct Written {
 #[serde(default, rename_all = "PascalCase")]
 struct WrittenRow {
     modify_index: u64,
+}
+
+/// The operations of one transaction.
+#[derive(Default)]
+struct Batch {
+    /// The operations in JSON.
+    operations: Vec<String>,
+    /// For each operation, the position of its slot in the queue.
+    positions: Vec<usize>,
+    /// The number of slots that the batch covers, from the front of the queue.
+    slots: usize,
 }
 
 /// The writer of the nodes that one loop owns.
@@ -169,56 +197,90 @@ impl Catalog {
         Ok(())
     }
 
-    /// Writes the first slots in one transaction, and removes them from `slots`.
+    /// Writes the first slots of the queue in one transaction, and removes them. If the servers refuse some of them, only
+    /// those are removed, so the next call repeats the others.
     async fn write_batch(&mut self, slots: &mut VecDeque<Slot>) -> Result<(), Error> {
-        let mut operations = Vec::<(String, usize)>::new();
-        let mut count = 0;
-        let mut bytes = 0;
-        while count < slots.len() && operations.len() < OPERATIONS_MAX && bytes < BYTES_MAX {
-            for operation in self.operations(&slots[count]) {
-                // The instances of a node have the same operation on the node.
-                if operations.iter().all(|(earlier, _)| *earlier != operation) {
-                    bytes += operation.len();
-                    operations.push((operation, count));
+        let batch = self.next_batch(slots);
+        let operations: Vec<_> = batch.operations.iter().map(String::as_str).collect();
+
+        if !operations.is_empty() {
+            let written: Written = match self.servers.transact(&operations, "").await {
+                Ok(Ok(written)) => written,
+                Ok(Err(refusals)) => return self.record_refusals(slots, &batch, refusals),
+                Err(error) if !Servers::have_refused(&error) => return Err(error),
+                Err(error) if batch.slots == 1 => {
+                    let refusal = Refusal { op_index: 0, what: error.to_string() };
+                    return self.record_refusals(slots, &batch, vec![refusal]);
                 }
-            }
-            count += 1;
-        }
-        let texts: Vec<_> = operations.iter().map(|(text, _)| text.as_str()).collect();
-        let outcome =
-            match if texts.is_empty() { Ok(Ok(Written::default())) } else { self.servers.transact(&texts, "").await } {
-                // The servers do not say which instance they refuse, so each one is tried alone.
-                Err(error) if Servers::have_refused(&error) => match count {
-                    1 => Err(vec![Refusal { op_index: 0, what: error.to_string() }]),
-                    _ => return self.write_each(slots.drain(..count).collect()).await,
-                },
-                outcome => outcome?,
+                // The servers have not said which instance they refuse, so each one is tried alone.
+                Err(_) => return self.write_each(slots.drain(..batch.slots).collect()).await,
             };
-        let rows = outcome.iter().flat_map(|written| written.results.iter().flatten()).flat_map(BTreeMap::values);
-        self.index = rows.map(|row| row.modify_index).fold(self.index, u64::max);
-        let Err(refusals) = outcome else {
-            for slot in slots.drain(..count) {
-                let Some(state) = self.target(&slot) else {
-                    self.stored.remove(&slot);
-                    continue;
-                };
-                if self.wanted.get(&slot).is_some_and(|(instance, _)| instance.state == state) {
-                    self.refused.remove(&slot);
-                }
-                self.stored.insert(slot, state);
+            for row in written.results.iter().flatten().flat_map(BTreeMap::values) {
+                self.index = self.index.max(row.modify_index);
             }
-            return Ok(());
+        }
+
+        for slot in slots.drain(..batch.slots) {
+            self.record_written(slot);
+        }
+        Ok(())
+    }
+
+    /// Collects the operations of the first slots, up to the limits of a transaction.
+    fn next_batch(&self, slots: &VecDeque<Slot>) -> Batch {
+        let mut batch = Batch::default();
+        let mut bytes = 0;
+        while batch.slots < slots.len() && batch.operations.len() < OPERATIONS_MAX && bytes < BYTES_MAX {
+            for operation in self.operations(&slots[batch.slots]) {
+                // The instances of a node have the same operation on the node.
+                if !batch.operations.contains(&operation) {
+                    bytes += operation.len();
+                    batch.operations.push(operation);
+                    batch.positions.push(batch.slots);
+                }
+            }
+            batch.slots += 1;
+        }
+        batch
+    }
+
+    fn record_written(&mut self, slot: Slot) {
+        let Some(state) = self.target(&slot) else {
+            self.stored.remove(&slot);
+            return;
         };
-        // The transaction is repeated without the refused instances. The first error of each has the cause.
-        let refused = refusals.into_iter().rev().filter_map(|it| Some((operations.get(it.op_index)?.1, it.what)));
-        let refused: BTreeMap<_, _> = refused.collect();
-        if refused.is_empty() {
+        if self.wanted.get(&slot).is_some_and(|(instance, _)| instance.state == state) {
+            self.refused.remove(&slot);
+        }
+        self.stored.insert(slot, state);
+    }
+
+    /// Takes the slots of the refused operations out of the queue, and records the reasons.
+    fn record_refusals(
+        &mut self,
+        slots: &mut VecDeque<Slot>,
+        batch: &Batch,
+        refusals: Vec<Refusal>,
+    ) -> Result<(), Error> {
+        // The first error of each slot has the cause.
+        let mut reasons = BTreeMap::new();
+        for refusal in refusals {
+            if let Some(&position) = batch.positions.get(refusal.op_index) {
+                reasons.entry(position).or_insert(refusal.what);
+            }
+        }
+        if reasons.is_empty() {
             return Err(Error::Invalid("the servers have refused a transaction without a reason".to_owned()));
         }
-        for (position, why) in refused.into_iter().rev() {
+
+        // Removing from the back keeps the other positions valid.
+        for (position, why) in reasons.into_iter().rev() {
             let Some(slot) = slots.remove(position) else { continue };
-            let is_first = self.refused.insert(slot.clone(), why).is_none();
-            slots.extend((is_first && self.stored.contains_key(&slot)).then_some(slot));
+            let is_first_refusal = self.refused.insert(slot.clone(), why).is_none();
+            // The stored definition gets one more turn, to update its readiness.
+            if is_first_refusal && self.stored.contains_key(&slot) {
+                slots.push_back(slot);
+            }
         }
         Ok(())
     }
@@ -235,7 +297,7 @@ impl Catalog {
     /// The state that a slot should get. If the servers have refused a new definition, the old one still follows the readiness.
     fn target(&self, slot: &Slot) -> Option<State> {
         let wanted = &self.wanted.get(slot)?.0.state;
-        let kept = self.stored.get(slot).filter(|_| self.refused.contains_key(slot));
+        let kept = if self.refused.contains_key(slot) { self.stored.get(slot) } else { None };
         Some(State { is_ready: wanted.is_ready, ..kept.unwrap_or(wanted).clone() })
     }
 
@@ -244,15 +306,10 @@ impl Catalog {
         let (node, id) = slot;
         let stored = self.stored.get(slot);
         let Some(((instance, _), target)) = self.wanted.get(slot).zip(self.target(slot)) else {
-            let removal = |stored: &State| match of_node(&self.wanted, node).next() {
-                None => Some(json!({"Node": {"Verb": "delete", "Node": {"Node": node}}})),
-                Some(_) if id.is_empty() => None,
-                Some(_) => Some(
-                    json!({"Service": {"Verb": "delete", "Node": node, "Service": in_namespace_of(id, json!({"ID": id, "Service": stored.name}))}}),
-                ),
-            };
-            return stored.and_then(removal).iter().map(Value::to_string).collect();
+            return self.removal(slot).iter().map(Value::to_string).collect();
         };
+
+        // A new or changed definition is written together with its node.
         let mut operations = Vec::new();
         if stored.is_none_or(|stored| stored.digest != target.digest) {
             let meta =
@@ -265,6 +322,8 @@ impl Catalog {
                 instance.service
             ));
         }
+
+        // The readiness is a health check of the instance.
         if stored != Some(&target) {
             let (status, output) = match target.is_ready {
                 Some(true) => ("passing", "Ready"),
@@ -282,6 +341,21 @@ impl Catalog {
         operations
     }
 
+    /// The operation that removes an unwanted instance, or its whole node if no instance is wanted there.
+    fn removal(&self, slot: &Slot) -> Option<Value> {
+        let (node, id) = slot;
+        let stored = self.stored.get(slot)?;
+        if of_node(&self.wanted, node).next().is_none() {
+            return Some(json!({"Node": {"Verb": "delete", "Node": {"Node": node}}}));
+        }
+        if id.is_empty() {
+            return None;
+        }
+
+        let service = in_namespace_of(id, json!({"ID": id, "Service": stored.name}));
+        Some(json!({"Service": {"Verb": "delete", "Node": node, "Service": service}}))
+    }
+
     /// Looks for changes that others have made: whether the right nodes exist, and at the instances of some nodes.
     pub(crate) async fn audit(&mut self) -> Result<(), Error> {
         self.compare(0).await
@@ -294,13 +368,16 @@ impl Catalog {
         struct Node {
             node: String,
         }
+
         let path = format!(
             "/v1/catalog/nodes?node-meta={CLUSTER_META}:{}&node-meta={SOURCE_META}:{}",
             self.cluster, self.source
         );
-        let listed: BTreeSet<_> = self.servers.get::<Vec<Node>>(&path).await?.into_iter().map(|it| it.node).collect();
+        let listed: BTreeSet<_> = self.servers.get::<Vec<Node>>(&path).await?.into_iter().map(|row| row.node).collect();
         let known: BTreeSet<_> = nodes(&self.stored).chain(nodes(&self.wanted)).collect();
         let mut due: BTreeSet<_> = listed.symmetric_difference(&known).cloned().collect();
+
+        // The other nodes take turns, so that each is read once in `AUDITS_PER_ROUND` audits.
         if self.audit_queue.is_empty() || minimum > 0 {
             self.audit_queue = listed.iter().cloned().collect();
         }
@@ -308,6 +385,8 @@ impl Catalog {
         let turns = (self.audit_credit / AUDITS_PER_ROUND).max(minimum).min(self.audit_queue.len());
         self.audit_credit %= AUDITS_PER_ROUND;
         due.extend(self.audit_queue.drain(..turns));
+
+        // What was read replaces what was known. The next write repairs the differences, and retries refused instances.
         for node in due {
             let found = if listed.contains(&node) { self.read_node(&node).await? } else { BTreeMap::new() };
             for slot in of_node(&self.stored, &node).cloned().collect::<Vec<_>>() {
@@ -320,6 +399,7 @@ impl Catalog {
         Ok(())
     }
 
+    /// Reads the instances of a node with their readiness. A node without instances has one slot with an empty ID.
     async fn read_node(&self, node: &str) -> Result<BTreeMap<Slot, State>, Error> {
         #[derive(Default, Deserialize)]
         #[serde(default, rename_all = "PascalCase")]
@@ -331,12 +411,14 @@ impl Catalog {
             meta: Option<Labels>,
             #[serde(rename = "CheckID")]
             check_id: String,
-            status: String,
+            status: CheckStatus,
         }
+
         let listed: Option<Row> = self.servers.get(&format!("/v1/catalog/node-services/{}", encode(node))).await?;
         let checks: Vec<Row> = self.servers.get(&format!("/v1/health/node/{}", encode(node))).await?;
         let checks: BTreeMap<_, _> =
-            checks.into_iter().map(|check| (check.check_id, check.status == "passing")).collect();
+            checks.into_iter().map(|check| (check.check_id, check.status == CheckStatus::Passing)).collect();
+
         let services = listed.and_then(|listed| listed.services).filter(|services| !services.is_empty());
         let state = |row: Row| {
             let digest = row.meta.and_then(|mut meta| meta.remove(DIGEST_META)).unwrap_or_default();

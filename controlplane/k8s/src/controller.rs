@@ -55,15 +55,19 @@ pub async fn run(
     let listener = crate::http::listen(replica.listen, false);
     let listener = listener.map_err(|error| Error::Invalid(format!("cannot listen on {}: {error}", replica.listen)))?;
     let lease = Lease { kubernetes: kubernetes.clone(), key: settings.own("controller"), holder: replica.name };
+
     let mut stop = std::pin::pin!(stop);
     let secrets = Retries::new(Reporter::default(), "creation of the Secrets");
     let context = tokio::select! {
         context = secrets.until_done(|| bootstrap::context(&kubernetes, &settings)) => context,
         () = &mut stop => return Ok(()),
     };
+
     let mut webhooks = JoinSet::new();
     webhooks.spawn(webhook::serve(context.clone(), listener));
     tracing::info!("the webhooks listen on {}", replica.listen);
+
+    // Every replica serves the webhooks, but only the holder of the Lease runs the loops.
     let outcome = tokio::select! {
         error = take_turns(&context, &lease) => Err(error),
         _ = webhooks.join_next() => Err(Error::Invalid("the webhooks have ended".to_owned())),
@@ -94,8 +98,10 @@ async fn lead(context: Context, replica: String) {
     tasks.spawn(bootstrap::maintain(context.clone()));
     context.retries("setup of the servers").until_done(|| bootstrap::set_up_servers(&context)).await;
     tasks.spawn(bootstrap::publish_settings(context.clone()));
+
     let cluster = cluster::watch(&context.kubernetes, &context.settings, &context.reporter, &mut tasks).await;
     let cluster = owners::store::watch(&context, cluster, &mut tasks).await;
+
     let (groups_sender, groups) = watch::channel(None);
     tasks.spawn(endpoints::run(context.clone(), cluster.clone(), groups_sender));
     tasks.spawn(config::run(context.clone(), cluster.clone(), groups.clone()));

@@ -12,13 +12,14 @@ use crate::catalog::{AUDIT_PAUSE, Catalog};
 use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::http::Error;
-use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE, SERVICE_ACCOUNT};
+use crate::kubernetes::Key;
+use crate::kubernetes::api::Service;
+use crate::kubernetes::resource::POD;
 use crate::kubernetes::watch::{Table, changes, in_namespace};
-use crate::kubernetes::{Key, Object};
 use crate::new_ports::{NewPorts, POLL_PAUSE};
 use crate::pod::NodeState;
 use crate::pod::registration::{Group, Registration, register};
-use crate::pod::selection::{ServiceIndex, selects};
+use crate::pod::selection::ServiceIndex;
 use crate::report::Problem;
 use crate::servers::Servers;
 use crate::settings::Settings;
@@ -45,7 +46,7 @@ impl Groups {
 #[derive(Default)]
 struct Departed {
     /// The former versions of Services.
-    services: Vec<Arc<Object>>,
+    services: Vec<Arc<Service>>,
     /// The UIDs of pods.
     pods: BTreeSet<String>,
 }
@@ -66,7 +67,7 @@ pub(crate) struct Pods {
     /// The Services that have departed.
     former: ServiceIndex,
     /// The former Services whose ports the pods lose with the next update.
-    expired: Vec<Arc<Object>>,
+    expired: Vec<Arc<Service>>,
     members: BTreeMap<Key, Arc<Group>>,
     /// The number of pods in each group.
     sizes: BTreeMap<Arc<Group>, usize>,
@@ -90,20 +91,16 @@ impl Pods {
     ) -> Vec<(Key, bool)> {
         let (affected, readiness) = self.affected(&cluster);
         for key in &affected {
-            let registration =
-                cluster.pods.get(key).map(|pod| register(settings, &cluster, [&self.index, &self.former], key, pod));
-            self.invalid.remove(key);
-            let mut registration = registration.transpose().unwrap_or_else(|why| {
-                self.invalid.insert(key.clone(), why);
-                None
-            });
-            self.join(key, registration.as_mut().and_then(|registration| registration.group.take()));
-            changed(key, registration.unwrap_or_default());
+            let mut registration = self.register_pod(settings, &cluster, key);
+            self.join(key, registration.group.take());
+            changed(key, registration);
         }
+
         let has_left = |uid: &str| self.departed.iter().any(|departed| departed.pods.contains(uid));
         let meshed = Meshed { groups: &self.members, has_left: &has_left };
-        self.slices.update(settings, (&self.cluster, &cluster), &affected, meshed);
+        self.slices.update(settings, &self.cluster, &cluster, &affected, meshed);
         self.groups.listed = self.slices.listed.clone();
+
         self.cluster = cluster;
         readiness
     }
@@ -114,50 +111,69 @@ impl Pods {
         self.expired.extend(std::mem::take(&mut self.departed[0]).services);
     }
 
+    /// The registration of a pod. It is empty if the pod is gone, or is invalid, in which case the reason is recorded.
+    fn register_pod(&mut self, settings: &Settings, cluster: &Cluster, key: &Key) -> Registration {
+        self.invalid.remove(key);
+        let Some(pod) = cluster.pods.get(key) else { return Registration::default() };
+        match register(settings, cluster, [&self.index, &self.former], key, pod) {
+            Ok(registration) => registration,
+            Err(why) => {
+                self.invalid.insert(key.clone(), why);
+                Registration::default()
+            }
+        }
+    }
+
+    /// Compares a cluster with the previous one, and records which pods and Services have departed. Returns the pods that
+    /// must be registered again, and the pods of which only the readiness has changed.
     fn affected(&mut self, cluster: &Cluster) -> (BTreeSet<Key>, Vec<(Key, bool)>) {
         let mut keys = BTreeSet::new();
         let mut readiness = Vec::new();
         for (key, old, new) in changes(&self.cluster.pods, &cluster.pods) {
-            self.gone.extend(
-                old.filter(|old| !old.has_ended && new.is_none_or(|new| new.uid != old.uid || new.has_ended))
-                    .map(|old| old.uid.clone()),
-            );
-            let left =
-                old.filter(|old| new.is_none_or(|new| new.uid != old.uid) && old.node_state() != Some(NodeState::Left));
-            self.departed[0].pods.extend(left.map(|old| old.uid.clone()));
-            match old.zip(new).filter(|(old, new)| old.differs_only_in_readiness(new)) {
-                Some((_, new)) => readiness.push((key.clone(), new.is_ready)),
-                None => drop(keys.insert(key.clone())),
+            if let Some(old) = old {
+                // A new pod may have taken the name of a deleted one.
+                let same_pod = new.filter(|new| new.uid == old.uid);
+                if !old.has_ended && same_pod.is_none_or(|pod| pod.has_ended) {
+                    self.gone.insert(old.uid.clone());
+                }
+                if same_pod.is_none() && old.node_state() != Some(NodeState::Left) {
+                    self.departed[0].pods.insert(old.uid.clone());
+                }
+            }
+
+            if let (Some(old), Some(new)) = (old, new)
+                && old.differs_only_in_readiness(new)
+            {
+                readiness.push((key.clone(), new.is_ready));
+            } else {
+                keys.insert(key.clone());
             }
         }
+
         if cluster.has_other_owners(&self.cluster) {
             keys.extend(cluster.pods.keys().cloned());
         }
-        for kind in [NAMESPACE, SERVICE_ACCOUNT, SERVICE] {
-            let before = self.cluster.table(&kind);
-            let after = cluster.table(&kind);
-            let changed: Vec<_> = changes(&before, &after).collect();
-            if kind == SERVICE && !changed.is_empty() {
-                self.index = ServiceIndex::of(after.values());
-                self.departed[0].services.extend(changed.iter().filter_map(|(key, ..)| before.get(*key).cloned()));
-            }
-            // At the start, all pods are new anyway.
-            for (key, old, new) in changed.into_iter().filter(|_| !self.cluster.pods.is_empty()) {
-                let pods = in_namespace(&cluster.pods, if kind == NAMESPACE { &key.name } else { &key.namespace });
-                let concerned = pods.filter(|(_, pod)| match kind {
-                    SERVICE => old.into_iter().chain(new).any(|service| selects(service, &pod.labels)),
-                    SERVICE_ACCOUNT => pod.workload.as_ref().is_ok_and(|workload| workload.account == key.name),
-                    _ => true,
-                });
-                keys.extend(concerned.map(|(key, _)| key.clone()));
-            }
+        // At the start, all pods are new anyway.
+        if !self.cluster.pods.is_empty() {
+            keys.extend(dependent_pods(&self.cluster, cluster));
         }
         for service in std::mem::take(&mut self.expired) {
-            let pods = in_namespace(&cluster.pods, service.namespace());
-            keys.extend(pods.filter(|(_, pod)| selects(&service, &pod.labels)).map(|(key, _)| key.clone()));
+            keys.extend(selected_pods(cluster, &service));
+        }
+
+        self.index_services(cluster);
+        (keys, readiness)
+    }
+
+    /// Updates the index of the current Services, and that of their previous versions.
+    fn index_services(&mut self, cluster: &Cluster) {
+        let previous = &self.cluster.services;
+        let changed: Vec<_> = changes(previous, &cluster.services).map(|(key, ..)| key).collect();
+        if !changed.is_empty() {
+            self.index = ServiceIndex::of(cluster.services.values());
+            self.departed[0].services.extend(changed.into_iter().filter_map(|key| previous.get(key).cloned()));
         }
         self.former = ServiceIndex::of(self.departed.iter().flat_map(|departed| departed.services.iter().rev()));
-        (keys, readiness)
     }
 
     /// Moves a pod into a group, or out of its group.
@@ -177,6 +193,7 @@ impl Pods {
             }
             self.members.insert(key.clone(), group);
         }
+
         let Some((former, size)) = former.and_then(|former| self.sizes.remove_entry(&former)) else { return };
         if size > 1 {
             self.sizes.insert(former, size - 1);
@@ -195,6 +212,34 @@ impl Pods {
     }
 }
 
+/// The pods whose namespace, service account or Services differ between two versions of the cluster.
+fn dependent_pods(before: &Cluster, cluster: &Cluster) -> Vec<Key> {
+    let mut keys = Vec::new();
+    for (namespace, ..) in changes(&before.namespaces, &cluster.namespaces) {
+        keys.extend(in_namespace(&cluster.pods, &namespace.name).map(|(key, _)| key.clone()));
+    }
+
+    for (account, ..) in changes(&before.accounts, &cluster.accounts) {
+        for (key, pod) in in_namespace(&cluster.pods, &account.namespace) {
+            if pod.workload.as_ref().is_ok_and(|workload| workload.account == account.name) {
+                keys.push(key.clone());
+            }
+        }
+    }
+
+    for (_, old, new) in changes(&before.services, &cluster.services) {
+        for service in old.into_iter().chain(new) {
+            keys.extend(selected_pods(cluster, service));
+        }
+    }
+    keys
+}
+
+fn selected_pods<'a>(cluster: &'a Cluster, service: &'a Service) -> impl Iterator<Item = Key> {
+    let pods = in_namespace(&cluster.pods, service.namespace());
+    pods.filter(|(_, pod)| service.selects(&pod.labels)).map(|(key, _)| key.clone())
+}
+
 /// Registers the pods, and publishes their groups once the catalog has them and sidecars listen on their new ports.
 /// Returns when the watches have ended.
 pub(crate) async fn run(
@@ -207,11 +252,15 @@ pub(crate) async fn run(
     let mut pods = Pods::default();
     let mut next_audit = Instant::now() + AUDIT_PAUSE;
     let mut next_sweep = Instant::now();
+
     loop {
         let current = cluster.borrow_and_update().clone();
-        for (key, is_ready) in pods.update(&context.settings, current, |key, own| catalog.set(key, own.instances)) {
+        let readiness =
+            pods.update(&context.settings, current, |key, registration| catalog.set(key, registration.instances));
+        for (key, is_ready) in readiness {
             catalog.set_ready(&key, is_ready);
         }
+
         let round = async {
             catalog.write().await?;
             pods.new_ports.check(&context.servers, catalog.index()).await;
@@ -219,10 +268,12 @@ pub(crate) async fn run(
                 // Callers still use the former ports, which an audit would close.
                 next_audit = Instant::now() + AUDIT_PAUSE;
             }
+
             let differs = groups.borrow().as_ref().is_none_or(|published| pods.groups.differs(published, |_| true));
             if differs && pods.new_ports.is_empty() {
                 groups.send_replace(Some(Arc::new(pods.groups.clone())));
             }
+
             if next_audit <= Instant::now() {
                 pods.expire();
                 catalog.audit().await?;
@@ -237,6 +288,8 @@ pub(crate) async fn run(
         }
         retries.succeeded();
         context.reporter.set("pods", catalog.owners(), pods.problems(&catalog));
+
+        // The next round begins immediately while there are tokens to delete or ports to close.
         if pods.gone.is_empty() && pods.expired.is_empty() {
             tokio::select! {
                 changed = cluster.changed() => if changed.is_err() { return },
@@ -256,21 +309,26 @@ async fn delete_tokens(context: &Context, pods: &mut Pods, next_sweep: &mut Inst
         accessor: String,
         description: String,
     }
+
     if context.settings.bootstrap_token.is_none() {
         pods.gone.clear();
         return Ok(());
     }
+
+    // A sweep finds the tokens of pods that were deleted while no controller ran.
     if *next_sweep <= Instant::now() {
         // A pod gets its token only after this loop has registered it, so the loop knows the pods of all tokens.
         let known: BTreeSet<_> =
             pods.cluster.pods.values().filter(|pod| !pod.has_ended).map(|pod| pod.uid.as_str()).collect();
-        let own = token_description(&context.settings, "");
-        let tokens = context.servers.get::<Vec<Token>>("/v1/acl/tokens").await?.into_iter();
-        let left =
-            tokens.filter(|token| token.description.starts_with(&own) && !known.contains(token.accessor.as_str()));
-        pods.gone.extend(left.map(|token| token.accessor));
+        let prefix = token_description(&context.settings, "");
+        for token in context.servers.get::<Vec<Token>>("/v1/acl/tokens").await? {
+            if token.description.starts_with(&prefix) && !known.contains(token.accessor.as_str()) {
+                pods.gone.insert(token.accessor);
+            }
+        }
         *next_sweep = Instant::now() + SWEEP_PAUSE;
     }
+
     for _ in 0..DELETIONS_MAX {
         let Some(uid) = pods.gone.first() else { break };
         match context.servers.delete_token(uid).await {

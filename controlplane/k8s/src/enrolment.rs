@@ -11,8 +11,9 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::http::{Error, unless};
-use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE_ACCOUNT};
-use crate::kubernetes::{Key, Labels, Object, text};
+use crate::kubernetes::api::PodObject;
+use crate::kubernetes::resource::{NAMESPACE, POD};
+use crate::kubernetes::{Key, Labels, Object};
 use crate::names::INJECTED_LABEL;
 use crate::openings::{Opening, is_permissive};
 use crate::pod::annotations::{self, Annotations, with_defaults};
@@ -31,16 +32,18 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
     if !context.settings.inject.node_proxies {
         return std::future::pending().await;
     }
+
     let mut retries = context.retries("enrolment of running pods");
     let mut leaving = BTreeMap::new();
+    // The cluster and the time of the last search for pods without a proxy.
     let mut searched = None::<(Cluster, Instant)>;
     loop {
         let current = cluster.borrow_and_update().clone();
         let round = async {
-            if searched
+            let is_search_due = searched
                 .as_ref()
-                .is_none_or(|(then, at)| current.differs(then, [&NAMESPACE]) || at.elapsed() > SEARCH_PAUSE)
-            {
+                .is_none_or(|(previous, at)| current.differs(previous, [&NAMESPACE]) || at.elapsed() > SEARCH_PAUSE);
+            if is_search_due {
                 add_pods(&context, &current).await?;
                 searched = Some((current.clone(), Instant::now()));
             }
@@ -50,7 +53,8 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
             Ok(()) => retries.succeeded(),
             Err(error) => retries.failed(error).await,
         }
-        // Each round looks at all pods.
+
+        // Each round looks at all pods, so even a busy cluster gets a pause between rounds.
         sleep(Duration::from_millis(250)).await;
         if matches!(timeout(Duration::from_secs(1), cluster.changed()).await, Ok(Err(_))) {
             return;
@@ -58,38 +62,44 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
     }
 }
 
+/// Enrols the pods without a proxy in all namespaces that use node proxies, and reports those that cannot join.
 async fn add_pods(context: &Context, cluster: &Cluster) -> Result<(), Error> {
     let Context { settings, kubernetes, .. } = context;
     let mut problems = Vec::new();
-    for namespace in cluster.all(&NAMESPACE).filter(|it| settings.is_in_mesh(it) && settings.has_node_proxies(it)) {
-        let pods = kubernetes.list(&POD, namespace.name(), &format!("!{INJECTED_LABEL}")).await?;
-        let runs =
-            |pod: &&Object| matches!(text(&pod.status["phase"]), "Pending" | "Running") && !pod.is_being_deleted();
-        for pod in pods.iter().filter(runs) {
-            let account = Key::new(namespace.name(), pod.spec["serviceAccountName"].as_str().unwrap_or("default"));
-            let around = Surroundings {
-                settings,
-                namespace,
-                account: cluster.get(&SERVICE_ACCOUNT, &account),
-                controller_ca: "",
-            };
-            let why = match enrol(pod.clone(), around).map(|injection| injection.pod) {
-                Ok(Some(changed)) => {
-                    // Others change the labels of a pod too, such as those that name the primary of a database.
-                    let metadata = json!({
-                        "labels": difference(pod.labels(), changed.labels()),
-                        "annotations": difference(pod.annotations(), changed.annotations()),
-                    });
-                    refusal(patch(context, (&pod.key(), pod.uid()), metadata).await)?
-                }
+    for namespace in cluster.namespaces.values() {
+        if !settings.is_in_mesh(namespace) || !settings.has_node_proxies(namespace) {
+            continue;
+        }
+
+        for object in kubernetes.list(&POD, namespace.name(), &format!("!{INJECTED_LABEL}")).await? {
+            let pod: PodObject = object.to_typed();
+            if !pod.is_active() {
+                continue;
+            }
+
+            let account = cluster.account(&Key::new(namespace.name(), pod.spec.account()));
+            let around = Surroundings { settings, namespace, account, controller_ca: "" };
+            let refused = match enrol(object, around).map(|injection| injection.pod) {
+                Ok(Some(enrolled)) => refusal(patch_differences(context, &pod, &enrolled).await)?,
                 Ok(None) => None,
                 Err(why) => Some(why),
             };
-            problems.extend(why.map(|why| Problem::of(POD, pod, format!("the pod gets no proxy: {why}"))));
+            if let Some(why) = refused {
+                problems.push(Problem::of(POD, &pod, format!("the pod gets no proxy: {why}")));
+            }
         }
     }
+
     context.reporter.set("pods that cannot join", problems.len(), problems);
     Ok(())
+}
+
+/// Writes only the labels and annotations that differ. Others change the labels of a pod too, such as those that name
+/// the primary of a database.
+async fn patch_differences(context: &Context, pod: &PodObject, wanted: &Object) -> Result<(), Error> {
+    let labels = difference(pod.labels(), wanted.labels());
+    let annotations = difference(pod.annotations(), wanted.annotations());
+    patch(context, &pod.key(), pod.uid(), json!({"labels": labels, "annotations": annotations})).await
 }
 
 /// The merge patch from one map to another.
@@ -106,7 +116,8 @@ fn refusal(outcome: Result<(), Error>) -> Result<Option<String>, Error> {
     }
 }
 
-/// `leaving` has the time at which this process first saw each pod in that state.
+/// Moves the pods that should lose their node proxy to `Leaving`, and after a grace period to `Left`. `leaving` has the
+/// time at which this process first saw each pod in that state, by UID.
 async fn remove_pods(
     context: &Context,
     cluster: &Cluster,
@@ -118,24 +129,35 @@ async fn remove_pods(
         // The watch of namespaces may be behind that of pods.
         let Some(namespace) = cluster.namespace(&key.namespace) else { continue };
         let mut report = |why: String| drop(problems.insert(namespace.name(), Problem::of(NAMESPACE, namespace, why)));
+
         let next = match pod.node_state() {
             Some(NodeState::Leaving) => {
                 let since = former.get(&pod.uid).copied().unwrap_or_else(Instant::now);
                 leaving.insert(pod.uid.clone(), since);
-                (since.elapsed() >= LEAVING).then_some(NodeState::Left)
+                if since.elapsed() < LEAVING {
+                    continue;
+                }
+                NodeState::Left
             }
-            Some(NodeState::Left) | None => None,
+            Some(NodeState::Left) | None => continue,
             Some(NodeState::Joining | NodeState::OlderConnections | NodeState::Joined) => {
-                let leaves = leaves(&context.settings, namespace, pod);
-                leaves.map_err(&mut report).unwrap_or_default().then_some(NodeState::Leaving)
+                match leaves(&context.settings, namespace, pod) {
+                    Ok(true) => NodeState::Leaving,
+                    Ok(false) => continue,
+                    Err(why) => {
+                        report(why);
+                        continue;
+                    }
+                }
             }
         };
-        let Some(next) = next else { continue };
-        let patched = patch(context, (key, &pod.uid), json!({"annotations": {annotations::NODE_STATE: next}})).await;
+
+        let patched = patch(context, key, &pod.uid, json!({"annotations": {annotations::NODE_STATE: next}})).await;
         if let Some(why) = refusal(patched)? {
             report(format!("the pod {} cannot leave the mesh: {why}", key.name));
         }
     }
+
     context.reporter.set("namespaces whose pods cannot leave", problems.len(), problems.into_values().collect());
     Ok(())
 }
@@ -156,7 +178,7 @@ pub(crate) fn leaves(settings: &Settings, namespace: &Object, pod: &Pod) -> Resu
 }
 
 /// Changes the metadata of a pod, unless it is gone or another pod has its name.
-pub(crate) async fn patch(context: &Context, (key, uid): (&Key, &str), mut metadata: Value) -> Result<(), Error> {
+pub(crate) async fn patch(context: &Context, key: &Key, uid: &str, mut metadata: Value) -> Result<(), Error> {
     metadata["uid"] = json!(uid);
     let patched = context.kubernetes.merge_by_name(&POD, key, json!({"metadata": metadata})).await;
     match unless(StatusCode::NOT_FOUND, patched) {

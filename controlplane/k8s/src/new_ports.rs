@@ -10,6 +10,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use crate::http::encode;
+use crate::lenient::string_enum;
 use crate::servers::Servers;
 
 /// A sidecar that hangs must not keep a Service from changing.
@@ -37,8 +38,15 @@ struct Sidecars {
 struct Sidecar {
     /// `None` without a stream.
     server: Option<String>,
-    state: String,
+    state: ProxyState,
     in_force: bool,
+}
+
+string_enum! {
+    /// What a proxy has done with its latest configuration.
+    enum ProxyState {
+        Refused = "refused",
+    }
 }
 
 impl NewPorts {
@@ -59,7 +67,9 @@ impl NewPorts {
             let path = format!("/v1/weft/proxies?all&service={}&index={index}", encode(service));
             let sidecars = timeout_at(deadline, servers.get::<Sidecars>(&path)).await.ok().and_then(Result::ok);
             // Without an answer of the servers, the sidecars may still be behind.
-            if Instant::now() < deadline && sidecars.is_none_or(|it| it.proxies.iter().any(Sidecar::is_behind)) {
+            if Instant::now() < deadline
+                && sidecars.is_none_or(|sidecars| sidecars.proxies.iter().any(Sidecar::is_behind))
+            {
                 return;
             }
             self.services.pop_first();
@@ -71,6 +81,6 @@ impl NewPorts {
 impl Sidecar {
     /// Whether waiting can help.
     fn is_behind(&self) -> bool {
-        self.server.is_some() && !self.in_force && self.state != "refused"
+        self.server.is_some() && !self.in_force && self.state != ProxyState::Refused
     }
 }

@@ -6,17 +6,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use serde_json::Value;
 use weft_model::config_entry::BackendEndpoint;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::resource::SERVICE;
+use crate::kubernetes::api::{Service, SliceEndpoint};
 use crate::kubernetes::watch::{changes, in_namespace};
-use crate::kubernetes::{Key, Object, items, text};
+use crate::kubernetes::{Key, Object};
 use crate::names;
 use crate::pod::registration::Group;
-use crate::pod::selection::cluster_ips;
-use crate::pod::{Place, Pod, port_number};
+use crate::pod::{Place, Pod};
 use crate::settings::Settings;
 
 /// The most endpoints of a Service that its config entry lists, counted for each port.
@@ -46,27 +44,35 @@ struct Endpoint {
     uid: Box<str>,
 }
 
+impl Endpoint {
+    /// `None` for an endpoint without an IP address.
+    fn read(endpoint: &SliceEndpoint) -> Option<Self> {
+        Some(Self {
+            address: endpoint.addresses.first()?.parse::<IpAddr>().ok()?.to_canonical(),
+            is_ready: endpoint.is_ready(),
+            is_serving: endpoint.conditions.serving,
+            node: endpoint.node_name.as_str().into(),
+            pod: endpoint.target_ref.name.as_str().into(),
+            uid: endpoint.target_ref.uid.as_str().into(),
+        })
+    }
+}
+
 impl Slice {
     pub(crate) fn read(slice: &Object) -> Self {
-        let ports = items(&slice.ports).iter().filter(|port| matches!(text(&port["protocol"]), "" | "TCP"));
-        let endpoint = |it: &Value| {
-            Some(Endpoint {
-                address: text(&it["addresses"][0]).parse::<IpAddr>().ok()?.to_canonical(),
-                is_ready: it["conditions"]["ready"] != false,
-                is_serving: it["conditions"]["serving"] == true,
-                node: text(&it["nodeName"]).into(),
-                pod: text(&it["targetRef"]["name"]).into(),
-                uid: text(&it["targetRef"]["uid"]).into(),
-            })
-        };
-        let endpoints: Vec<_> = items(&slice.endpoints).iter().filter_map(endpoint).collect();
+        let tcp_ports = slice.ports.iter().filter(|port| port.protocol.is_tcp() && port.number != Some(0));
+        let endpoints: Vec<_> = slice.endpoints.iter().filter_map(Endpoint::read).collect();
         Self {
             service: slice.label("kubernetes.io/service-name").unwrap_or_default().to_owned(),
             is_manual: slice.label("endpointslice.kubernetes.io/managed-by") != Some("endpointslice-controller.k8s.io"),
-            ports: ports.filter_map(|it| Some((text(&it["name"]).to_owned(), port_number(&it["port"])?))).collect(),
-            has_other_addresses: endpoints.len() < items(&slice.endpoints).len(),
+            ports: tcp_ports.filter_map(|port| Some((port.name.clone(), port.number?))).collect(),
+            has_other_addresses: endpoints.len() < slice.endpoints.len(),
             endpoints,
         }
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.endpoints.iter().map(|endpoint| endpoint.address)
     }
 }
 
@@ -112,137 +118,201 @@ fn addresses_of(pod: &Pod) -> impl Iterator<Item = IpAddr> {
     pod.place.iter().flat_map(Place::addresses)
 }
 
-fn addresses_of_service(service: &Object) -> impl Iterator<Item = IpAddr> {
-    cluster_ips(service).filter_map(|address| address.parse().ok())
+fn addresses_of_service(service: &Service) -> impl Iterator<Item = IpAddr> {
+    service.cluster_ips().filter_map(|address| address.parse().ok())
 }
 
 impl Slices {
-    /// `pods` are those whose groups may have changed.
+    /// Lists the endpoints of the Services that a change of the cluster affects. `pods` are those whose groups may have changed.
     pub(crate) fn update(
         &mut self,
         settings: &Settings,
-        (before, cluster): (&Cluster, &Cluster),
+        before: &Cluster,
+        cluster: &Cluster,
         pods: &BTreeSet<Key>,
         meshed: Meshed<'_>,
     ) {
-        let mut due = BTreeSet::new();
-        let mut addresses = BTreeSet::new();
-        for (key, old, new) in changes(&before.slices, &cluster.slices) {
-            for slice in old.into_iter().chain(new) {
-                due.insert(Key::new(&key.namespace, &slice.service));
-                addresses.extend(slice.endpoints.iter().map(|endpoint| endpoint.address));
-            }
-        }
-        for (key, old, new) in changes(&before.table(&SERVICE), &cluster.table(&SERVICE)) {
-            due.insert(key.clone());
-            addresses.extend(old.into_iter().chain(new).flat_map(addresses_of_service));
-        }
-        let versions = pods.iter().flat_map(|key| [before.pods.get(key), cluster.pods.get(key)]);
-        addresses.extend(versions.flatten().flat_map(|pod| addresses_of(pod)));
-        // A running pod can get and lose a proxy of its node, which changes no slice.
-        let is_on_node = |cluster: &Cluster, key| cluster.pods.get(key).is_some_and(|pod| pod.node_state().is_some());
-        for key in pods.iter().filter(|key| is_on_node(before, *key) || is_on_node(cluster, *key)) {
-            let slices = in_namespace(&cluster.slices, &key.namespace).map(|(_, slice)| slice);
-            let own = slices.filter(|slice| slice.endpoints.iter().any(|endpoint| *endpoint.pod == key.name));
-            due.extend(own.map(|slice| Key::new(&key.namespace, &slice.service)));
-        }
-        due.extend(self.manual.iter().filter(|(_, own)| !own.is_disjoint(&addresses)).map(|(key, _)| key.clone()));
+        // Only manual slices need this map of all addresses.
         let owners = std::cell::LazyCell::new(|| owners(cluster));
-        for key in due {
-            let slices = in_namespace(&cluster.slices, &key.namespace).map(|(_, slice)| slice);
-            let mut slices: Vec<_> = slices.filter(|slice| slice.service == key.name).collect();
-            // With both families, each pod is in two slices.
-            let has_ipv4 = |slice: &&Slice| slice.endpoints.iter().any(|endpoint| endpoint.address.is_ipv4());
-            if slices.iter().any(has_ipv4) {
-                slices.retain(has_ipv4);
-            }
-            let has_selector = cluster.get(&SERVICE, &key).is_some_and(|it| it.spec["selector"].is_object());
+        for key in self.affected_services(before, cluster, pods) {
+            let slices = slices_of(cluster, &key);
+            let has_selector = cluster.service(&key).is_some_and(|service| service.spec.selector.is_some());
+            let has_ready = slices.iter().flat_map(|slice| &slice.endpoints).any(|endpoint| endpoint.is_ready);
+            let listing = Listing { settings, cluster, meshed, service: &key, has_ready };
+
             let mut listed = Listed::default();
             let mut manual = BTreeSet::new();
-            let has_ready = slices.iter().flat_map(|slice| &slice.endpoints).any(|endpoint| endpoint.is_ready);
             for slice in &slices {
-                let is_manual = slice.is_manual || !has_selector;
-                manual.extend(slice.endpoints.iter().filter(|_| is_manual).map(|endpoint| endpoint.address));
-                listed.add(settings, cluster, (&key, slice, has_ready), is_manual.then(|| &*owners), meshed);
+                if slice.is_manual || !has_selector {
+                    manual.extend(slice.addresses());
+                    listed.add(listing, slice, Some(&*owners));
+                } else {
+                    listed.add(listing, slice, None);
+                }
             }
-            if slices.iter().any(|it| it.has_other_addresses) && slices.iter().all(|it| it.endpoints.is_empty()) {
+            if slices.iter().any(|slice| slice.has_other_addresses)
+                && slices.iter().all(|slice| slice.endpoints.is_empty())
+            {
                 listed.fault = Some("its EndpointSlices have no IP address".to_owned());
             }
-            self.manual.remove(&key);
-            self.manual.extend((!manual.is_empty()).then(|| (key.clone(), manual)));
+
+            if manual.is_empty() {
+                self.manual.remove(&key);
+            } else {
+                self.manual.insert(key.clone(), manual);
+            }
+            // An unchanged row is left alone, so that the table stays cheap to compare with its clones.
             let listed = (listed != Listed::default()).then(|| Arc::new(listed));
             if self.listed.get(&key) != listed.as_ref() {
                 self.listed = self.listed.alter(|_| listed, key);
             }
         }
     }
+
+    /// The Services whose listed endpoints may differ between two versions of the cluster.
+    fn affected_services(&self, before: &Cluster, cluster: &Cluster, pods: &BTreeSet<Key>) -> BTreeSet<Key> {
+        let mut services = BTreeSet::new();
+        let mut changed_addresses = BTreeSet::new();
+        for (key, old, new) in changes(&before.slices, &cluster.slices) {
+            for slice in old.into_iter().chain(new) {
+                services.insert(Key::new(&key.namespace, &slice.service));
+                changed_addresses.extend(slice.addresses());
+            }
+        }
+        for (key, old, new) in changes(&before.services, &cluster.services) {
+            services.insert(key.clone());
+            changed_addresses.extend(old.into_iter().chain(new).flat_map(addresses_of_service));
+        }
+
+        for key in pods {
+            let versions = [before.pods.get(key), cluster.pods.get(key)];
+            changed_addresses.extend(versions.iter().flatten().flat_map(|pod| addresses_of(pod)));
+
+            // A running pod can get and lose a node proxy, which changes no slice.
+            if versions.iter().flatten().any(|pod| pod.node_state().is_some()) {
+                for (_, slice) in in_namespace(&cluster.slices, &key.namespace) {
+                    if slice.endpoints.iter().any(|endpoint| *endpoint.pod == key.name) {
+                        services.insert(Key::new(&key.namespace, &slice.service));
+                    }
+                }
+            }
+        }
+
+        // The addresses in manual slices may have new owners.
+        for (service, addresses) in &self.manual {
+            if !addresses.is_disjoint(&changed_addresses) {
+                services.insert(service.clone());
+            }
+        }
+        services
+    }
+}
+
+/// The slices of a Service. With both address families, each pod is in two slices, and only those with IPv4 count.
+fn slices_of<'a>(cluster: &'a Cluster, service: &'a Key) -> Vec<&'a Slice> {
+    let slices = in_namespace(&cluster.slices, &service.namespace).map(|(_, slice)| slice);
+    let mut slices: Vec<_> = slices.filter(|slice| slice.service == service.name).collect();
+    let has_ipv4 = |slice: &&Slice| slice.addresses().any(|address| address.is_ipv4());
+    if slices.iter().any(has_ipv4) {
+        slices.retain(has_ipv4);
+    }
+    slices
 }
 
 fn owners(cluster: &Cluster) -> Owners<'_> {
     let mut owners = Owners::new();
-    // Anybody can give a slice the label of the controller, which writes only those of Services with a selector.
-    let lacks_selector = |key: &Key| cluster.get(&SERVICE, key).is_some_and(|it| !it.spec["selector"].is_object());
-    let is_managed = |key: &Key, it: &Slice| !it.is_manual && !lacks_selector(&Key::new(&key.namespace, &it.service));
-    for (key, slice) in cluster.slices.iter().filter(|(key, slice)| is_managed(key, slice)) {
-        owners.extend(slice.endpoints.iter().map(|endpoint| (endpoint.address, (key.namespace.as_str(), None))));
+    for (key, slice) in cluster.slices.iter().filter(|(_, slice)| !slice.is_manual) {
+        // Anybody can give a slice the label of the controller, which writes only those of Services with a selector.
+        let service = cluster.service(&Key::new(&key.namespace, &slice.service));
+        if service.is_none_or(|service| service.spec.selector.is_some()) {
+            owners.extend(slice.addresses().map(|address| (address, (key.namespace.as_str(), None))));
+        }
     }
-    // A cluster IP is no endpoint in any namespace.
-    owners.extend(
-        cluster.all(&SERVICE).flat_map(|service| addresses_of_service(service)).map(|address| (address, ("", None))),
-    );
-    let pods = cluster.pods.iter();
-    owners
-        .extend(pods.flat_map(|(key, pod)| addresses_of(pod).map(move |it| (it, (key.namespace.as_str(), Some(key))))));
+
+    // A cluster IP is not an endpoint of any namespace.
+    for service in cluster.services.values() {
+        owners.extend(addresses_of_service(service).map(|address| (address, ("", None))));
+    }
+    for (key, pod) in &cluster.pods {
+        owners.extend(addresses_of(pod).map(|address| (address, (key.namespace.as_str(), Some(key)))));
+    }
     owners
 }
 
+/// Whether an address would lead a caller to itself or to its own link.
+const fn is_local(address: IpAddr) -> bool {
+    let is_link_local = match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    };
+    is_link_local || address.is_loopback() || address.is_unspecified()
+}
+
+/// The Service whose endpoints are being listed, and its surroundings.
+#[derive(Clone, Copy)]
+struct Listing<'a> {
+    settings: &'a Settings,
+    cluster: &'a Cluster,
+    meshed: Meshed<'a>,
+    service: &'a Key,
+    /// Whether any endpoint is ready. If none is, the terminating endpoints that still serve get the calls.
+    has_ready: bool,
+}
+
 impl Listed {
-    /// `owners` is `None` for a slice whose references to pods come from Kubernetes.
-    fn add(
-        &mut self,
-        settings: &Settings,
-        cluster: &Cluster,
-        (service, slice, has_ready): (&Key, &Slice, bool),
-        owners: Option<&Owners<'_>>,
-        meshed: Meshed<'_>,
-    ) {
+    /// Adds the endpoints of a slice. `owners` is given for a manual slice, whose references to pods cannot be trusted.
+    fn add(&mut self, listing: Listing<'_>, slice: &Slice, owners: Option<&Owners<'_>>) {
+        let Listing { settings, cluster, meshed, service, has_ready } = listing;
+        let is_manual = owners.is_some();
         let mut count: usize = self.endpoints.values().map(BTreeSet::len).sum();
-        let called = slice.endpoints.iter().filter(|it| if has_ready { it.is_ready } else { it.is_serving });
-        for endpoint in called.filter(|it| !(meshed.has_left)(&it.uid)) {
+
+        for endpoint in &slice.endpoints {
+            let gets_calls = if has_ready { endpoint.is_ready } else { endpoint.is_serving };
+            if !gets_calls || (meshed.has_left)(&endpoint.uid) {
+                continue;
+            }
+
             let address = endpoint.address;
-            let named = Key::new(&service.namespace, &endpoint.pod);
             let owner = owners.and_then(|owners| owners.get(&address));
-            let is_link_local = match address {
-                IpAddr::V4(address) => address.is_link_local(),
-                IpAddr::V6(address) => address.is_unicast_link_local(),
-            };
-            let is_special = address.is_loopback() || is_link_local || address.is_unspecified();
-            if is_special || owner.is_some_and(|(namespace, _)| *namespace != service.namespace) {
+            if is_local(address) || owner.is_some_and(|(namespace, _)| *namespace != service.namespace) {
                 self.fault = Some(format!(
                     "its endpoint {address} is a local address, a cluster IP or a pod of another namespace: name the \
                      Service of that namespace instead"
                 ));
                 continue;
             }
-            let key = if owners.is_some() { owner.and_then(|(_, pod)| *pod) } else { Some(&named) };
-            let workload = key.and_then(|key| cluster.pods.get(key)).map(|pod| pod.workload.as_ref());
-            let group = key.and_then(|key| meshed.groups.get(key));
-            let is_selected = group.is_some_and(|it| it.selections.iter().any(|by| by.service == service.name));
+
+            // `pod` and `group` are `None` for an endpoint without a proxy.
+            let named_pod = Key::new(&service.namespace, &endpoint.pod);
+            let pod_key = if is_manual { owner.and_then(|(_, pod)| *pod) } else { Some(&named_pod) };
+            let pod = pod_key.and_then(|key| cluster.pods.get(key));
+            let group = pod_key.and_then(|key| meshed.groups.get(key));
+            let is_selected =
+                group.is_some_and(|group| group.selections.iter().any(|selection| selection.service == service.name));
+
             for (name, target) in &slice.ports {
                 let group = group.filter(|group| group.ports.has(*target));
-                let is_plain = workload.is_none_or(|own| own.is_ok_and(|own| own.accepts_plain_text(*target)));
-                if group.is_none() && !is_plain && owners.is_some() {
-                    self.fault = Some(format!("the pod at {address} does not declare the port {target}: declare it"));
-                }
-                if if group.is_some() { is_selected } else { !is_plain } {
+                // Callers find the sidecars of selected pods in the catalog.
+                if group.is_some() && is_selected {
                     continue;
                 }
+                let accepts_plain_text = pod
+                    .is_none_or(|pod| pod.workload.as_ref().is_ok_and(|workload| workload.accepts_plain_text(*target)));
+                if group.is_none() && !accepts_plain_text {
+                    if is_manual {
+                        self.fault =
+                            Some(format!("the pod at {address} does not declare the port {target}: declare it"));
+                    }
+                    continue;
+                }
+
                 count += 1;
                 if count > ENDPOINTS_MAX {
                     self.fault = Some(format!("only {ENDPOINTS_MAX} of its endpoints without a sidecar get calls"));
                     return;
                 }
-                let is_outdated = group.is_some() && owners.is_none();
+
+                let is_outdated = group.is_some() && !is_manual;
                 let port = ListedPort { name: name.clone(), target: *target, group: group.cloned(), is_outdated };
                 let node = names::node(&settings.cluster, &endpoint.node);
                 self.endpoints.entry(port).or_default().insert(BackendEndpoint { address: address.to_string(), node });

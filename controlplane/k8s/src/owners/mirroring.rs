@@ -87,7 +87,8 @@ impl Owners {
         if self.moving.is_empty() || (own != DEFAULT && !self.is_moved(own, name)) {
             return Vec::new();
         }
-        let new = self.moving.iter().filter(|it| self.is_moved(it, name)).map(|it| namespace::join(it, name));
+        let new =
+            self.moving.iter().filter(|moving| self.is_moved(moving, name)).map(|moving| namespace::join(moving, name));
         std::iter::once(name.to_owned()).chain(new).filter(|other| other != service).collect()
     }
 

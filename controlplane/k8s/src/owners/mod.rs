@@ -19,7 +19,6 @@ use weft_model::names::namespace::{DEFAULT, split};
 
 use crate::cluster::Cluster;
 use crate::kubernetes::Object;
-use crate::kubernetes::resource::NAMESPACE;
 use crate::names::SERVICES_ANNOTATION;
 use crate::settings::{Settings, listed_names, pattern_fits};
 use mirroring::{Mirroring, is_in_default, mirror};
@@ -67,7 +66,9 @@ impl Owners {
         let is_synced = |name: &str| settings.sync.to_catalog && settings.sync.namespaces.contains(name);
         let mut lists = Vec::new();
         let mut mirrored = BTreeMap::new();
-        for namespace in namespaces.filter(|it| settings.watches(it.name()) || is_synced(it.name())) {
+        for namespace in
+            namespaces.filter(|namespace| settings.watches(namespace.name()) || is_synced(namespace.name()))
+        {
             if mirror(settings, namespace) != DEFAULT {
                 mirrored.insert(namespace.name().to_owned(), Mirroring::of(settings, namespace));
             }
@@ -88,8 +89,11 @@ impl Owners {
         let rank = |pattern: &str| (!pattern.ends_with('*'), pattern.len());
         let fitting = || self.lists.iter().filter(|(pattern, of)| pattern_fits(pattern, name) && counts(of));
         match fitting().map(|(pattern, _)| rank(pattern)).max() {
-            Some(best) => fitting().filter(|it| rank(&it.0) == best).map(|it| it.1.as_str()).collect(),
-            None => self.claims.get(name).into_iter().flatten().take(1).map(|it| it.namespace.as_str()).collect(),
+            Some(best) => fitting()
+                .filter(|(pattern, _)| rank(pattern) == best)
+                .map(|(_, namespace)| namespace.as_str())
+                .collect(),
+            None => self.claims.get(name).into_iter().flatten().take(1).map(|claim| claim.namespace.as_str()).collect(),
         }
     }
 
@@ -102,7 +106,7 @@ impl Owners {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         for name in self.claims.keys().filter(|name| is_in_default(name)) {
             if let [namespace] = self.of(name)[..]
-                && self.claim(namespace, name).is_some_and(|it| it.runs)
+                && self.claim(namespace, name).is_some_and(|claim| claim.runs)
             {
                 all.entry(namespace).or_default().push(name.clone());
             }
@@ -117,8 +121,11 @@ impl Owners {
 
     /// Checks that a namespace owns something.
     pub(crate) fn owns(&self, settings: &Settings, namespace: &str, subject: &Subject) -> Result<(), String> {
+        // The namespace of the installation owns everything.
+        if namespace == settings.namespace {
+            return Ok(());
+        }
         let service = match subject {
-            _ if namespace == settings.namespace => return Ok(()),
             Subject::Service(service) => service,
             Subject::Mesh(what) => {
                 return Err(format!(
@@ -127,22 +134,30 @@ impl Owners {
                 ));
             }
         };
+
         let name = claimed_name(service);
         // A service with the name of a Service's resolver would get its calls.
         if settings.is_reserved(&name) || split(&name).1.contains('/') || name.trim() != name {
             return Err(format!("the name {service:?} is reserved: choose another one"));
         }
+
+        // A namespace that has finished its move has given up its names in `default`.
         let has_left = is_in_default(&name) && self.mirroring(namespace) == Mirroring::Only;
-        let state = match &self.of(&name)[..] {
-            owners if owners.contains(&namespace) && !has_left => return Ok(()),
-            _ if !is_in_default(&name) || self.mirrored.contains_key(namespace) => {
-                let other = split(&name).0;
-                let own = &settings.namespace;
-                return Err(format!(
-                    "the name {service:?} belongs to the namespace {other} of the mesh, not to {namespace}: put a resource \
-                     into its namespace or into {own}, and recreate a pod"
-                ));
-            }
+        let owners = self.of(&name);
+        if owners.contains(&namespace) && !has_left {
+            return Ok(());
+        }
+
+        // The name is refused. The remedy depends on whether a mirrored namespace is involved.
+        if !is_in_default(&name) || self.mirrored.contains_key(namespace) {
+            let other = split(&name).0;
+            let own = &settings.namespace;
+            return Err(format!(
+                "the name {service:?} belongs to the namespace {other} of the mesh, not to {namespace}: put a resource \
+                 into its namespace or into {own}, and recreate a pod"
+            ));
+        }
+        let state = match &owners[..] {
             [] => format!("is not among the names of the namespace {namespace}, which can claim {CLAIMS_MAX}"),
             [""] => "belongs to a service outside this cluster".to_owned(),
             [owner, ..] => format!("belongs to the namespace {owner}"),
@@ -177,7 +192,7 @@ impl Owners {
         for all in claims.values_mut() {
             all.retain(|claim| claim.namespace.is_empty() || cluster.namespace(&claim.namespace).is_some());
         }
-        let owners = Self::new(settings, claims.clone(), cluster.all(&NAMESPACE).map(|namespace| &**namespace));
+        let owners = Self::new(settings, claims.clone(), cluster.namespaces.values().map(|namespace| &**namespace));
         claims.retain(|name, all| {
             all.retain(|claim| !settings.enforces_owners() || owners.of(name).contains(&claim.namespace.as_str()));
             !all.is_empty()
@@ -190,30 +205,39 @@ impl Owners {
     /// Records uses in their order. `outside` are the names without an owner that have instances outside the cluster.
     fn record(&mut self, settings: &Settings, uses: &[Use], outside: BTreeSet<String>) {
         self.claims.extend(outside.into_iter().map(|name| (name, vec![Claim::default()])));
+
+        // A name outside `default` keeps its claim only during a move. On the way back, it also needs a running pod.
         let running: BTreeSet<_> =
-            uses.iter().filter(|it| it.runs).filter_map(|it| it.subject.claimed_name()).collect();
+            uses.iter().filter(|usage| usage.runs).filter_map(|usage| usage.subject.claimed_name()).collect();
         self.claims.retain(|name, _| match split(name).0 {
             DEFAULT => true,
             namespace => {
                 self.moving.contains(namespace) && (self.mirrored.contains_key(namespace) || running.contains(name))
             }
         });
+
         let mut counts = BTreeMap::<String, usize>::new();
-        self.claims.values().flatten().for_each(|claim| *counts.entry(claim.namespace.clone()).or_default() += 1);
-        for (name, one) in uses.iter().filter_map(|one| Some((one.subject.claimed_name()?, one))) {
-            let namespace = &one.key.namespace;
+        for claim in self.claims.values().flatten() {
+            *counts.entry(claim.namespace.clone()).or_default() += 1;
+        }
+
+        for usage in uses {
+            let Some(name) = usage.subject.claimed_name() else { continue };
+            let namespace = &usage.key.namespace;
             let count = counts.entry(namespace.clone()).or_default();
-            if *count >= CLAIMS_MAX || !self.lacks(settings, namespace, &name, one.runs) {
+            if *count >= CLAIMS_MAX || !self.lacks(settings, namespace, &name, usage.runs) {
                 continue;
             }
+            // A namespace that has a claim already has now begun to run the service.
             let claims = self.claims.entry(name).or_default();
             if let Some(claim) = claims.iter_mut().find(|claim| claim.namespace == *namespace) {
                 claim.runs = true;
             } else {
-                claims.push(Claim { namespace: namespace.clone(), runs: one.runs });
+                claims.push(Claim { namespace: namespace.clone(), runs: usage.runs });
                 *count += 1;
             }
         }
+
         self.adopts = false;
         self.find_moves();
     }

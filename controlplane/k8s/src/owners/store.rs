@@ -52,43 +52,49 @@ struct Record {
 /// Returns the cluster with its owners. An object appears there only after its claims are stored.
 pub(crate) async fn watch(
     context: &Context,
-    mut watched: watch::Receiver<Cluster>,
+    watched: watch::Receiver<Cluster>,
     tasks: &mut JoinSet<()>,
 ) -> watch::Receiver<Cluster> {
     let owners = Arc::new(Owners { adopts: !context.settings.default_of(&ENFORCE_NAME_OWNERS), ..Owners::default() });
     let (sender, mut receiver) = watch::channel(Cluster { owners, ..Cluster::default() });
-    let context = context.clone();
-    weft_tasks::spawn_in(tasks, async move {
-        let mut retries = context.retries("claiming of names");
-        let mut next_audit = Instant::now();
-        loop {
-            let former = sender.borrow().clone();
-            let mut cluster = Cluster { owners: Arc::clone(&former.owners), ..watched.borrow_and_update().clone() };
-            let is_audit = next_audit <= Instant::now();
-            if is_audit || may_change_claims(&context.settings, &former, &cluster) {
-                match round(&context, &cluster, is_audit).await {
-                    Ok(owners) => cluster.owners = Arc::new(owners),
-                    Err(error) => {
-                        next_audit = Instant::now();
-                        retries.failed(error).await;
-                        continue;
-                    }
-                }
-                retries.succeeded();
-            }
-            if is_audit {
-                next_audit = Instant::now() + AUDIT_PAUSE;
-            }
-            sender.send_replace(cluster);
-            tokio::select! {
-                changed = watched.changed() => if changed.is_err() { return },
-                () = sleep_until(next_audit) => {}
-            }
-        }
-    });
+    weft_tasks::spawn_in(tasks, claim_names(context.clone(), watched, sender));
+
     // The loops must never see the empty first value, which would look like the deletion of all objects.
     assert!(receiver.changed().await.is_ok(), "the claiming of names has ended");
     receiver
+}
+
+/// Passes each version of the watched cluster on to `sender`, after storing its claims. Returns when the watches have ended.
+async fn claim_names(context: Context, mut watched: watch::Receiver<Cluster>, sender: watch::Sender<Cluster>) {
+    let mut retries = context.retries("claiming of names");
+    let mut next_audit = Instant::now();
+    loop {
+        let former = sender.borrow().clone();
+        let mut cluster = Cluster { owners: Arc::clone(&former.owners), ..watched.borrow_and_update().clone() };
+
+        let is_audit = next_audit <= Instant::now();
+        if is_audit || may_change_claims(&context.settings, &former, &cluster) {
+            match round(&context, &cluster, is_audit).await {
+                Ok(owners) => cluster.owners = Arc::new(owners),
+                Err(error) => {
+                    // Some claims may have been written, so the next round reads them all again.
+                    next_audit = Instant::now();
+                    retries.failed(error).await;
+                    continue;
+                }
+            }
+            retries.succeeded();
+        }
+        if is_audit {
+            next_audit = Instant::now() + AUDIT_PAUSE;
+        }
+
+        sender.send_replace(cluster);
+        tokio::select! {
+            changed = watched.changed() => if changed.is_err() { return },
+            () = sleep_until(next_audit) => {}
+        }
+    }
 }
 
 fn may_change_claims(settings: &Settings, former: &Cluster, cluster: &Cluster) -> bool {
@@ -96,37 +102,61 @@ fn may_change_claims(settings: &Settings, former: &Cluster, cluster: &Cluster) -
     let kinds = kinds.chain(settings.sync.to_catalog.then_some(&SERVICE));
     let mut of_pods =
         changes(&former.pods, &cluster.pods).filter_map(|(key, _, pod)| Use::of_pod(settings, cluster, key, pod?));
-    let is_new = |one: Use| {
-        one.subject.claimed_name().is_some_and(|name| cluster.owners.lacks(settings, &one.key.namespace, &name, true))
+    let is_new = |usage: Use| {
+        usage
+            .subject
+            .claimed_name()
+            .is_some_and(|name| cluster.owners.lacks(settings, &usage.key.namespace, &name, true))
     };
     cluster.differs(former, kinds.chain(CUSTOM_KINDS.iter().map(|kind| &kind.resource))) || of_pods.any(is_new)
 }
 
+/// Works out the owners of names in a cluster, and stores the claims that have changed. An audit starts from the stored
+/// claims instead of the remembered ones.
 async fn round(context: &Context, cluster: &Cluster, is_audit: bool) -> Result<Owners, Error> {
     let settings = &context.settings;
     let stored = if is_audit { read_all(context).await? } else { cluster.owners.claims.clone() };
     let mut owners = Owners::remaining(settings, cluster, stored.clone());
     owners.adopts = cluster.owners.adopts && stored.is_empty();
     let uses = uses::all(settings, cluster, &owners);
-    // The first use of each name wins.
-    let named = uses.iter().rev().filter_map(|one| Some((one.subject.claimed_name()?, one)));
-    let new = named.filter(|(name, one)| owners.lacks(settings, &one.key.namespace, name, one.runs));
-    let mut outside = BTreeSet::new();
-    for (name, one) in new.collect::<BTreeMap<_, _>>() {
-        if owners.of(&name).is_empty() && runs_outside(context, &one.key.namespace, &name).await? {
-            outside.insert(name);
-        }
-    }
+
+    let outside = names_used_outside(context, &owners, &uses).await?;
     owners.record(settings, &uses, outside);
     write(context, &stored, &owners.claims).await?;
     owners.follow(&cluster.owners);
-    // If owners are enforced, the loop of each object reports its refusal.
-    let warnings = uses.into_iter().filter(|one| !one.subject.is_enforced(settings)).filter_map(|one| {
-        let message = warning(&owners.owns(settings, &one.key.namespace, &one.subject).err()?);
-        Some(Problem { resource: one.resource, key: one.key, uid: one.uid, message })
-    });
-    context.reporter.set("claimed names", owners.claims.len(), warnings.collect());
+
+    // Where owners are enforced, the loop of each object reports its refusal. The other conflicts are warnings.
+    let mut warnings = Vec::new();
+    for Use { resource, key, uid, subject, .. } in uses {
+        if !subject.is_enforced(settings)
+            && let Err(refusal) = owners.owns(settings, &key.namespace, &subject)
+        {
+            warnings.push(Problem { resource, key, uid, message: warning(&refusal) });
+        }
+    }
+    context.reporter.set("claimed names", owners.claims.len(), warnings);
     Ok(owners)
+}
+
+/// The names that are about to get their first claim, but already have instances outside the cluster.
+async fn names_used_outside(context: &Context, owners: &Owners, uses: &[Use]) -> Result<BTreeSet<String>, Error> {
+    let mut first_users = BTreeMap::new();
+    for usage in uses {
+        let namespace = &usage.key.namespace;
+        if let Some(name) = usage.subject.claimed_name()
+            && owners.lacks(&context.settings, namespace, &name, usage.runs)
+        {
+            first_users.entry(name).or_insert(namespace);
+        }
+    }
+
+    let mut outside = BTreeSet::new();
+    for (name, namespace) in first_users {
+        if owners.of(&name).is_empty() && runs_outside(context, namespace, &name).await? {
+            outside.insert(name);
+        }
+    }
+    Ok(outside)
 }
 
 /// What an installation that does not enforce owners says instead of a refusal.

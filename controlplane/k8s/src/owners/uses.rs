@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::config::resources;
 use crate::gateway_api::own_gateways;
-use crate::kubernetes::resource::{GATEWAY, POD, SERVICE, SERVICE_ACCOUNT};
+use crate::kubernetes::resource::{GATEWAY, POD, SERVICE};
 use crate::kubernetes::{Key, Object, Resource};
 use crate::pod::Pod;
 use crate::settings::{Settings, may_use};
@@ -74,14 +74,14 @@ pub(super) struct Use {
 }
 
 impl Use {
-    fn new(resource: Resource, object: &Object, subject: Subject, runs: bool) -> Self {
+    fn new<Spec, Status>(resource: Resource, object: &Object<Spec, Status>, subject: Subject, runs: bool) -> Self {
         Self { resource, key: object.key(), uid: object.uid().to_owned(), subject, runs, since: object.age().0 }
     }
 
     pub(super) fn of_pod(settings: &Settings, cluster: &Cluster, key: &Key, pod: &Pod) -> Option<Self> {
         let namespace = cluster.mesh_namespace(settings, &key.namespace)?;
         let workload = pod.workload.as_ref().ok()?;
-        let account = cluster.get(&SERVICE_ACCOUNT, &Key::new(&key.namespace, &workload.account));
+        let account = cluster.account(&Key::new(&key.namespace, &workload.account));
         let subject = Subject::Service(workload.service(settings, namespace, account).ok()?);
         // A rollout replaces the pods of a service, but not their account.
         let since = account.unwrap_or(namespace).age().0;
@@ -91,12 +91,17 @@ impl Use {
 
 /// The uses in the order in which they claim names: instances before configuration, and older objects first.
 pub(super) fn all(settings: &Settings, cluster: &Cluster, owners: &Owners) -> Vec<Use> {
+    let mut uses = Vec::new();
+    // One pod stands for all pods with the same identity.
     let mut seen = BTreeSet::new();
-    let pods = cluster
-        .pods
-        .iter()
-        .filter(|&(key, pod)| pod.workload.as_ref().is_ok_and(|it| seen.insert((it.identity(), &key.namespace))));
-    let mut uses: Vec<_> = pods.filter_map(|(key, pod)| Use::of_pod(settings, cluster, key, pod)).collect();
+    for (key, pod) in &cluster.pods {
+        if let Ok(workload) = &pod.workload
+            && seen.insert((workload.identity(), &key.namespace))
+        {
+            uses.extend(Use::of_pod(settings, cluster, key, pod));
+        }
+    }
+
     for gateway in own_gateways(settings, cluster) {
         let namespace = cluster.mesh_namespace(settings, gateway.namespace());
         if namespace.is_some_and(|namespace| may_use(namespace, gateway.name()).is_ok()) {
@@ -104,18 +109,22 @@ pub(super) fn all(settings: &Settings, cluster: &Cluster, owners: &Owners) -> Ve
             uses.push(Use::new(GATEWAY, gateway, Subject::Service(name), true));
         }
     }
-    for service in cluster.all(&SERVICE) {
+
+    for service in cluster.services.values() {
         let name = synced_name(settings, cluster, service).ok().flatten();
         uses.extend(name.map(|name| Use::new(SERVICE, service, Subject::Service(name), false)));
     }
+
     for kind in CUSTOM_KINDS {
-        for object in cluster.all(&kind.resource) {
-            let namespace = cluster.mesh_namespace(settings, object.namespace());
-            let entry =
-                namespace.and_then(|namespace| resources::entry(settings, (namespace, owners), kind, object).ok());
-            uses.extend(entry.iter().flat_map(Subject::of_entry).map(|it| Use::new(kind.resource, object, it, false)));
+        for object in cluster.resources(kind) {
+            let Some(namespace) = cluster.mesh_namespace(settings, object.namespace()) else { continue };
+            let Ok(entry) = resources::entry(settings, namespace, owners, kind, object) else { continue };
+            for subject in Subject::of_entry(&entry) {
+                uses.push(Use::new(kind.resource, object, subject, false));
+            }
         }
     }
-    uses.sort_by_key(|one| (!one.runs, one.since));
+
+    uses.sort_by_key(|usage| (!usage.runs, usage.since));
     uses
 }

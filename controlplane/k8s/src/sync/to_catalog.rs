@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use weft_model::names::namespace::DEFAULT;
@@ -12,12 +12,12 @@ use crate::catalog::{AUDIT_PAUSE, Catalog, Instance, in_namespace_of};
 use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::endpoints::Groups;
-use crate::kubernetes::resource::{ENDPOINT_SLICE, NAMESPACE, NODE, SERVICE};
+use crate::kubernetes::api::{NodeAddressType, NodeStatus, Service, ServicePort, ServiceType, SliceEndpoint};
+use crate::kubernetes::resource::{NODE, SERVICE};
 use crate::kubernetes::watch::{changes, in_namespace};
-use crate::kubernetes::{Key, Object, items, text};
+use crate::kubernetes::{Key, Object};
 use crate::names::SYNCED_LABEL;
 use crate::pod::annotations::{Annotations, SERVICE_NAME, expected};
-use crate::pod::selection::load_balancer;
 use crate::report::Problem;
 use crate::settings::{NodePortAddresses, Settings, may_use};
 
@@ -30,12 +30,12 @@ const SLICE_OF: &str = "kubernetes.io/service-name";
 /// An address under which a Service is registered.
 struct Endpoint<'a> {
     address: &'a str,
-    port: u64,
+    port: u16,
     is_ready: bool,
 }
 
 /// The full name of a Service in the catalog; `None` if it is not copied.
-pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Object) -> Result<Option<String>, String> {
+pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Service) -> Result<Option<String>, String> {
     let sync = &settings.sync;
     let annotations = Annotations(service.annotations());
     let namespace = service.namespace();
@@ -48,6 +48,7 @@ pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Obje
     {
         return Ok(None);
     }
+
     let suffix = if sync.adds_namespace_suffix { format!("-{namespace}") } else { String::new() };
     let derived = format!("{}{}{suffix}", sync.catalog_prefix, service.name());
     let name = annotations.text(SERVICE_NAME).unwrap_or(&derived);
@@ -64,7 +65,7 @@ pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Obje
 fn instances(
     settings: &Settings,
     cluster: &Cluster,
-    service: &Object,
+    service: &Service,
     slices: &[&Object],
 ) -> Result<Vec<Instance>, String> {
     let sync = &settings.sync;
@@ -72,92 +73,126 @@ fn instances(
     let namespace = service.namespace();
     let Some(name) = synced_name(settings, cluster, service)? else { return Ok(Vec::new()) };
     cluster.may_configure(settings, namespace, &name)?;
+
     let weight = annotations.number::<std::num::NonZero<u16>>(WEIGHT, "a weight from 1 to 65535")?.map_or(1, u16::from);
     let mut meta = annotations.meta();
-    meta.extend(
-        [("external-k8s-ns", namespace), ("k8s-service-name", service.name())]
-            .map(|(key, value)| (key.to_owned(), value.to_owned())),
-    );
+    meta.insert("external-k8s-ns".to_owned(), namespace.to_owned());
+    meta.insert("k8s-service-name".to_owned(), service.name().to_owned());
     let tags: Vec<_> =
         std::iter::once(sync.tag.clone()).filter(|tag| !tag.is_empty()).chain(annotations.tags()).collect();
+
     let mut unique = BTreeMap::<_, bool>::new();
     for endpoint in endpoints(settings, cluster, service, slices)? {
         // Several pods can share the address of their node.
         *unique.entry((endpoint.address, endpoint.port)).or_default() |= endpoint.is_ready;
     }
+
     let node = format!("{}-sync", settings.cluster);
     let is_mirrored = cluster.mirror(settings, namespace) != DEFAULT;
-    let instance = |name: &str, (&(address, port), &is_ready): (&(&str, u64), &bool)| {
-        let weights = json!({"Passing": weight, "Warning": 1});
-        let definition =
-            json!({"Service": name, "Address": address, "Port": port, "Tags": tags, "Meta": meta, "Weights": weights});
-        Instance::new(
-            (&node, "127.0.0.1"),
-            format!("{namespace}.{}_{address}_{port}", service.name()),
-            if is_mirrored { in_namespace_of(name, definition) } else { definition },
-            is_ready,
-        )
-    };
-    let names = std::iter::once(name.as_str()).chain(cluster.owners.former_name(&name));
-    Ok(names.flat_map(|name| unique.iter().map(move |endpoint| instance(name, endpoint))).collect())
+    let weights = json!({"Passing": weight, "Warning": 1});
+    let mut instances = Vec::new();
+    // While its namespace moves, a service is registered under its former name too.
+    for name in std::iter::once(name.as_str()).chain(cluster.owners.former_name(&name)) {
+        for (&(address, port), &is_ready) in &unique {
+            let mut definition = json!({
+                "Service": name, "Address": address, "Port": port, "Tags": tags, "Meta": meta, "Weights": weights,
+            });
+            if is_mirrored {
+                definition = in_namespace_of(name, definition);
+            }
+            let id = format!("{namespace}.{}_{address}_{port}", service.name());
+            instances.push(Instance::new(&node, "127.0.0.1", id, definition, is_ready));
+        }
+    }
+    Ok(instances)
 }
 
+/// The port of a Service that is registered: the one that its annotation names, or else its first one.
+struct ChosenPort<'a> {
+    declared: Option<&'a ServicePort>,
+    /// The number in the annotation, or else 0. It is registered as it is if the Service has no such port.
+    fallback: u16,
+}
+
+impl<'a> ChosenPort<'a> {
+    fn of(service: &'a Service) -> Result<Self, String> {
+        let ports = &service.spec.ports;
+        let Some(chosen) = Annotations(service.annotations()).text(PORT) else {
+            return Ok(Self { declared: ports.first(), fallback: 0 });
+        };
+
+        let number = chosen.parse::<u16>().ok();
+        let declared = ports.iter().find(|port| port.name == chosen || Some(port.number) == number);
+        if declared.is_none() && number.is_none() {
+            return Err(expected(PORT, "a number, or the name of a port of the Service", chosen));
+        }
+        Ok(Self { declared, fallback: number.unwrap_or_default() })
+    }
+
+    fn on_service(&self) -> u16 {
+        self.declared.map_or(self.fallback, |port| port.number)
+    }
+
+    fn on_node(&self) -> u16 {
+        self.declared.and_then(|port| port.node_port).unwrap_or(self.fallback)
+    }
+
+    fn on_pods(&self, slice: &Object) -> u16 {
+        let Some(port) = self.declared else { return self.fallback };
+        let target = slice.ports.iter().find(|target| target.name == port.name);
+        target.and_then(|target| target.number).unwrap_or(self.fallback)
+    }
+}
+
+/// The addresses under which a Service is registered: its external IPs, or else those that its type implies.
 fn endpoints<'a>(
     settings: &Settings,
     cluster: &'a Cluster,
-    service: &'a Object,
+    service: &'a Service,
     slices: &[&'a Object],
 ) -> Result<Vec<Endpoint<'a>>, String> {
-    let ports = items(&service.spec["ports"]);
-    let chosen = Annotations(service.annotations()).text(PORT);
-    let number = chosen.and_then(|chosen| chosen.parse::<u16>().ok()).map(u64::from);
-    let port = match chosen {
-        Some(chosen) => ports.iter().find(|port| port["name"] == chosen || port["port"].as_u64() == number),
-        None => ports.first(),
-    };
-    if let (Some(chosen), None, None) = (chosen, port, number) {
-        return Err(expected(PORT, "a number, or the name of a port of the Service", chosen));
+    let port = ChosenPort::of(service)?;
+    let pods = || slices.iter().flat_map(|slice| &slice.endpoints);
+
+    // An address of the whole Service is ready if any pod is.
+    let any_ready = pods().any(SliceEndpoint::is_ready);
+    let of_service = |address| Endpoint { address, port: port.on_service(), is_ready: any_ready };
+    if !service.spec.external_ips.is_empty() {
+        return Ok(service.spec.external_ips.iter().map(String::as_str).map(of_service).collect());
     }
-    // A number that is no port of the Service is registered as it is.
-    let port = port.unwrap_or(&Value::Null);
-    let or_chosen = |value: &Value| value.as_u64().or(number).unwrap_or_default();
-    let is_ready = |endpoint: &Value| endpoint["conditions"]["ready"] != false;
-    let pods =
-        || slices.iter().flat_map(|slice| items(&slice.endpoints).iter().map(move |endpoint| (*slice, endpoint)));
-    let any_ready = pods().any(|(_, endpoint)| is_ready(endpoint));
-    let outer = |address| Endpoint { address, port: or_chosen(&port["port"]), is_ready: any_ready };
-    let external = items(&service.spec["externalIPs"]);
-    Ok(match text(&service.spec["type"]) {
-        _ if !external.is_empty() => external.iter().map(text).map(outer).collect(),
-        "LoadBalancer" => load_balancer(service).map(outer).collect(),
-        "NodePort" => {
-            let on_node = |(_, endpoint): (_, &Value)| {
-                let node = cluster.get(&NODE, &Key::new("", text(&endpoint["nodeName"])))?;
-                let address = node_address(node, settings.sync.node_port_addresses)?;
-                Some(Endpoint { address, port: or_chosen(&port["nodePort"]), is_ready: is_ready(endpoint) })
-            };
-            pods().filter_map(on_node).collect()
+
+    let mut endpoints = Vec::new();
+    match service.spec.kind {
+        ServiceType::LoadBalancer => endpoints.extend(service.load_balancer().map(of_service)),
+        ServiceType::NodePort => {
+            for pod in pods() {
+                if let Some(node) = cluster.nodes.get(&Key::new("", &pod.node_name))
+                    && let Some(address) = node_address(node, settings.sync.node_port_addresses)
+                {
+                    endpoints.push(Endpoint { address, port: port.on_node(), is_ready: pod.is_ready() });
+                }
+            }
         }
-        "ClusterIP" if settings.sync.cluster_ip_services => {
-            let of_pod = |(slice, endpoint): (&'a Object, &'a Value)| {
-                let target = items(&slice.ports)
-                    .iter()
-                    .find(|target| !port.is_null() && text(&target["name"]) == text(&port["name"]));
-                let port = or_chosen(target.map_or(&Value::Null, |target| &target["port"]));
-                Some(Endpoint { address: endpoint["addresses"][0].as_str()?, port, is_ready: is_ready(endpoint) })
-            };
-            pods().filter_map(of_pod).collect()
+        ServiceType::ClusterIp if settings.sync.cluster_ip_services => {
+            for slice in slices {
+                for pod in &slice.endpoints {
+                    let Some(address) = pod.addresses.first() else { continue };
+                    endpoints.push(Endpoint { address, port: port.on_pods(slice), is_ready: pod.is_ready() });
+                }
+            }
         }
-        _ => Vec::new(),
-    })
+        ServiceType::ClusterIp | ServiceType::ExternalName | ServiceType::Other(_) => {}
+    }
+    Ok(endpoints)
 }
 
-fn node_address(node: &Object, wanted: NodePortAddresses) -> Option<&str> {
-    let of = |kind: &str| items(&node.status["addresses"]).iter().find(|it| it["type"] == kind)?["address"].as_str();
+fn node_address(node: &NodeStatus, wanted: NodePortAddresses) -> Option<&str> {
+    let external = node.address(&NodeAddressType::External);
+    let internal = node.address(&NodeAddressType::Internal);
     match wanted {
-        NodePortAddresses::ExternalOnly => of("ExternalIP"),
-        NodePortAddresses::ExternalFirst => of("ExternalIP").or_else(|| of("InternalIP")),
-        NodePortAddresses::InternalOnly => of("InternalIP"),
+        NodePortAddresses::ExternalOnly => external,
+        NodePortAddresses::ExternalFirst => external.or(internal),
+        NodePortAddresses::InternalOnly => internal,
     }
 }
 
@@ -179,30 +214,46 @@ impl Services {
             keys.extend(meshed.symmetric_difference(&self.meshed).cloned());
             self.meshed = meshed;
         }
+
         for key in keys {
-            let slices =
-                self.slices.get(&key).into_iter().flatten().filter_map(|slice| cluster.get(&ENDPOINT_SLICE, slice));
-            let service = cluster.get(&SERVICE, &key).filter(|_| !self.meshed.contains(&key));
             self.invalid.remove(&key);
-            let found = service
-                .map_or(Ok(Vec::new()), |service| instances(settings, &cluster, service, &slices.collect::<Vec<_>>()));
-            catalog.set(&key, found.map_err(|why| self.invalid.insert(key.clone(), why)).unwrap_or_default());
+            match self.instances_of(settings, &cluster, &key) {
+                Ok(instances) => catalog.set(&key, instances),
+                Err(why) => {
+                    catalog.set(&key, Vec::new());
+                    self.invalid.insert(key, why);
+                }
+            }
         }
         self.cluster = cluster;
     }
 
+    /// A Service has no instances if it is gone, or if its pods are in the catalog already.
+    fn instances_of(&self, settings: &Settings, cluster: &Cluster, key: &Key) -> Result<Vec<Instance>, String> {
+        let Some(service) = cluster.service(key) else { return Ok(Vec::new()) };
+        if self.meshed.contains(key) {
+            return Ok(Vec::new());
+        }
+
+        let slice_keys = self.slices.get(key).into_iter().flatten();
+        let slices: Vec<&Object> =
+            slice_keys.filter_map(|slice| cluster.synced_slices.get(slice)).map(Arc::as_ref).collect();
+        instances(settings, cluster, service, &slices)
+    }
+
+    /// Returns the Services whose instances may differ in a new version of the cluster, and updates the index of their slices.
     fn affected(&mut self, cluster: &Cluster) -> BTreeSet<Key> {
-        let tables = |kind| (self.cluster.table(kind), cluster.table(kind));
-        let services = tables(&SERVICE);
-        let slices = tables(&ENDPOINT_SLICE);
-        let namespaces = tables(&NAMESPACE);
-        let mut keys: BTreeSet<_> = changes(&services.0, &services.1).map(|(key, ..)| key.clone()).collect();
+        let before = &self.cluster;
+        let mut keys: BTreeSet<_> = changes(&before.services, &cluster.services).map(|(key, ..)| key.clone()).collect();
+
         let service_of = |slice: &Object| Some(Key::new(slice.namespace(), slice.label(SLICE_OF)?));
-        for (key, old, new) in changes(&slices.0, &slices.1) {
+        for (key, old, new) in changes(&before.synced_slices, &cluster.synced_slices) {
             if let Some(service) = old.and_then(service_of) {
-                let mut own = self.slices.remove(&service).unwrap_or_default();
-                own.remove(key);
-                self.slices.extend((!own.is_empty()).then(|| (service.clone(), own)));
+                let mut slices = self.slices.remove(&service).unwrap_or_default();
+                slices.remove(key);
+                if !slices.is_empty() {
+                    self.slices.insert(service.clone(), slices);
+                }
                 keys.insert(service);
             }
             if let Some(service) = new.and_then(service_of) {
@@ -210,15 +261,16 @@ impl Services {
                 keys.insert(service);
             }
         }
-        for (namespace, ..) in changes(&namespaces.0, &namespaces.1) {
-            keys.extend(in_namespace(&services.1, &namespace.name).map(|(key, _)| key.clone()));
+
+        for (namespace, ..) in changes(&before.namespaces, &cluster.namespaces) {
+            keys.extend(in_namespace(&cluster.services, &namespace.name).map(|(key, _)| key.clone()));
         }
-        if cluster.has_other_owners(&self.cluster) {
-            keys.extend(services.1.keys().cloned());
-        } else if cluster.differs(&self.cluster, [&NODE]) {
-            keys.extend(
-                services.1.iter().filter(|(_, service)| service.spec["type"] == "NodePort").map(|(key, _)| key.clone()),
-            );
+
+        if cluster.has_other_owners(before) {
+            keys.extend(cluster.services.keys().cloned());
+        } else if cluster.differs(before, [&NODE]) {
+            let on_nodes = cluster.services.iter().filter(|(_, service)| service.spec.kind == ServiceType::NodePort);
+            keys.extend(on_nodes.map(|(key, _)| key.clone()));
         }
         keys
     }
@@ -235,17 +287,17 @@ pub(crate) async fn run(
     let mut services = Services::default();
     let mut next_audit = Instant::now() + AUDIT_PAUSE;
     let mut has_new_groups = groups.wait_for(Option::is_some).await.is_ok();
+
     loop {
-        let meshed = std::mem::take(&mut has_new_groups).then(|| {
-            let groups = groups.borrow_and_update().clone().unwrap_or_default();
-            groups
-                .pods
-                .keys()
-                .flat_map(|group| group.selections.iter().map(|it| Key::new(&group.namespace, &it.service)))
-                .collect()
-        });
+        let mut meshed = None;
+        if has_new_groups {
+            has_new_groups = false;
+            let latest = groups.borrow_and_update().clone().unwrap_or_default();
+            meshed = Some(meshed_services(&latest));
+        }
         let current = cluster.borrow_and_update().clone();
         services.update(&context.settings, current, meshed, &mut catalog);
+
         let round = async {
             if next_audit <= Instant::now() {
                 catalog.audit().await?;
@@ -261,7 +313,8 @@ pub(crate) async fn run(
         if !context.settings.sync.to_catalog {
             return std::future::pending().await;
         }
-        let problem = |(key, why)| Some(Problem::of(SERVICE, services.cluster.get(&SERVICE, key)?, why));
+
+        let problem = |(key, why)| Some(Problem::of(SERVICE, services.cluster.service(key)?, why));
         let problems = services.invalid.iter().chain(catalog.refusals()).filter_map(problem).collect();
         context.reporter.set("Services copied to the catalog", catalog.owners(), problems);
         tokio::select! {
@@ -272,10 +325,21 @@ pub(crate) async fn run(
     }
 }
 
+/// The Services that select pods with sidecars.
+fn meshed_services(groups: &Groups) -> BTreeSet<Key> {
+    let mut services = BTreeSet::new();
+    for group in groups.pods.keys() {
+        services.extend(group.selections.iter().map(|selection| Key::new(&group.namespace, &selection.service)));
+    }
+    services
+}
+
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
-    use crate::testing::{cluster, settings};
+    use crate::testing::{cluster, settings, text};
 
     const AROUND: &str = "
 {kind: Namespace, metadata: {name: shop}}
@@ -301,8 +365,8 @@ endpoints:
             "{{kind: Service, metadata: {{name: db, namespace: shop, {metadata}}}, spec: {{ports: {ports}, {spec}}}, status: {status}}}"
         );
         let cluster = cluster(&format!("{AROUND}---\n{service}"));
-        let slices: Vec<_> = cluster.all(&ENDPOINT_SLICE).map(|slice| &**slice).collect();
-        let found = instances(&settings(), &cluster, cluster.get(&SERVICE, &Key::new("shop", "db")).unwrap(), &slices)?;
+        let slices: Vec<_> = cluster.synced_slices.values().map(|slice| &**slice).collect();
+        let found = instances(&settings(), &cluster, cluster.service(&Key::new("shop", "db")).unwrap(), &slices)?;
         let line = |it: Value| format!("{} {}:{}", text(&it["Service"]), text(&it["Address"]), it["Port"]);
         Ok(found.iter().map(|instance| line(serde_json::from_str(&instance.service).unwrap())).collect())
     }

@@ -12,10 +12,12 @@ use weft_model::names::namespace::{DEFAULT, split};
 use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::http::{Error, encode, unless};
+use crate::kubernetes::api::{Service, ServiceSpec};
 use crate::kubernetes::resource::{NAMESPACE, SERVICE};
 use crate::kubernetes::watch::in_namespace;
 use crate::kubernetes::writes::Writes;
-use crate::kubernetes::{Key, Kubernetes, Object};
+use crate::kubernetes::{Key, Kubernetes};
+use crate::lenient;
 use crate::names::{CLUSTER_META, SYNCED_LABEL, is_label};
 use crate::pod::annotations;
 use crate::report::Problem;
@@ -63,9 +65,25 @@ fn copied_name(service: &str) -> String {
     }
 }
 
-fn is_current(stored: &Object, wanted: &Value) -> bool {
-    stored.annotation(annotations::SERVICE) == wanted["metadata"]["annotations"][annotations::SERVICE].as_str()
-        && ["type", "externalName"].iter().all(|field| stored.spec[field] == wanted["spec"][field])
+/// Whether a stored copy leads to the same place as the manifest that [`copy`] has built.
+fn is_current(stored: &Service, wanted: &Value) -> bool {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Manifest {
+        metadata: Metadata,
+        spec: ServiceSpec,
+    }
+
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Metadata {
+        annotations: BTreeMap<String, String>,
+    }
+
+    let Manifest { metadata, spec } = lenient::decode(wanted);
+    stored.annotation(annotations::SERVICE) == metadata.annotations.get(annotations::SERVICE).map(String::as_str)
+        && stored.spec.kind == spec.kind
+        && stored.spec.external_name == spec.external_name
 }
 
 /// Copies the services. With the sync turned off, the loop removes the copies that it has made before. Never returns.
@@ -85,6 +103,7 @@ pub(crate) async fn run(context: Context, cluster: watch::Receiver<Cluster>) {
     }
 }
 
+/// Reads the services of the catalog that run outside this cluster, and brings their copies up to date.
 async fn round(
     context: &Context,
     cluster: &watch::Receiver<Cluster>,
@@ -96,56 +115,81 @@ async fn round(
         let filter = format!("Node.Meta[{CLUSTER_META:?}] != {:?}", settings.cluster);
         summaries = context.servers.get(&format!("/v1/internal/ui/services?filter={}", encode(&filter))).await?;
     }
-    let (cluster, namespace) = (cluster.borrow().clone(), &settings.sync.write_namespace);
-    let mut wanted = BTreeMap::new();
-    let mut problems = Vec::new();
-    // A service of `default` keeps its copy if that of another one would have the same name.
-    summaries.sort_by_key(|summary| split(&summary.name).0 != DEFAULT);
-    for summary in summaries.iter().filter(|summary| summary.kind.is_empty() && summary.name != "consul") {
-        let key = Key::new(namespace, &format!("{}{}", settings.sync.kubernetes_prefix, copied_name(&summary.name)));
-        let is_foreign =
-            cluster.get(&SERVICE, &key).is_some_and(|it| it.label(SYNCED_LABEL) != Some(&settings.owner()));
-        if !is_label(&key.name) {
-            let why = format!(
-                "the service {:?} is not copied, because {:?} cannot be the name of a Service",
-                summary.name, key.name
-            );
-            problems.extend(cluster.namespace(namespace).map(|namespace| Problem::of(NAMESPACE, namespace, why)));
-        } else if !is_foreign {
-            wanted.entry(key).or_insert_with(|| copy(settings, summary));
-        }
-    }
+    let cluster = cluster.borrow().clone();
+    let (mut wanted, mut messages) = wanted_copies(settings, &cluster, summaries);
     let count = wanted.len();
-    let services = cluster.table(&SERVICE);
+
+    // Replace or delete the outdated copies, and create the missing ones.
+    let namespace = &settings.sync.write_namespace;
     let mut changes = Vec::new();
-    for (key, stored) in
-        in_namespace(&services, namespace).filter(|(_, it)| it.label(SYNCED_LABEL) == Some(&settings.owner()))
-    {
+    for (key, stored) in in_namespace(&cluster.services, namespace).filter(|(_, service)| is_copy(settings, service)) {
         let wanted = wanted.remove(key);
         if wanted.as_ref().is_none_or(|wanted| !is_current(stored, wanted)) {
             changes.push((key.clone(), replace(kubernetes.clone(), key.clone(), Some(stored.clone()), wanted)));
         }
     }
-    changes
-        .extend(wanted.into_iter().map(|(key, new)| (key.clone(), replace(kubernetes.clone(), key, None, Some(new)))));
+    for (key, missing) in wanted {
+        changes.push((key.clone(), replace(kubernetes.clone(), key, None, Some(missing))));
+    }
     writes.run(changes).await;
+
     let mut failed = writes.outcomes().filter_map(|(key, outcome)| Some((key, outcome?.as_ref().err()?)));
+    // With the sync turned off there is no report, so a failed deletion fails the round.
     if !settings.sync.to_kubernetes {
         return failed.next().map_or(Ok(()), |(_, error)| Err(error.clone()));
     }
-    problems.extend(failed.filter_map(|(key, error)| {
-        Some(Problem::of(
-            NAMESPACE,
-            cluster.namespace(namespace)?,
-            format!("the Service {key} is not written: {error}"),
-        ))
-    }));
+
+    messages.extend(failed.map(|(key, error)| format!("the Service {key} is not written: {error}")));
+    let problems = match cluster.namespace(namespace) {
+        Some(namespace) => messages.into_iter().map(|why| Problem::of(NAMESPACE, namespace, why)).collect(),
+        None => Vec::new(),
+    };
     context.reporter.set("services copied to Kubernetes", count, problems);
     Ok(())
 }
 
+/// Whether this installation has created a Service as a copy.
+fn is_copy(settings: &Settings, service: &Service) -> bool {
+    service.label(SYNCED_LABEL) == Some(&settings.owner())
+}
+
+/// The manifests of the copies that should exist, and a message for each service whose name cannot be used.
+fn wanted_copies(
+    settings: &Settings,
+    cluster: &Cluster,
+    mut summaries: Vec<Summary>,
+) -> (BTreeMap<Key, Value>, Vec<String>) {
+    // A service of `default` keeps its copy if that of another one would have the same name.
+    summaries.sort_by_key(|summary| split(&summary.name).0 != DEFAULT);
+
+    let mut wanted = BTreeMap::new();
+    let mut messages = Vec::new();
+    for summary in summaries.iter().filter(|summary| summary.kind.is_empty() && summary.name != "consul") {
+        let name = format!("{}{}", settings.sync.kubernetes_prefix, copied_name(&summary.name));
+        if !is_label(&name) {
+            messages.push(format!(
+                "the service {:?} is not copied, because {name:?} cannot be the name of a Service",
+                summary.name
+            ));
+            continue;
+        }
+
+        // A Service that somebody else has created is never replaced.
+        let key = Key::new(&settings.sync.write_namespace, &name);
+        if cluster.service(&key).is_none_or(|stored| is_copy(settings, stored)) {
+            wanted.entry(key).or_insert_with(|| copy(settings, summary));
+        }
+    }
+    (wanted, messages)
+}
+
 /// A conflict means that the watch has not shown a change yet. The next round sees it.
-async fn replace(kubernetes: Kubernetes, key: Key, stored: Option<Object>, wanted: Option<Value>) -> Result<(), Error> {
+async fn replace(
+    kubernetes: Kubernetes,
+    key: Key,
+    stored: Option<Service>,
+    wanted: Option<Value>,
+) -> Result<(), Error> {
     if let Some(stored) = stored {
         unless(StatusCode::CONFLICT, kubernetes.delete(&SERVICE, &stored).await)?;
     }
