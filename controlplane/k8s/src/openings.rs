@@ -1,14 +1,16 @@
 //! What a namespace allows while its applications move into the mesh: callers without TLS, and calls without an intention. No IO.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use weft_model::config_entry::Kind;
 use weft_model::names::namespace::{ALL, DEFAULT, join, split};
 use weft_model::settings::{ALLOW_BY_DEFAULT, ALLOW_PLAIN_TEXT, Setting};
 
 use crate::cluster::Cluster;
 use crate::config::entries::{Entries, WantedEntry};
+use crate::config::fields::{IntentionSource, intention_sources};
+use crate::kubernetes::Object;
 use crate::kubernetes::resource::NAMESPACE;
-use crate::kubernetes::{Object, items, text};
+use crate::lenient::{self, WithJson};
 use crate::owners::mirroring::{Mirroring, mirror};
 use crate::report::Problem;
 use crate::settings::Settings;
@@ -61,7 +63,7 @@ pub fn default_rule(service: &str) -> String {
 pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut in_default = None;
-    for namespace in cluster.all(&NAMESPACE).filter(|namespace| settings.is_in_mesh(namespace)) {
+    for namespace in cluster.namespaces.values().filter(|namespace| settings.is_in_mesh(namespace)) {
         let misspelled =
             [Opening::PLAIN_TEXT, Opening::DEFAULT_ALLOW].into_iter().filter_map(|Opening { annotation, values }| {
                 let found = namespace.annotation(annotation).filter(|found| !values.contains(found))?;
@@ -82,29 +84,39 @@ pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
     problems
 }
 
+/// Adds a source that allows all callers to the intentions with this name.
 fn allow(namespace: &Object, name: String, entries: &mut Entries<'_>) -> Result<(), String> {
     // The entry takes precedence over those with wider destinations, so it repeats their decisions.
-    let wider = ["*", ALL].into_iter().filter(|wider| *wider == ALL || split(&name).0 == DEFAULT);
-    let mut layers: Vec<_> = wider.map(|wider| entries.wildcard_sources(wider)).collect();
-    layers.push(json!([{"Name": ALL, "Action": "allow"}]));
+    let mut layers = Vec::new();
+    if split(&name).0 == DEFAULT {
+        layers.push(entries.wildcard_sources("*"));
+    }
+    layers.push(entries.wildcard_sources(ALL));
+    layers.push(lenient::decode(&json!([{"Name": ALL, "Action": "allow"}])));
+
     let key = (Kind::ServiceIntentions, name);
     if !entries.wanted.contains_key(&key) {
         entries.check_free(&key)?;
     }
     let new = || WantedEntry { source: format!("Namespace {}", namespace.name()), fields: json!({}) };
     let fields = &mut entries.wanted.entry(key).or_insert_with(new).fields;
-    let mut sources = items(&fields["Sources"]).to_vec();
-    let is_local = |source: &&Value| text(&source["Peer"]).is_empty();
-    for layer in &layers {
-        let is_undecided = |source: &&Value| {
-            !sources.iter().filter(is_local).any(|known| covers(text(&known["Name"]), text(&source["Name"])))
-        };
-        let repeated = |source: &Value| json!({"Name": source["Name"], "Action": source["Action"]});
-        let added: Vec<_> = items(layer).iter().filter(is_local).filter(is_undecided).map(repeated).collect();
-        sources.extend(added);
+
+    // Each layer adds the local callers that the entry and the narrower layers have not decided.
+    let mut sources = intention_sources(fields);
+    for mut layer in layers {
+        layer.retain(|source| source.peer.is_empty() && !is_decided(&sources, &source.name));
+        for source in layer {
+            let action = source.action.as_ref().map(ToString::to_string);
+            sources.push(lenient::decode(&json!({"Name": source.name, "Action": action})));
+        }
     }
-    fields["Sources"] = sources.into();
+    fields["Sources"] = sources.into_iter().map(|source| source.json).collect();
     Ok(())
+}
+
+/// Whether one of the sources applies to a local caller.
+fn is_decided(sources: &[WithJson<IntentionSource>], caller: &str) -> bool {
+    sources.iter().any(|source| source.peer.is_empty() && covers(&source.name, caller))
 }
 
 /// Whether a source of an intention applies to all callers to which another one applies.

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::kubernetes::{Object, items};
+use crate::kubernetes::Object;
+use crate::kubernetes::api::{Condition, ConditionStatus};
 use crate::report::shortened;
 
 /// Why a condition is false.
@@ -27,13 +28,17 @@ impl Fault {
 /// Builds the conditions of an object. `former` are the stored ones, whose times stay unless their status changes.
 #[derive(Clone, Copy)]
 pub(crate) struct Conditions<'a> {
-    pub(crate) object: &'a Object,
-    pub(crate) former: &'a Value,
+    generation: i64,
+    former: &'a [Condition],
     /// The current time, as Kubernetes writes it.
-    pub(crate) now: &'a str,
+    now: &'a str,
 }
 
-impl Conditions<'_> {
+impl<'a> Conditions<'a> {
+    pub(crate) fn new<Spec>(object: &Object<Spec>, former: &'a [Condition], now: &'a str) -> Self {
+        Self { generation: object.metadata.generation.unwrap_or_default(), former, now }
+    }
+
     /// A condition that is true unless there is a fault.
     pub(crate) fn unless(self, kind: &str, fault: Option<&Fault>) -> Value {
         match fault {
@@ -43,12 +48,12 @@ impl Conditions<'_> {
     }
 
     pub(crate) fn stated(self, kind: &str, is_true: bool, reason: &str, message: &str) -> Value {
-        let status = if is_true { "True" } else { "False" };
-        let former = items(self.former).iter().find(|former| former["type"] == kind && former["status"] == status);
+        let status = if is_true { ConditionStatus::True } else { ConditionStatus::False };
+        let unchanged = self.former.iter().find(|former| former.kind == kind && former.status == status);
+        let since = unchanged.map_or(Some(self.now), |former| former.last_transition_time.as_deref());
         json!({
-            "type": kind, "status": status, "reason": reason, "message": shortened(message),
-            "observedGeneration": self.object.metadata.generation.unwrap_or_default(),
-            "lastTransitionTime": former.map_or_else(|| json!(self.now), |former| former["lastTransitionTime"].clone()),
+            "type": kind, "status": status.to_string(), "reason": reason, "message": shortened(message),
+            "observedGeneration": self.generation, "lastTransitionTime": since,
         })
     }
 }

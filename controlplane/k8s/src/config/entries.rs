@@ -3,29 +3,29 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use weft_model::catalog::ConfigKey;
 use weft_model::config_entry::canary::Status;
 use weft_model::config_entry::{Canary, ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
 use weft_model::names::namespace::ALL;
 
-use crate::kubernetes::text;
+use super::fields::{CanaryFields, EntryHeader, IntentionSource, MeshFields, ProtocolFields, intention_sources};
+use crate::lenient::{self, WithJson};
 use crate::names::{CLUSTER_META, SOURCE_META};
 
 /// The kind and the name of a config entry.
 pub(crate) type EntryKey = (Kind, String);
 
 /// A config entry of the servers.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct StoredEntry {
     pub(crate) modify_index: u64,
     /// The source of an entry that this cluster has written; `None` for the entries of others.
     pub(crate) source: Option<String>,
     /// The protocol that a `service-defaults` or the `proxy-defaults` set; empty if they set none.
     protocol: String,
-    port_protocols: Value,
+    port_protocols: BTreeMap<String, String>,
     allows_permissive: bool,
     /// The sources of the intentions for `*` or for `*/*`.
-    wildcard_sources: Value,
+    wildcard_sources: Vec<WithJson<IntentionSource>>,
     pub(crate) mentions: BTreeSet<String>,
     /// The whole entry, if it may come from a resource.
     document: Option<Value>,
@@ -34,21 +34,20 @@ pub(crate) struct StoredEntry {
 impl StoredEntry {
     /// `owner` is the name of this cluster in the metadata of entries.
     pub(crate) fn read(document: &Value, owner: &str) -> Self {
-        let meta = &document["Meta"];
+        let EntryHeader { name, modify_index, mut meta, .. } = lenient::decode(document);
+        let protocols: ProtocolFields = lenient::decode(document);
+        let is_ours = meta.get(CLUSTER_META).is_some_and(|cluster| cluster == owner);
+        let has_generated_name = name.starts_with(&format!("{owner}_"));
+
         Self {
-            modify_index: document["ModifyIndex"].as_u64().unwrap_or_default(),
-            source: (meta[CLUSTER_META] == owner).then(|| text(&meta[SOURCE_META]).to_owned()),
-            protocol: protocol(document).to_owned(),
-            port_protocols: document["PortProtocols"].clone(),
+            modify_index,
+            source: is_ours.then(|| meta.remove(SOURCE_META).unwrap_or_default()),
+            protocol: protocols.general().to_owned(),
+            port_protocols: protocols.port_protocols,
             allows_permissive: allows_permissive(document),
-            wildcard_sources: if matches!(text(&document["Name"]), "*" | ALL) {
-                document["Sources"].clone()
-            } else {
-                Value::Null
-            },
+            wildcard_sources: if name == "*" || name == ALL { intention_sources(document) } else { Vec::new() },
             mentions: mentions(document),
-            document: (meta[CLUSTER_META] == owner && !text(&document["Name"]).starts_with(&format!("{owner}_")))
-                .then(|| document.clone()),
+            document: (is_ours && !has_generated_name).then(|| document.clone()),
         }
     }
 }
@@ -118,22 +117,24 @@ impl<'a> Entries<'a> {
 
     /// The status of a canary. It is pending until the servers have these settings, so that a former result does not count.
     pub(super) fn canary_status(&self, wanted: &Canary) -> Status {
-        let stored = self.stored.get(&(Kind::Canary, wanted.name.clone())).and_then(|stored| stored.document.as_ref());
-        let is_wanted = |document: &&Value| {
-            ConfigEntry::decode((*document).clone())
-                .is_ok_and(|it| it.document().is_some_and(|it| wanted.has_settings_of(it)))
-        };
-        stored
-            .filter(is_wanted)
-            .and_then(|it| weft_codec::json::from_value(&it["Status"].clone()).ok())
-            .unwrap_or_default()
+        if let Some(stored) = self.stored.get(&(Kind::Canary, wanted.name.clone()))
+            && let Some(document) = &stored.document
+            && let Ok(entry) = ConfigEntry::decode(document.clone())
+            && entry.document().is_some_and(|canary| wanted.has_settings_of(canary))
+        {
+            let CanaryFields { status } = lenient::decode(document);
+            return weft_codec::json::from_value(&status).unwrap_or_default();
+        }
+        Status::default()
     }
 
     /// Keeps those stored entries of a resource for which `stays` holds.
     pub(super) fn freeze(&mut self, source: &str, stays: impl Fn(&ConfigEntry) -> bool) {
         for (key, stored) in self.stored.iter().filter(|(_, stored)| stored.source.as_deref() == Some(source)) {
             let entry = stored.document.clone().and_then(|document| ConfigEntry::decode(document).ok());
-            self.frozen.extend(entry.as_ref().is_none_or(&stays).then(|| key.clone()));
+            if entry.as_ref().is_none_or(&stays) {
+                self.frozen.insert(key.clone());
+            }
         }
     }
 
@@ -141,8 +142,9 @@ impl<'a> Entries<'a> {
     pub(super) fn targets(&self, service: &str) -> BTreeSet<String> {
         let of_kind = |kind| {
             let key = (kind, service.to_owned());
-            let stored = self.stored.get(&key).filter(|it| it.source.is_some()).map(|it| it.mentions.clone());
-            self.wanted.get(&key).map(|it| mentions(&it.fields)).into_iter().chain(stored).flatten()
+            let stored =
+                self.stored.get(&key).filter(|stored| stored.source.is_some()).map(|stored| stored.mentions.clone());
+            self.wanted.get(&key).map(|wanted| mentions(&wanted.fields)).into_iter().chain(stored).flatten()
         };
         [Kind::ServiceSplitter, Kind::ServiceResolver].into_iter().flat_map(of_kind).collect()
     }
@@ -172,14 +174,16 @@ impl<'a> Entries<'a> {
             || self
                 .stored
                 .keys()
-                .any(|key| is_gateway(key) && self.fixed(key).is_some_and(|it| it.mentions.contains(service)))
+                .any(|key| is_gateway(key) && self.fixed(key).is_some_and(|stored| stored.mentions.contains(service)))
     }
 
     /// The sources of the intentions for `*` or for `*/*`.
-    pub(crate) fn wildcard_sources(&self, destination: &str) -> Value {
+    pub(crate) fn wildcard_sources(&self, destination: &str) -> Vec<WithJson<IntentionSource>> {
         let key = (Kind::ServiceIntentions, destination.to_owned());
-        let wanted = self.wanted.get(&key).map(|wanted| &wanted.fields["Sources"]);
-        wanted.or_else(|| Some(&self.fixed(&key)?.wildcard_sources)).cloned().unwrap_or_default()
+        match self.wanted.get(&key) {
+            Some(wanted) => intention_sources(&wanted.fields),
+            None => self.fixed(&key).map(|stored| stored.wildcard_sources.clone()).unwrap_or_default(),
+        }
     }
 
     /// Whether the `mesh` entry lets services accept calls without TLS.
@@ -197,17 +201,25 @@ impl<'a> Entries<'a> {
 
     fn protocol_of(&self, kind: Kind, name: &str) -> Option<String> {
         let key = (kind, name.to_owned());
-        let wanted = self.wanted.get(&key).map(|wanted| protocol(&wanted.fields));
-        wanted.or_else(|| Some(&self.fixed(&key)?.protocol)).filter(|it| !it.is_empty()).map(str::to_lowercase)
+        let protocol = match self.wanted.get(&key) {
+            Some(wanted) => lenient::decode::<ProtocolFields>(&wanted.fields).general().to_lowercase(),
+            None => self.fixed(&key)?.protocol.to_lowercase(),
+        };
+        (!protocol.is_empty()).then_some(protocol)
+    }
+
+    /// The protocol that `PortProtocols` sets for a port of a service.
+    fn named_port_protocol(&self, service: &str, port: &str) -> Option<String> {
+        let key = (Kind::ServiceDefaults, service.to_owned());
+        Some(match self.wanted.get(&key) {
+            Some(wanted) => lenient::decode::<ProtocolFields>(&wanted.fields).port_protocols.get(port)?.to_lowercase(),
+            None => self.fixed(&key)?.port_protocols.get(port)?.to_lowercase(),
+        })
     }
 
     /// The protocol that the entries give a port of a service. `tcp` for all services is none.
     pub(crate) fn port_protocol(&self, service: &str, port: Option<&str>) -> Option<String> {
-        let key = (Kind::ServiceDefaults, service.to_owned());
-        let wanted = self.wanted.get(&key).map(|wanted| &wanted.fields["PortProtocols"]);
-        let ports = wanted.or_else(|| Some(&self.fixed(&key)?.port_protocols));
-        port.and_then(|port| ports?[port].as_str())
-            .map(str::to_lowercase)
+        port.and_then(|port| self.named_port_protocol(service, port))
             .or_else(|| self.protocol_of(Kind::ServiceDefaults, service))
             .or_else(|| self.protocol(service).filter(|protocol| protocol != "tcp"))
     }
@@ -216,10 +228,10 @@ impl<'a> Entries<'a> {
     pub(crate) fn claim_protocol(&mut self, service: &str) -> Result<(), String> {
         // Routes that need a protocol which the service cannot get must not keep other routes from being written.
         let is_new = !self.stored.contains_key(&(Kind::ServiceDefaults, service.to_owned()));
-        match self.refused.get(&shared_source(Kind::ServiceDefaults, service)).filter(|_| is_new) {
-            Some(why) => Err(format!("the servers refuse another one ({why})")),
-            None => self.shared(Kind::ServiceDefaults, service).map(drop),
+        if is_new && let Some(why) = self.refused.get(&shared_source(Kind::ServiceDefaults, service)) {
+            return Err(format!("the servers refuse another one ({why})"));
         }
+        self.shared(Kind::ServiceDefaults, service).map(drop)
     }
 
     /// Adds the entry of a service that has no instances, and whose name only the controller uses.
@@ -247,21 +259,14 @@ pub(crate) fn is_protocol(source: &str) -> bool {
 }
 
 fn allows_permissive(document: &Value) -> bool {
-    document["AllowEnablingPermissiveMutualTLS"] == true
-}
-
-fn protocol(document: &Value) -> &str {
-    let of_proxies = || ConfigKey::Protocol.get(document["Config"].as_object()?)?.as_str();
-    document["Protocol"].as_str().or_else(of_proxies).unwrap_or_default()
+    lenient::decode::<MeshFields>(document).allows_permissive
 }
 
 /// The names in an entry that may be those of other entries.
 pub(crate) fn mentions(document: &Value) -> BTreeSet<String> {
     let of_field = |(key, value): (&String, &Value)| match value.as_str() {
         Some(name) if matches!(key.as_str(), "Name" | "Service" | "From" | "To") => BTreeSet::from([name.to_owned()]),
-        None if matches!(key.as_str(), "Callers" | "Except") && value[0].is_string() => {
-            crate::kubernetes::items(value).iter().map(|name| text(name).to_owned()).collect()
-        }
+        None if matches!(key.as_str(), "Callers" | "Except") && value[0].is_string() => lenient::decode(value),
         // Users choose the keys of these maps.
         None if matches!(key.as_str(), "Meta" | "RequestHeaders" | "ResponseHeaders") => BTreeSet::new(),
         Some(_) | None => mentions(value),

@@ -5,19 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::config_entry::{Kind, Protocol};
 
 use super::entries::Entries;
+use super::fields::intention_sources;
 use super::kinds::CUSTOM_KINDS;
 use super::resources::source;
 use crate::cluster::Cluster;
 use crate::endpoints::Groups;
-use crate::kubernetes::items;
 use crate::report::Problem;
 
 /// The intentions with HTTP permissions whose destination also has TCP ports, at which these permissions deny.
 pub(super) fn permissions_beside_tcp(cluster: &Cluster, groups: &Groups, entries: &Entries<'_>) -> Vec<Problem> {
+    // The TCP ports, by the resource that has the intentions.
     let mut closed = BTreeMap::<&str, BTreeSet<u16>>::new();
     for group in groups.pods.keys() {
         let Some(entry) = entries.wanted.get(&(Kind::ServiceIntentions, group.service.clone())) else { continue };
-        if items(&entry.fields["Sources"]).iter().all(|source| items(&source["Permissions"]).is_empty()) {
+        if intention_sources(&entry.fields).iter().all(|source| source.permissions.is_empty()) {
             continue;
         }
         for port in &group.ports.all {
@@ -27,16 +28,22 @@ pub(super) fn permissions_beside_tcp(cluster: &Cluster, groups: &Groups, entries
             }
         }
     }
-    let kinds = CUSTOM_KINDS.iter().filter(|kind| kind.entry == Kind::ServiceIntentions && !closed.is_empty());
-    let objects = kinds.flat_map(|kind| cluster.all(&kind.resource).map(|object| (kind.resource, object)));
-    let problems = objects.filter_map(|(resource, object)| {
-        let ports: Vec<_> = closed.get(source(&resource, object).as_str())?.iter().map(u16::to_string).collect();
-        let why = format!(
-            "sources with permissions cannot call the TCP ports of the pods ({}): give these ports an appProtocol such as \
-             http, or give the sources an action instead",
-            ports.join(", ")
-        );
-        Some(Problem::of(resource, object, why))
-    });
-    problems.collect()
+    if closed.is_empty() {
+        return Vec::new();
+    }
+
+    let mut problems = Vec::new();
+    for kind in CUSTOM_KINDS.iter().filter(|kind| kind.entry == Kind::ServiceIntentions) {
+        for object in cluster.resources(kind) {
+            let Some(ports) = closed.get(source(&kind.resource, object).as_str()) else { continue };
+            let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
+            let why = format!(
+                "sources with permissions cannot call the TCP ports of the pods ({}): give these ports an appProtocol \
+                 such as http, or give the sources an action instead",
+                ports.join(", ")
+            );
+            problems.push(Problem::of(kind.resource, object, why));
+        }
+    }
+    problems
 }

@@ -1,13 +1,16 @@
 //! The kinds of config entries that can be written as resources of Kubernetes. The definitions in the chart and their
 //! page of the manual are generated from this table and from the types of the entries.
 
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use weft_model::Faults;
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::{DEFAULT, split};
 
-use crate::kubernetes::{Object, Resource, text};
+use super::fields::{IntentionSource, ItemName, SourceAction};
+use crate::kubernetes::{Object, Resource};
+use crate::lenient;
 use crate::owners::Owners;
 
 pub(crate) const GROUP: &str = "weft.internal";
@@ -42,6 +45,21 @@ pub(crate) const CUSTOM_KINDS: &[CustomKind] = &[
     custom(Kind::Canary, "Canary", "canaries"),
 ];
 
+/// The fields of a ServiceIntentions that are read before it is decoded as a config entry.
+#[derive(Clone, Default, PartialEq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct IntentionsSpec {
+    pub(crate) destination: IntentionsDestination,
+    pub(crate) sources: Vec<Value>,
+}
+
+#[derive(Clone, Default, PartialEq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct IntentionsDestination {
+    pub(crate) name: String,
+    pub(crate) namespace: Option<String>,
+}
+
 impl CustomKind {
     /// The config entry of a resource. Its name is `spec.destination.name` for intentions, and `spec.name` or the name of
     /// the resource for the other kinds. `own` is the resource's namespace in the mesh.
@@ -49,46 +67,70 @@ impl CustomKind {
     /// # Errors
     /// All faults of the entry, each with its field.
     pub(crate) fn entry(&self, resource: &Object, own: &str, owners: &Owners) -> Result<ConfigEntry, String> {
+        let IntentionsSpec { destination, .. } = lenient::decode(&resource.spec);
         let mut document = resource.spec.as_object().cloned().unwrap_or_default();
         if self.entry == Kind::ServiceIntentions {
-            let name = document.shift_remove("destination").map(|destination| destination["name"].clone());
-            let name = name.filter(|name| name.as_str().is_some_and(|name| !name.is_empty()));
-            document
-                .insert("name".to_owned(), name.ok_or("spec.destination.name: expected the name of a service, or *")?);
+            if destination.name.is_empty() {
+                return Err("spec.destination.name: expected the name of a service, or *".to_owned());
+            }
+            document.shift_remove("destination");
+            document.insert("name".to_owned(), json!(destination.name));
         }
-        if self.entry == Kind::ServiceResolver
-            && ["backends", "ports"].iter().any(|field| document.contains_key(*field))
+        if self.entry == Kind::ServiceResolver && (document.contains_key("backends") || document.contains_key("ports"))
         {
             return Err("spec: backends and ports come from Services: write a Service instead".to_owned());
         }
-        let name = text(document.entry("name").or_insert_with(|| json!(resource.name()))).to_owned();
-        let decode = |namespace: &str, name: &str| {
-            let mut document = document.clone();
-            document.insert("name".to_owned(), json!(name));
-            document.extend((namespace != DEFAULT).then(|| ("Namespace".to_owned(), json!(namespace))));
-            checked(self.entry, document).map_err(|faults| format!("spec: {faults}"))
+
+        let name: String = lenient::decode(document.entry("name").or_insert_with(|| json!(resource.name())));
+        if !self.entry.has_namespaces() {
+            return self.decode(&document, DEFAULT, &name);
+        }
+        let entry = match destination.namespace.as_deref() {
+            Some(WILDCARD) => return self.decode(&document, DEFAULT, &format!("{WILDCARD}/{name}")),
+            None | Some("") => self.decode(&document, own, &name)?,
+            Some(chosen) => self.decode(&document, chosen, &name)?,
         };
-        let entry = match text(&resource.spec["destination"]["namespace"]) {
-            _ if !self.entry.has_namespaces() => return decode(DEFAULT, &name),
-            WILDCARD => return decode(DEFAULT, &format!("{WILDCARD}/{name}")),
-            "" => decode(own, &name)?,
-            chosen => decode(chosen, &name)?,
-        };
+
         let (namespace, name) = split(entry.name());
         if namespace != own || !owners.moving.contains(own) {
             return Ok(entry);
         }
-        let mut fields = decode(UNQUALIFIED, name)?.to_json();
+
+        // While the namespace moves, a name without a namespace may still mean a service in `default`. Decoding the entry
+        // in a placeholder namespace reveals these names.
+        let mut fields = self.decode(&document, UNQUALIFIED, name)?.to_json();
         resolve(&mut fields, own, owners);
         fields["Name"] = json!(entry.name());
-        // Intentions may have both `web` and `default/web`, to be right after the move. Until then, a denial wins.
         if let Some(Value::Array(sources)) = fields.get_mut("Sources") {
-            let key = |source: &Value| [&source["Name"], &source["Peer"]].map(|part| text(part).to_owned());
-            sources.sort_by_cached_key(|source| (key(source), source["Action"] != "deny", source["Action"] == "allow"));
-            sources.dedup_by_key(|source| key(source));
+            keep_strictest(sources);
         }
         checked(self.entry, fields.as_object().cloned().unwrap_or_default())
     }
+
+    /// Decodes and validates a spec as the entry with this name in this namespace of the mesh.
+    fn decode(&self, spec: &Map<String, Value>, namespace: &str, name: &str) -> Result<ConfigEntry, String> {
+        let mut document = spec.clone();
+        document.insert("name".to_owned(), json!(name));
+        if namespace != DEFAULT {
+            document.insert("Namespace".to_owned(), json!(namespace));
+        }
+        checked(self.entry, document).map_err(|faults| format!("spec: {faults}"))
+    }
+}
+
+/// Keeps one source for each caller. Intentions may have both `web` and `default/web`, to be right after the move. Until
+/// then both mean the same caller, and a denial wins.
+fn keep_strictest(sources: &mut Vec<Value>) {
+    sources.sort_by_cached_key(|source| {
+        let IntentionSource { name, peer, action, .. } = lenient::decode(source);
+        let rank = match action {
+            Some(SourceAction::Deny) => 0,
+            Some(SourceAction::Other(_)) | None => 1,
+            Some(SourceAction::Allow) => 2,
+        };
+        (name, peer, rank)
+    });
+    sources.dedup_by_key(|source| lenient::decode::<ItemName>(source));
 }
 
 /// Gives the names that were written without a namespace their meaning during a move.

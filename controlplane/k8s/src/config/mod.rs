@@ -1,12 +1,13 @@
 //! The loop that turns resources, routes and Services into config entries and virtual IPs, and reports back in their status.
 //!
 //! ```text
-//! Cluster, Groups, stored entries ─> Plan ─> Writer, VirtualIps, pods of Gateways ─> Outcome ─> status of each object
+//! Cluster, Groups, stored entries ─> Plan ─> Writer, VirtualIps, pods of Gateways ─> WriteResults ─> status of each object
 //! ```
 
 pub(crate) mod conditions;
 pub(crate) mod destinations;
 pub(crate) mod entries;
+pub(crate) mod fields;
 mod hints;
 pub(crate) mod kinds;
 mod moves;
@@ -45,7 +46,6 @@ use crate::endpoints::Groups;
 use crate::gateway_api::{self, Certificates, Deployed};
 use crate::http::Error;
 use crate::kubernetes::resource::{NAMESPACE, REFERENCE_GRANT, ROUTING_KINDS, SERVICE};
-use crate::kubernetes::watch::in_namespace;
 use crate::kubernetes::{Object, Resource};
 use crate::report::Problem;
 use crate::settings::Settings;
@@ -66,7 +66,7 @@ pub(crate) struct Plan<'a> {
 }
 
 /// What became of a plan.
-pub(crate) struct Outcome<'a> {
+pub(crate) struct WriteResults<'a> {
     /// The sources whose entries the servers have refused, each with the reason.
     pub(crate) refused: &'a BTreeMap<String, String>,
     pub(crate) deployed: &'a Deployed,
@@ -106,11 +106,11 @@ impl<'a> Plan<'a> {
         Self { entries, addresses, resources, gateway_api, problems }
     }
 
-    pub(crate) fn updates(&self, outcome: &Outcome<'_>) -> Vec<Update> {
+    pub(crate) fn updates(&self, results: &WriteResults<'_>) -> Vec<Update> {
         self.resources
             .iter()
-            .map(|resource| resource.update(outcome))
-            .chain(self.gateway_api.updates(outcome))
+            .map(|resource| resource.update(results))
+            .chain(self.gateway_api.updates(results))
             .collect()
     }
 }
@@ -125,6 +125,7 @@ pub(crate) async fn run(
     if !context.settings.inject.enabled {
         return std::future::pending().await;
     }
+
     let mut writer = Writer::new(context.servers.clone(), context.settings.owner());
     let mut virtual_ips = VirtualIps::new(context.servers.clone(), &context.settings.cluster);
     let mut objects = Objects::default();
@@ -134,6 +135,7 @@ pub(crate) async fn run(
     if groups.wait_for(Option::is_some).await.is_err() {
         return;
     }
+
     let mut last = None::<(Cluster, Arc<Groups>, Settled)>;
     let mut next_audit = Instant::now() + AUDIT_PAUSE;
     loop {
@@ -141,13 +143,20 @@ pub(crate) async fn run(
             virtual_ips.audit();
             next_audit = Instant::now() + AUDIT_PAUSE;
         }
-        let (seen, current) =
-            (cluster.borrow_and_update().clone(), groups.borrow_and_update().clone().unwrap_or_default());
-        let unchanged = last.take().filter(|(then, groups, _)| {
-            !seen.differs(then, &inputs) && seen.owners == then.owners && !current.differs(groups, |_| true)
-        });
-        let known = (&seen, &*current, unchanged.map(|(.., settled)| settled));
-        match round(&context, known, &mut writer, &mut virtual_ips, &mut objects).await {
+
+        // The last plan is reused if none of its inputs has changed.
+        let seen = cluster.borrow_and_update().clone();
+        let current = groups.borrow_and_update().clone().unwrap_or_default();
+        let mut reusable = None;
+        if let Some((last_cluster, last_groups, settled)) = last.take()
+            && !seen.differs(&last_cluster, &inputs)
+            && seen.owners == last_cluster.owners
+            && !current.differs(&last_groups, |_| true)
+        {
+            reusable = Some(settled);
+        }
+
+        match round(&context, &seen, &current, reusable, &mut writer, &mut virtual_ips, &mut objects).await {
             Ok(settled) => last = settled.map(|settled| (seen.clone(), Arc::clone(&current), settled)),
             Err(error) => {
                 retries.failed(error).await;
@@ -155,10 +164,11 @@ pub(crate) async fn run(
             }
         }
         retries.succeeded();
-        // Outside the mesh, only a route or a grant makes a Service a backend.
+
+        // Wait for a change that matters, a retry or the next audit. The endpoints in a namespace outside the mesh matter
+        // only if a route or a grant can make them backends.
         let counts = |namespace: &str| {
-            let has = |kind: &Resource| *kind != SERVICE && in_namespace(&seen.table(kind), namespace).next().is_some();
-            seen.mesh_namespace(&context.settings, namespace).is_some() || inputs.iter().any(has)
+            seen.mesh_namespace(&context.settings, namespace).is_some() || seen.has_configuration_in(namespace)
         };
         let has_changed = |now: &Option<Arc<Groups>>| now.as_ref().is_some_and(|now| now.differs(&current, counts));
         tokio::select! {
@@ -179,16 +189,21 @@ struct Settled {
     indexes: Vec<u64>,
 }
 
+/// Plans, and writes the config entries, the virtual IPs and the statuses. Returns the plan if later rounds can reuse it.
 /// `settled` is the result of the last round, if the cluster and the groups have not changed since then.
 async fn round(
     context: &Context,
-    (cluster, groups, settled): (&Cluster, &Groups, Option<Settled>),
+    cluster: &Cluster,
+    groups: &Groups,
+    settled: Option<Settled>,
     writer: &mut Writer,
     virtual_ips: &mut VirtualIps,
     objects: &mut Objects,
 ) -> Result<Option<Settled>, Error> {
     let Context { settings, kubernetes, reporter, .. } = context;
     let certificates = gateway_api::read_certificates(kubernetes, settings, cluster).await?;
+
+    // If no certificate and no stored entry has changed either, the entries need no new plan.
     if let Some(settled) = settled
         && settled.certificates == certificates
         && settled.indexes == writer.indexes().await?
@@ -198,33 +213,48 @@ async fn round(
         reporter.set("config entries", settled.count, [settled.plan.problems.clone(), problems].concat());
         return written.map(|()| Some(settled));
     }
-    let (stored, none) = (writer.read().await?, BTreeMap::new());
+
+    let stored = writer.read().await?;
+    let none = BTreeMap::new();
     let mut plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(&stored, &none));
     let first = writer.write(&plan.entries, &stored).await?;
-    let (stored_then, mut refused) = (
-        if first.keys().any(|source| entries::is_protocol(source)) { Some(writer.read().await?) } else { None },
-        first.clone(),
-    );
-    if let Some(stored) = &stored_then {
-        plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(stored, &first));
-        refused = writer.write(&plan.entries, stored).await?;
+    let mut refused = first.clone();
+
+    // If the servers have refused a protocol, a second plan leaves out the routes that need it.
+    let stored_again;
+    if first.keys().any(|source| entries::is_protocol(source)) {
+        stored_again = writer.read().await?;
+        plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(&stored_again, &first));
+        refused = writer.write(&plan.entries, &stored_again).await?;
         // The second plan lacks the protocols that were refused, so the second write does not report them.
         let wanted: BTreeSet<_> = plan.entries.wanted.values().map(|wanted| &wanted.source).collect();
         let dropped = first.iter().filter(|(source, _)| entries::is_protocol(source) && !wanted.contains(source));
         refused.extend(dropped.map(|(source, why)| (source.clone(), why.clone())));
     }
+
     let written = virtual_ips.write(&plan.addresses).await;
     let problems = [plan.problems.clone(), objects.write(context, &plan, &refused).await].concat();
-    let unreported = refused.iter().filter(|(_, why)| problems.iter().all(|problem| problem.message != **why));
-    let own = cluster.namespace(&settings.namespace);
-    let unreported: Vec<_> =
-        unreported.filter_map(|(source, why)| Some(Problem::of(NAMESPACE, own?, format!("{source}: {why}")))).collect();
+    let unreported = unreported_refusals(settings, cluster, &refused, &problems);
     reporter.set_moves(progress::lines(settings, cluster, &stored));
     let Plan { entries, addresses, resources, gateway_api, problems: of_plan } = plan;
     let count = entries.wanted.len();
     reporter.set("config entries", count, [problems, unreported].concat());
+
     // The progress of a move also depends on single pods.
-    let indexes = writer.settled_indexes(&stored).filter(|_| first.is_empty() && cluster.owners.moving.is_empty());
+    let is_reusable = first.is_empty() && cluster.owners.moving.is_empty();
+    let indexes = if is_reusable { writer.settled_indexes(&stored) } else { None };
     let plan = Plan { entries: Entries::none(), addresses, resources, gateway_api, problems: of_plan };
     written.map(|()| indexes.map(|indexes| Settled { plan, count, certificates, indexes }))
+}
+
+/// The refusals of the servers that no object shows in its status, as problems of the installation's namespace.
+fn unreported_refusals(
+    settings: &Settings,
+    cluster: &Cluster,
+    refused: &BTreeMap<String, String>,
+    reported: &[Problem],
+) -> Vec<Problem> {
+    let Some(namespace) = cluster.namespace(&settings.namespace) else { return Vec::new() };
+    let unreported = refused.iter().filter(|(_, why)| reported.iter().all(|problem| problem.message != **why));
+    unreported.map(|(source, why)| Problem::of(NAMESPACE, namespace, format!("{source}: {why}"))).collect()
 }

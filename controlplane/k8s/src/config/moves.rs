@@ -11,7 +11,8 @@ use weft_model::names::WILDCARD;
 use weft_model::names::namespace::{join, split};
 
 use super::entries::Entries;
-use crate::kubernetes::{items, text};
+use super::fields::{FailoverFields, ItemName, ProtocolFields, ResolverFields, intention_sources};
+use crate::lenient::{self, WithJson};
 use crate::owners::Owners;
 
 /// The lists whose items apply to the caller, upstream or gateway in their field `Name`.
@@ -48,8 +49,9 @@ fn copy(entries: &mut Entries<'_>, kind: Kind, from: &str, to: &str) {
         return drop(entries.add(kind, to, &entry.source, entry.fields));
     };
     // Services and routes add these fields to the name that has pods.
-    if kind == Kind::ServiceDefaults && text(&other.fields["Protocol"]).is_empty() {
-        other.fields["Protocol"] = json!(text(&entry.fields["Protocol"]));
+    let protocol = |fields: &Value| lenient::decode::<ProtocolFields>(fields).protocol.unwrap_or_default();
+    if kind == Kind::ServiceDefaults && protocol(&other.fields).is_empty() {
+        other.fields["Protocol"] = json!(protocol(&entry.fields));
     }
     for map in ["PortProtocols", "Subsets"] {
         for (key, value) in entry.fields[map].as_object().into_iter().flatten() {
@@ -60,11 +62,12 @@ fn copy(entries: &mut Entries<'_>, kind: Kind, from: &str, to: &str) {
     }
 }
 
-/// Completes the entries of a plan.
+/// Makes the entries of a plan work for both names of each service that moves.
 pub(super) fn complete(owners: &Owners, entries: &mut Entries<'_>) {
     if owners.moving.is_empty() {
         return;
     }
+
     copy_entries(owners, entries);
     for namespace in &owners.moving {
         inherit_intentions(entries, &join(namespace, WILDCARD));
@@ -73,6 +76,8 @@ pub(super) fn complete(owners: &Owners, entries: &mut Entries<'_>) {
         add_failover(entries, former, &new);
         add_failover(entries, &new, former);
     }
+
+    // Wherever an entry lists a service under one name, it also lists the other one.
     for ((kind, _), entry) in &mut entries.wanted {
         for (_, path) in LISTS.iter().filter(|(of, _)| of == kind) {
             if let Some(Value::Array(list)) = entry.fields.pointer_mut(path) {
@@ -80,10 +85,9 @@ pub(super) fn complete(owners: &Owners, entries: &mut Entries<'_>) {
             }
         }
         for route in entry.fields.get_mut("Routes").and_then(Value::as_array_mut).into_iter().flatten() {
-            let Some(Value::Array(callers)) = route.pointer_mut("/Match/HTTP/Callers") else { continue };
-            let others: BTreeSet<_> = callers.iter().flat_map(|caller| other_callers(owners, text(caller))).collect();
-            let others: Vec<_> = others.into_iter().map(Value::from).filter(|it| !callers.contains(it)).collect();
-            callers.extend(others);
+            if let Some(Value::Array(callers)) = route.pointer_mut("/Match/HTTP/Callers") {
+                add_other_callers(owners, callers);
+            }
         }
     }
 }
@@ -92,9 +96,25 @@ pub(super) fn complete(owners: &Owners, entries: &mut Entries<'_>) {
 fn inherit_intentions(entries: &mut Entries<'_>, all: &str) {
     let key = |name: &str| (Kind::ServiceIntentions, name.to_owned());
     copy(entries, Kind::ServiceIntentions, WILDCARD, all);
-    let inherited = entries.wanted.get(&key(WILDCARD)).map(|entry| items(&entry.fields["Sources"]).to_vec());
-    if let Some(Value::Array(sources)) = entries.wanted.get_mut(&key(all)).map(|entry| &mut entry.fields["Sources"]) {
-        inherited.into_iter().flatten().for_each(|source| add_item(sources, source));
+    let inherited =
+        entries.wanted.get(&key(WILDCARD)).map(|entry| intention_sources(&entry.fields)).unwrap_or_default();
+    if let Some(entry) = entries.wanted.get_mut(&key(all))
+        && let Value::Array(sources) = &mut entry.fields["Sources"]
+    {
+        for source in inherited {
+            add_item(sources, source.json);
+        }
+    }
+}
+
+/// Adds the other names of the callers that a route matches.
+fn add_other_callers(owners: &Owners, callers: &mut Vec<Value>) {
+    let others: BTreeSet<_> =
+        callers.iter().filter_map(Value::as_str).flat_map(|caller| other_callers(owners, caller)).collect();
+    for other in others.into_iter().map(Value::from) {
+        if !callers.contains(&other) {
+            callers.push(other);
+        }
     }
 }
 
@@ -107,25 +127,30 @@ fn other_callers(owners: &Owners, name: &str) -> Vec<String> {
     }
 }
 
+/// Repeats each item of a list under the other names of its service.
 fn add_other_names(owners: &Owners, list: &mut Vec<Value>, with_wildcards: bool) {
-    let is_wildcard = |item: &Value| split(text(&item["Name"])).1 == WILDCARD;
-    let mut given = list.clone();
-    given.retain(|item| text(&item["Peer"]).is_empty() && (with_wildcards || !is_wildcard(item)));
+    let is_wildcard = |item: &WithJson<ItemName>| split(&item.name).1 == WILDCARD;
+    let mut given: Vec<WithJson<ItemName>> = list.iter().map(lenient::decode).collect();
+    given.retain(|item| item.peer.is_empty() && (with_wildcards || !is_wildcard(item)));
     // The rule for a name takes precedence over that for its namespace.
     given.sort_by_key(is_wildcard);
-    for mut item in given {
-        for name in other_callers(owners, text(&item["Name"])) {
-            item["Name"] = json!(name);
-            item.as_object_mut().map(|fields| fields.shift_remove("Namespace"));
-            add_item(list, item.clone());
+
+    for item in given {
+        for name in other_callers(owners, &item.name) {
+            let mut renamed = item.json.clone();
+            renamed["Name"] = json!(name);
+            if let Some(fields) = renamed.as_object_mut() {
+                fields.shift_remove("Namespace");
+            }
+            add_item(list, renamed);
         }
     }
 }
 
+/// Adds an item, unless the list has one with the same name.
 fn add_item(list: &mut Vec<Value>, item: Value) {
-    let is_same =
-        |other: &Value| ["Name", "Peer", "SectionName"].iter().all(|key| text(&other[key]) == text(&item[key]));
-    if !list.iter().any(is_same) {
+    let name: ItemName = lenient::decode(&item);
+    if list.iter().all(|other| lenient::decode::<ItemName>(other) != name) {
         list.push(item);
     }
 }
@@ -136,29 +161,33 @@ fn add_failover(entries: &mut Entries<'_>, from: &str, to: &str) {
     if protocol(from) != protocol(to) {
         return;
     }
-    let theirs = entries.wanted.get(&(Kind::ServiceResolver, to.to_owned())).map(|it| it.fields["Subsets"].clone());
-    let theirs = theirs.unwrap_or_default();
+
+    let other = entries.wanted.get(&(Kind::ServiceResolver, to.to_owned()));
+    let other: ResolverFields = other.map(|entry| lenient::decode(&entry.fields)).unwrap_or_default();
     let Ok(resolver) = entries.shared(Kind::ServiceResolver, from) else { return };
-    let given = resolver.clone();
-    if !given["Redirect"].is_null() || !given["Backends"].is_null() {
+    let given: ResolverFields = lenient::decode(resolver);
+    if given.redirect.is_some() || given.backends.is_some() {
         return;
     }
-    let subsets = given["Subsets"].as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-    for subset in subsets.filter(|name| !theirs[name].is_null()).chain([WILDCARD]) {
-        let own = given["Failover"].get(subset).or_else(|| given["Failover"].get(WILDCARD));
+
+    let common_subsets = given.subsets.keys().map(String::as_str).filter(|name| other.subsets.contains_key(*name));
+    for subset in common_subsets.chain([WILDCARD]) {
+        let own = given.failover.get(subset).or_else(|| given.failover.get(WILDCARD));
         let first = json!({"Service": to, "ServiceSubset": subset.trim_start_matches(WILDCARD)});
         let targets: Vec<_> = std::iter::once(first).chain(own.into_iter().flat_map(failover_targets)).collect();
         resolver["Failover"][subset] = json!({"Targets": targets});
     }
 }
 
-fn failover_targets(failover: &Value) -> Vec<Value> {
-    let service = text(&failover["Service"]);
-    let subset = text(&failover["ServiceSubset"]);
+/// A failover as a list of targets, whichever form it was written in.
+fn failover_targets(failover: &FailoverFields) -> Vec<Value> {
+    let FailoverFields { service, service_subset: subset, datacenters, targets } = failover;
     let target = |datacenter: &str| json!({"Service": service, "ServiceSubset": subset, "Datacenter": datacenter});
-    match (items(&failover["Targets"]), items(&failover["Datacenters"])) {
-        ([], []) => vec![target("")],
-        ([], datacenters) => datacenters.iter().map(text).map(target).collect(),
-        (targets, _) => targets.to_vec(),
+    if !targets.is_empty() {
+        targets.clone()
+    } else if datacenters.is_empty() {
+        vec![target("")]
+    } else {
+        datacenters.iter().map(|datacenter| target(datacenter)).collect()
     }
 }

@@ -9,15 +9,14 @@ use weft_state::State;
 
 use super::entries::{Entries, EntryKey, Stored, StoredEntry};
 use super::tests::{namespace, service};
-use super::{Outcome, Plan, kinds, progress};
+use super::{Plan, WriteResults, kinds, progress};
 use crate::cluster::Cluster;
 use crate::endpoints::Pods;
 use crate::gateway_api::Certificates;
-use crate::kubernetes::{items, text};
 use crate::names::NAMESPACE_KEY;
 use crate::owners::tests::claimed;
 use crate::settings::Settings;
-use crate::testing::{documents, pod, settings};
+use crate::testing::{documents, items, pod, settings, text};
 
 const RESOURCES: &str = "
 {kind: ServiceIntentions, metadata: {namespace: shop, name: api},
@@ -154,7 +153,7 @@ fn faults(resources: &str, stored: &Stored) -> Vec<String> {
     let none = BTreeMap::new();
     pods.update(&new(), cluster.clone(), |_, _| {});
     let plan = Plan::new(&new(), &cluster, &pods.groups, &Certificates::new(), Entries::new(stored, &none));
-    let updates = plan.updates(&Outcome { refused: &none, deployed: &BTreeMap::new(), now: "now" });
+    let updates = plan.updates(&WriteResults { refused: &none, deployed: &BTreeMap::new(), now: "now" });
     let faults = updates.iter().filter(|it| it.resource.kind != "Gateway").flat_map(|it| &it.faults);
     faults.map(|it| it.reason.to_owned()).chain(plan.entries.frozen.iter().map(|key| key.1.clone())).collect()
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::conditions::Fault;
 use super::resources::Planned;
-use super::{Outcome, Plan, Update};
+use super::{Plan, Update, WriteResults};
 use crate::controller::Context;
 use crate::gateway_api::Deployed;
 use crate::http::{Error, unless};
@@ -29,6 +29,7 @@ pub(super) struct Objects {
 }
 
 impl Objects {
+    /// Deploys the Gateways, and then updates the objects whose status or finalizers differ from the plan.
     /// Returns the problems of the objects. `refused` has the sources whose entries the servers have refused.
     pub(super) async fn write(
         &mut self,
@@ -39,14 +40,16 @@ impl Objects {
         self.deployments.run(plan.gateway_api.deployments(&context.kubernetes, &context.settings)).await;
         self.next_status = plan.resources.iter().any(Planned::is_progressing).then(|| Instant::now() + CANARY_PAUSE);
         let (deployed, unknown) = self.deployed();
+
         let now = format!("{:.0}", jiff::Timestamp::now());
         let mut problems = Vec::new();
         let mut changed = Vec::new();
         let mut writes = Vec::new();
-        for update in plan.updates(&Outcome { refused, deployed: &deployed, now: &now }) {
+        for update in plan.updates(&WriteResults { refused, deployed: &deployed, now: &now }) {
             let resource = update.resource;
             let key = update.object.key();
             problems.extend(update.faults.iter().map(|fault| Problem::of(resource, &update.object, &fault.message)));
+            // A Gateway keeps its status while the result of its deployment is unknown.
             if resource == GATEWAY && unknown.contains(&key) {
                 problems.extend(self.deployments.error(&key).map(|error| Problem::of(resource, &update.object, error)));
             } else if update.new_finalizers().is_some() || update.has_new_status() {
@@ -54,6 +57,7 @@ impl Objects {
                 writes.push(((resource, key), update.write(context.kubernetes.clone())));
             }
         }
+
         self.updates.run(writes).await;
         for (resource, object) in changed {
             problems

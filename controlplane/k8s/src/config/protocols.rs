@@ -6,6 +6,8 @@ use serde_json::json;
 use weft_model::config_entry::Kind;
 
 use super::entries::Entries;
+use super::fields::ProtocolFields;
+use crate::lenient;
 use crate::pod::registration::Group;
 
 /// A port of the pods of a service.
@@ -28,7 +30,7 @@ impl Protocols {
         entries
             .port_protocol(port.service, port.name)
             .or_else(|| chosen(port.name?))
-            .or_else(|| chosen("").filter(|_| port.is_default))
+            .or_else(|| if port.is_default { chosen("") } else { None })
     }
 
     /// Gives a port a protocol unless it has one.
@@ -52,12 +54,16 @@ impl Protocols {
             let mut ports = chosen.clone();
             if let Some(general) = ports.remove("") {
                 fields["Protocol"] = json!(general);
-                for name in groups.get(service.as_str()).into_iter().flatten().flat_map(|it| it.0.ports.others()) {
+                for name in
+                    groups.get(service.as_str()).into_iter().flatten().flat_map(|(group, _)| group.ports.others())
+                {
                     ports.entry(name).or_insert_with(|| "tcp".to_owned());
                 }
             }
+
+            let set_by_user = lenient::decode::<ProtocolFields>(fields).port_protocols;
             for (name, protocol) in ports {
-                if fields["PortProtocols"][&name].is_null() {
+                if !set_by_user.contains_key(&name) {
                     fields["PortProtocols"][&name] = json!(protocol);
                 }
             }

@@ -8,15 +8,17 @@ use weft_model::config_entry::canary::{Phase, Status};
 use weft_model::config_entry::{
     Canary, ConfigEntry, Kind, MESH_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, TerminatingGateway,
 };
+use weft_model::intention::Action;
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::split;
 
 use super::conditions::{Conditions, Fault};
 use super::entries::{Entries, WantedEntry, mentions};
-use super::kinds::{CUSTOM_KINDS, CustomKind};
-use super::{Outcome, Update};
+use super::kinds::{CUSTOM_KINDS, CustomKind, IntentionsSpec};
+use super::{Update, WriteResults};
 use crate::cluster::Cluster;
 use crate::kubernetes::{Object, Resource};
+use crate::lenient;
 use crate::names::FINALIZER;
 use crate::owners::Owners;
 use crate::owners::mirroring::mirror;
@@ -43,52 +45,75 @@ pub(crate) struct Planned {
 pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Planned> {
     let mut planned = Vec::new();
     for kind in CUSTOM_KINDS {
-        let mut objects: Vec<_> = cluster.all(&kind.resource).collect();
+        let mut objects: Vec<_> = cluster.resources(kind).collect();
         objects.sort_by_cached_key(|object| object.age());
-        let read =
-            |object: &Arc<Object>| (!object.is_being_deleted()).then(|| owned_entry(settings, cluster, kind, object));
-        let objects: Vec<_> = objects.into_iter().map(|object| (object, read(object))).collect();
-        // A resource with a fault keeps its last entry: without it, an intention that denies would be gone.
-        let freeze = |entries: &mut Entries<'_>, object: &Object| {
-            let stays = |it: &ConfigEntry| only_forbids(it) || check_owner(settings, cluster, object, it).is_ok();
-            entries.freeze(&source(&kind.resource, object), stays);
-        };
-        objects
-            .iter()
-            .filter(|(_, entry)| matches!(entry, Some(Err(_))))
-            .for_each(|(object, _)| freeze(entries, object));
-        for (object, entry) in objects {
-            let source = source(&kind.resource, object);
+
+        // The entries of invalid resources are frozen first, so that no other resource can take them.
+        let mut decoded = Vec::new();
+        for object in objects {
+            let entry = (!object.is_being_deleted()).then(|| owned_entry(settings, cluster, kind, object));
+            if matches!(entry, Some(Err(_))) {
+                freeze(settings, cluster, entries, kind, object);
+            }
+            decoded.push((object, entry));
+        }
+
+        for (object, entry) in decoded {
             // The resources of other namespaces may belong to another installation, unless this one has written their entry.
-            if !settings.watches(object.namespace()) && !entries.is_written_by(None, &source) {
-                continue;
+            if settings.watches(object.namespace()) || entries.is_written_by(None, &source(&kind.resource, object)) {
+                planned.push(plan_resource(settings, cluster, entries, kind, object, entry));
             }
-            let valid = entry.as_ref().and_then(|entry| entry.as_ref().ok());
-            let notices = valid.map(notices).unwrap_or_default();
-            let is_permissive = valid.is_some_and(is_permissive);
-            let canary = (kind.entry == Kind::Canary)
-                .then(|| valid.and_then(ConfigEntry::document).map(|it| entries.canary_status(it)).unwrap_or_default());
-            if let Some((entry, former)) = valid.and_then(|it| Some((it, former_name(settings, cluster, object, it)?)))
-            {
-                // As before the move, an older resource or somebody else may have this entry.
-                let _ = add(entries, (object, &source), entry, former);
-            }
-            let fault =
-                entry.and_then(|entry| entry.and_then(|it| add(entries, (object, &source), &it, it.name())).err());
-            if fault.is_some() {
-                freeze(entries, object);
-            }
-            planned.push(Planned {
-                resource: kind.resource,
-                object: Arc::clone(object),
-                fault,
-                notices,
-                is_permissive,
-                canary,
-            });
         }
     }
     planned
+}
+
+/// Adds the entry of one resource. `entry` is `None` if the resource is being deleted.
+fn plan_resource(
+    settings: &Settings,
+    cluster: &Cluster,
+    entries: &mut Entries<'_>,
+    kind: &CustomKind,
+    object: &Arc<Object>,
+    entry: Option<Result<ConfigEntry, Fault>>,
+) -> Planned {
+    let mut planned = Planned {
+        resource: kind.resource,
+        object: Arc::clone(object),
+        fault: None,
+        notices: Vec::new(),
+        is_permissive: false,
+        canary: (kind.entry == Kind::Canary).then(Status::default),
+    };
+
+    match entry {
+        None => {}
+        Some(Err(fault)) => planned.fault = Some(fault),
+        Some(Ok(entry)) => {
+            planned.notices = notices(&entry);
+            planned.is_permissive = is_permissive(&entry);
+            planned.canary = entry.document().map(|canary| entries.canary_status(canary));
+
+            let source = source(&kind.resource, object);
+            if let Some(former) = former_name(settings, cluster, object, &entry) {
+                // As before the move, an older resource or somebody else may have this entry.
+                let _ = add(entries, object, &source, &entry, former);
+            }
+            planned.fault = add(entries, object, &source, &entry, entry.name()).err();
+        }
+    }
+
+    if planned.fault.is_some() {
+        freeze(settings, cluster, entries, kind, object);
+    }
+    planned
+}
+
+/// Keeps the stored entries of a resource with a fault: without them, an intention that denies would be gone. An entry for
+/// another owner's name stays only if it allows nothing.
+fn freeze(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>, kind: &CustomKind, object: &Object) {
+    let stays = |entry: &ConfigEntry| only_forbids(entry) || check_owner(settings, cluster, object, entry).is_ok();
+    entries.freeze(&source(&kind.resource, object), stays);
 }
 
 /// The settings of an entry that proxies ignore or replace.
@@ -104,7 +129,7 @@ fn is_permissive(entry: &ConfigEntry) -> bool {
 }
 
 /// The name of an object in the metadata of its entries.
-pub(crate) fn source(resource: &Resource, object: &Object) -> String {
+pub(crate) fn source<Spec, ObjectStatus>(resource: &Resource, object: &Object<Spec, ObjectStatus>) -> String {
     format!("{} {}", resource.kind, object.key())
 }
 
@@ -114,7 +139,8 @@ fn former_name<'a>(settings: &Settings, cluster: &Cluster, object: &Object, entr
         _ if entry.kind() == Kind::Canary => None,
         (namespace, _) if namespace != object.namespace() || !cluster.owners.moving.contains(namespace) => None,
         (_, WILDCARD) => {
-            (!settings.enforces_owners() && object.spec["destination"]["namespace"].is_null()).then_some(WILDCARD)
+            let IntentionsSpec { destination, .. } = lenient::decode(&object.spec);
+            (!settings.enforces_owners() && destination.namespace.is_none()).then_some(WILDCARD)
         }
         _ => cluster.owners.former_name(entry.name()),
     }
@@ -122,7 +148,7 @@ fn former_name<'a>(settings: &Settings, cluster: &Cluster, object: &Object, entr
 
 /// Whether the deletion of an entry could only allow more.
 fn only_forbids(entry: &ConfigEntry) -> bool {
-    let denies = |all: &ServiceIntentions| all.sources.iter().all(|source| json!(source.action) == "deny");
+    let denies = |all: &ServiceIntentions| all.sources.iter().all(|source| source.action == Some(Action::Deny));
     entry.kind() == Kind::Invariant || entry.document().is_some_and(denies)
 }
 
@@ -136,7 +162,7 @@ fn owned_entry(
         Fault::new("NamespaceNotInMesh", format!("the namespace {} is not in the mesh: label it", object.namespace()))
     };
     let namespace = cluster.mesh_namespace(settings, object.namespace()).ok_or_else(outside)?;
-    let entry = entry(settings, (namespace, &cluster.owners), kind, object)?;
+    let entry = entry(settings, namespace, &cluster.owners, kind, object)?;
     check_owner(settings, cluster, object, &entry).map(|()| entry).map_err(Fault::with("NotOwner"))
 }
 
@@ -152,13 +178,14 @@ fn check_owner(settings: &Settings, cluster: &Cluster, object: &Object, entry: &
     reserved
         .chain(versions)
         .chain(Subject::of_entry(entry))
-        .try_for_each(|it| cluster.owners.check(settings, object.namespace(), &it))
+        .try_for_each(|subject| cluster.owners.check(settings, object.namespace(), &subject))
 }
 
 /// The entry of a resource, without a look at the owners of its names.
 pub(crate) fn entry(
     settings: &Settings,
-    (namespace, owners): (&Object, &Owners),
+    namespace: &Object,
+    owners: &Owners,
     kind: &CustomKind,
     object: &Object,
 ) -> Result<ConfigEntry, Fault> {
@@ -172,19 +199,14 @@ pub(crate) fn entry(
     // A terminating gateway gets the identities of its services.
     let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
     // A Destination concerns the calls of all transparent proxies.
-    let mesh = entry.document::<ServiceDefaults>().filter(|it| it.destination.is_some()).map(|_| MESH_NAME);
+    let mesh = entry.document::<ServiceDefaults>().filter(|defaults| defaults.destination.is_some()).map(|_| MESH_NAME);
     for name in std::iter::once(entry.name()).chain(mesh).chain(linked.map(|service| service.name.as_str())) {
         may_use(namespace, name).map_err(Fault::with("NameNotAllowed"))?;
     }
     Ok(entry)
 }
 
-fn add(
-    entries: &mut Entries<'_>,
-    (object, source): (&Object, &str),
-    entry: &ConfigEntry,
-    name: &str,
-) -> Result<(), Fault> {
+fn add(entries: &mut Entries<'_>, object: &Object, source: &str, entry: &ConfigEntry, name: &str) -> Result<(), Fault> {
     let key = (entry.kind(), name.to_owned());
     let migrates =
         Annotations(object.annotations()).switch(MIGRATE).map_err(Fault::with("Invalid"))?.unwrap_or_default();
@@ -223,17 +245,22 @@ impl Planned {
     }
 
     /// The status and the finalizers that the resource should have after the entries were written.
-    pub(super) fn update(&self, outcome: &Outcome<'_>) -> Update {
+    pub(super) fn update(&self, results: &WriteResults<'_>) -> Update {
         let object = &*self.object;
-        let refusal = outcome.refused.get(&source(&self.resource, object)).map(|why| Fault::new("Refused", why));
+        let refusal = results.refused.get(&source(&self.resource, object)).map(|why| Fault::new("Refused", why));
+
+        // The finalizer keeps a deleted resource until its entry is deleted too.
         let mut finalizers = object.metadata.finalizers.clone().unwrap_or_default();
         if object.is_being_deleted() && refusal.is_none() {
             finalizers.retain(|finalizer| finalizer != FINALIZER);
-        } else if !object.is_being_deleted() && self.fault.is_none() && !finalizers.iter().any(|it| it == FINALIZER) {
+        } else if !object.is_being_deleted() && self.fault.is_none() && !finalizers.iter().any(|name| name == FINALIZER)
+        {
             finalizers.push(FINALIZER.to_owned());
         }
+
         let fault = self.fault.clone().or(refusal);
-        let conditions = Conditions { object, former: &object.status["conditions"], now: outcome.now };
+        let stored = object.stored_status();
+        let conditions = Conditions::new(object, &stored.conditions, results.now);
         let is_gone = object.is_being_deleted() && fault.is_none();
         let synced = conditions.unless("Synced", fault.as_ref());
         let status = match &self.canary {
@@ -244,6 +271,7 @@ impl Planned {
             }
             None => json!({"conditions": [synced]}),
         };
+
         Update {
             resource: self.resource,
             object: Arc::clone(&self.object),

@@ -16,13 +16,12 @@ use weft_model::{ConfigOp, Timestamp, TxnOp};
 use weft_state::{State, StateView};
 
 use super::entries::{Stored, StoredEntry};
-use super::{Outcome, Plan, Update};
+use super::{Plan, Update, WriteResults};
 use crate::cluster::Cluster;
 use crate::endpoints::Pods;
 use crate::gateway_api::Certificates;
-use crate::kubernetes::resource::SERVICE;
-use crate::kubernetes::{Key, text};
-use crate::testing::{cluster_of, documents, pod, settings};
+use crate::kubernetes::Key;
+use crate::testing::{cluster_of, documents, pod, settings, text};
 
 /// The result of a plan.
 pub(crate) struct Planned {
@@ -102,7 +101,7 @@ impl Planned {
         Self {
             state: State::default().with(&operations, Timestamp(0)).unwrap(),
             services: addresses.collect(),
-            updates: plan.updates(&Outcome { refused: &BTreeMap::new(), deployed: &BTreeMap::new(), now: "now" }),
+            updates: plan.updates(&WriteResults { refused: &BTreeMap::new(), deployed: &BTreeMap::new(), now: "now" }),
             problems: plan.problems.iter().map(|problem| format!("{}: {}", problem.key, problem.message)).collect(),
             cluster,
         }
@@ -142,7 +141,7 @@ impl Planned {
 
     /// The routes that a caller has for the cluster IP of a Service; `None` if its calls leave the mesh.
     pub(crate) fn routes_to(&self, service: &Key, caller: &str) -> Option<Vec<Route>> {
-        let ip = text(&self.cluster.get(&SERVICE, service).unwrap().spec["clusterIP"]);
+        let ip = &self.cluster.service(service).unwrap().spec.cluster_ip;
         let name = self.services.get(ip)?;
         let of_port = mesh().port_chain(&StateView::new(&self.state), &name.into(), 80, Protocol::Http);
         let mut routes = of_port.value.requests.as_ref().map_or_else(|_| self.routes(name), |it| it.routes.clone());

@@ -3,22 +3,45 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use http::StatusCode;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::destinations::Addresses;
 use crate::http::{Error, encode};
-use crate::kubernetes::{items, text};
+use crate::lenient;
 use crate::servers::Servers;
 
 /// The number of services of each queue whose addresses one audit compares with those of the servers.
 const AUDITED: usize = 50;
+
+/// Addresses by the name of their service.
+type Assignments = BTreeMap<String, BTreeSet<String>>;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ChainAnswer {
+    chain: Chain,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Chain {
+    #[serde(rename = "ManualVirtualIPs")]
+    manual_virtual_ips: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct AssignmentAnswer {
+    found: bool,
+}
 
 pub(super) struct VirtualIps {
     servers: Servers,
     /// The key that stores `own`, so that a new leader can tell the addresses of this cluster from those of others.
     key: String,
     /// The addresses that this cluster has given each service; `None` until they are read.
-    own: Option<BTreeMap<String, BTreeSet<String>>>,
+    own: Option<Assignments>,
     /// The addresses that this process has confirmed.
     confirmed: BTreeMap<String, Addresses>,
     /// The services that wait for their audit: those with pods, and those without.
@@ -46,21 +69,37 @@ impl VirtualIps {
         }
     }
 
+    /// Gives the services their wanted addresses, and records in the KV store which addresses this cluster has assigned.
     pub(super) async fn write(&mut self, wanted: &BTreeMap<String, Addresses>) -> Result<(), Error> {
         let own = match self.own.clone() {
             Some(own) => own,
             None => self.servers.value(&self.key).await?.unwrap_or_default(),
         };
         self.confirmed.retain(|service, addresses| wanted.get(service) == Some(addresses));
+        self.assign_all(wanted, &own).await?;
+
+        let assigned = self.assignments(wanted, &own);
+        if assigned != own {
+            self.servers.put::<bool>(&format!("/v1/kv/{}", self.key), &json!(assigned)).await?;
+        }
+        self.own = Some(assigned);
+        Ok(())
+    }
+
+    /// Updates the services whose addresses are not confirmed, and those that still have an unwanted address from `own`.
+    /// An error response for one service does not stop the others.
+    async fn assign_all(&mut self, wanted: &BTreeMap<String, Addresses>, own: &Assignments) -> Result<(), Error> {
         let none = Addresses::default();
         let all: BTreeSet<_> = wanted.values().flat_map(|addresses| &addresses.ips).collect();
         // The servers take an address from its former service when the new one gets it. Until then, it stays there.
         let unwanted = |service: &String| -> Vec<_> {
             own.get(service).into_iter().flatten().filter(|ip| !all.contains(ip)).cloned().collect()
         };
+        let mut due: BTreeSet<_> = wanted.keys().filter(|service| !self.confirmed.contains_key(*service)).collect();
+        due.extend(own.keys().filter(|service| !unwanted(service).is_empty()));
+
         let mut outcome = Ok(());
-        let due = wanted.keys().filter(|service| !self.confirmed.contains_key(*service));
-        for service in due.chain(own.keys().filter(|service| !unwanted(service).is_empty())).collect::<BTreeSet<_>>() {
+        for service in due {
             let addresses = wanted.get(service).unwrap_or(&none);
             match self.assign(service, &addresses.ips, &unwanted(service)).await {
                 Ok(true) => {
@@ -77,32 +116,35 @@ impl VirtualIps {
                 Err(error) => return Err(error),
             }
         }
-        outcome?;
-        let unassigned: BTreeSet<_> = wanted
-            .iter()
-            .filter(|(service, _)| !self.confirmed.contains_key(*service))
-            .flat_map(|(_, it)| &it.ips)
-            .collect();
-        let staying = own
-            .iter()
-            .flat_map(|(service, ips)| ips.iter().filter(|ip| unassigned.contains(ip)).map(move |ip| (service, ip)));
-        let mut now = BTreeMap::<String, BTreeSet<String>>::new();
-        for (service, ip) in
-            wanted.iter().flat_map(|(service, it)| it.ips.iter().map(move |ip| (service, ip))).chain(staying)
-        {
-            now.entry(service.clone()).or_default().insert(ip.clone());
+        outcome
+    }
+
+    /// The wanted addresses. An address also stays with its `previous` service until its new service is confirmed.
+    fn assignments(&self, wanted: &BTreeMap<String, Addresses>, previous: &Assignments) -> Assignments {
+        let mut assignments = Assignments::new();
+        let mut unconfirmed = BTreeSet::new();
+        for (service, addresses) in wanted {
+            for ip in &addresses.ips {
+                assignments.entry(service.clone()).or_default().insert(ip.clone());
+            }
+            if !self.confirmed.contains_key(service) {
+                unconfirmed.extend(addresses.ips.iter().cloned());
+            }
         }
-        if now != own {
-            self.servers.put::<bool>(&format!("/v1/kv/{}", self.key), &json!(now)).await?;
+
+        for (service, ips) in previous {
+            for ip in ips.intersection(&unconfirmed) {
+                assignments.entry(service.clone()).or_default().insert(ip.clone());
+            }
         }
-        self.own = Some(now);
-        Ok(())
+        assignments
     }
 
     /// Adds and removes addresses of a service. Returns false if the service is not in the mesh at the moment.
     async fn assign(&self, service: &str, wanted: &[String], unwanted: &[String]) -> Result<bool, Error> {
-        let chain: Value = self.servers.get(&format!("/v1/discovery-chain/{}", encode(service))).await?;
-        let stored: Vec<_> = items(&chain["Chain"]["ManualVirtualIPs"]).iter().map(|ip| text(ip).to_owned()).collect();
+        let ChainAnswer { chain } =
+            self.servers.get_lenient(&format!("/v1/discovery-chain/{}", encode(service))).await?;
+        let stored = chain.manual_virtual_ips;
         let of_others = stored.iter().filter(|ip| !unwanted.contains(ip) && !wanted.contains(ip));
         let all: Vec<_> = wanted.iter().chain(of_others).take(super::destinations::ADDRESSES_MAX).collect();
         if all.iter().copied().collect::<BTreeSet<_>>() == stored.iter().collect() {
@@ -112,6 +154,6 @@ impl VirtualIps {
             .servers
             .put("/v1/internal/service-virtual-ip", &json!({"Service": service, "ManualVIPs": all}))
             .await?;
-        Ok(answer["Found"] == true)
+        Ok(lenient::decode::<AssignmentAnswer>(&answer).found)
     }
 }

@@ -5,13 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_model::ErrorCode;
 use weft_model::config_entry::{KINDS, Kind};
 
 use super::entries::{Entries, EntryKey, Stored, StoredEntry, mentions};
+use super::fields::EntryHeader;
 use crate::http::Error;
-use crate::kubernetes::{items, text};
+use crate::lenient;
 use crate::names::{self, CLUSTER_META, EXTERNAL_SOURCE, SOURCE_META};
 use crate::servers::Servers;
 
@@ -46,8 +48,8 @@ impl Writer {
         let mut stored = Stored::new();
         for kind in kinds() {
             for document in self.list::<Value>(kind).await? {
-                let name =
-                    if kind == Kind::Mesh { weft_model::config_entry::MESH_NAME } else { text(&document["Name"]) };
+                let header: EntryHeader = lenient::decode(&document);
+                let name = if kind == Kind::Mesh { weft_model::config_entry::MESH_NAME } else { &header.name };
                 stored.insert((kind, name.to_owned()), StoredEntry::read(&document, &self.owner));
             }
         }
@@ -82,7 +84,7 @@ impl Writer {
     /// Like [`Self::indexes`] for `stored`, if that is what this writer has last written; `None` if it has written since.
     pub(super) fn settled_indexes(&self, stored: &Stored) -> Option<Vec<u64>> {
         let is_stored = |(key, (_, index)): (_, &(String, u64))| {
-            stored.get::<EntryKey>(key).is_some_and(|it| it.modify_index == *index)
+            stored.get::<EntryKey>(key).is_some_and(|entry| entry.modify_index == *index)
         };
         let mut all: Vec<_> = stored.values().map(|entry| entry.modify_index).collect();
         all.sort_unstable();
@@ -101,7 +103,9 @@ impl Writer {
         let mut outcome = Ok(());
         for related in related(&changes, stored) {
             let mut left = BTreeMap::<&str, Vec<&Change>>::new();
-            related.iter().for_each(|change| left.entry(&change.source).or_default().push(change));
+            for change in related {
+                left.entry(&change.source).or_default().push(change);
+            }
             match self.write_most(left).await {
                 Err(error @ Error::Invalid(_)) => outcome = Err(error),
                 reasons => refused.extend(reasons?),
@@ -116,16 +120,21 @@ impl Writer {
         let mut reasons = BTreeMap::new();
         loop {
             let all: Vec<_> = left.keys().copied().collect();
-            let alone = all.iter().filter(|_| all.len() > 1).map(|source| vec![*source]);
-            let but_one = all.iter().filter(|_| (3..=SOURCES_MAX).contains(&all.len()));
-            let but_one = but_one.map(|one| all.iter().copied().filter(|other| other != one).collect());
-            for sources in std::iter::once(all.clone()).chain(alone).chain(but_one) {
+            for sources in attempts(&all) {
                 let changes: Vec<_> = sources.iter().filter_map(|source| left.get(source)).flatten().copied().collect();
-                match if changes.is_empty() { None } else { self.transact(&changes).await? } {
+                if changes.is_empty() {
+                    continue;
+                }
+                match self.transact(&changes).await? {
                     None => left.retain(|source, _| !sources.contains(source)),
-                    Some(why) => reasons.extend((sources.len() == 1).then(|| (sources[0].to_owned(), why))),
+                    Some(why) => {
+                        if let [source] = sources[..] {
+                            reasons.insert(source.to_owned(), why);
+                        }
+                    }
                 }
             }
+
             // The entries of one source can be the condition for those of another.
             if left.is_empty() || left.len() == all.len() {
                 reasons.retain(|source, _| left.contains_key(source.as_str()));
@@ -134,38 +143,51 @@ impl Writer {
         }
     }
 
+    /// The writes of the wanted entries that may differ from the stored ones, followed by the deletions.
     fn changes(&self, entries: &Entries<'_>, stored: &Stored) -> Vec<Change> {
         let mut changes = Vec::new();
         let operation = |verb: &str, index: u64, entry: Value| {
             json!({"Config": {"Verb": verb, "Index": index, "Entry": entry}}).to_string()
         };
+
         for (key, wanted) in &entries.wanted {
             let mut entry = wanted.fields.clone();
-            (entry["Kind"], entry["Name"]) = (json!(key.0), json!(key.1));
+            entry["Kind"] = json!(key.0);
+            entry["Name"] = json!(key.1);
             for (name, value) in [(CLUSTER_META, self.owner.as_str()), (SOURCE_META, &wanted.source), EXTERNAL_SOURCE] {
                 entry["Meta"][name] = json!(value);
             }
+
+            // An entry is current if this process has written the same content, and nobody has changed it since.
             let digest = names::digest(&entry.to_string(), 32);
             let former = stored.get(key);
             let index = former.map_or(0, |former| former.modify_index);
-            if self.written.get(key).is_none_or(|written| written.0 != digest || written.1 != index) {
-                let mentions =
-                    mentions(&entry).into_iter().chain(former.into_iter().flat_map(|it| it.mentions.clone())).collect();
-                let key = key.clone();
-                let source = wanted.source.clone();
-                changes.push(Change {
-                    key,
-                    source,
-                    operation: operation("cas", index, entry),
-                    digest: Some(digest),
-                    mentions,
-                });
-            }
-        }
-        for (key, former) in stored.iter().filter(|(key, _)| !entries.wanted.contains_key(key)) {
-            let Some(source) = former.source.clone().filter(|_| !entries.frozen.contains(key)) else {
+            if let Some((written_digest, written_index)) = self.written.get(key)
+                && *written_digest == digest
+                && *written_index == index
+            {
                 continue;
-            };
+            }
+
+            let mut mentions = mentions(&entry);
+            if let Some(former) = former {
+                mentions.extend(former.mentions.iter().cloned());
+            }
+            changes.push(Change {
+                key: key.clone(),
+                source: wanted.source.clone(),
+                operation: operation("cas", index, entry),
+                digest: Some(digest),
+                mentions,
+            });
+        }
+
+        for (key, former) in stored {
+            if entries.wanted.contains_key(key) || entries.frozen.contains(key) {
+                continue;
+            }
+            // An entry without a source belongs to somebody else.
+            let Some(source) = former.source.clone() else { continue };
             let operation = operation("delete-cas", former.modify_index, json!({"Kind": key.0, "Name": key.1}));
             changes.push(Change {
                 key: key.clone(),
@@ -185,27 +207,64 @@ impl Writer {
         // Deletions come last: a name without any entry loses its virtual IPs at once.
         let (writes, deletions): (Vec<&Change>, Vec<_>) = changes.iter().partition(|change| change.digest.is_some());
         let operations: Vec<_> = writes.iter().chain(&deletions).map(|change| change.operation.as_str()).collect();
+
         let answer: Value = match self.servers.transact(&operations, &note).await {
             Ok(Ok(answer)) => answer,
             // Somebody has changed an entry since it was read, so the next round may succeed.
-            Ok(Err(refusals)) if refusals.iter().any(|it| ErrorCode::of(&it.what) == Some(ErrorCode::StaleIndex)) => {
+            Ok(Err(refusals))
+                if refusals.iter().any(|refusal| ErrorCode::of(&refusal.what) == Some(ErrorCode::StaleIndex)) =>
+            {
                 return Err(Error::Invalid(format!("an entry of {note} has changed while it was written")));
             }
             Ok(Err(refusals)) => {
-                return Ok(Some(refusals.into_iter().map(|it| it.what).collect::<Vec<_>>().join("; ")));
+                return Ok(Some(refusals.into_iter().map(|refusal| refusal.what).collect::<Vec<_>>().join("; ")));
             }
             Err(ref error @ Error::Status { ref text, .. }) if Servers::have_refused(error) => {
                 return Ok(Some(text.clone()));
             }
             Err(error) => return Err(error),
         };
-        for result in items(&answer["Results"]).iter().map(|result| &result["Config"]) {
-            let is_it = |change: &&&Change| result["Kind"] == change.key.0.as_str() && result["Name"] == change.key.1;
-            let Some(Change { key, digest: Some(digest), .. }) = changes.iter().find(is_it) else { continue };
-            self.written.insert(key.clone(), (digest.clone(), result["ModifyIndex"].as_u64().unwrap_or_default()));
-        }
+
+        self.record_written(changes, lenient::decode(&answer));
         Ok(None)
     }
+
+    /// Remembers the digest and the new index of each entry that a transaction has written.
+    fn record_written(&mut self, changes: &[&Change], answer: TransactionAnswer) {
+        for TransactionResult { config: entry } in answer.results {
+            let change =
+                changes.iter().find(|change| change.key.0.as_str() == entry.kind && change.key.1 == entry.name);
+            if let Some(Change { key, digest: Some(digest), .. }) = change {
+                self.written.insert(key.clone(), (digest.clone(), entry.modify_index));
+            }
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct TransactionAnswer {
+    results: Vec<TransactionResult>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct TransactionResult {
+    config: EntryHeader,
+}
+
+/// The sets of sources to try, in order: all together, each alone, and all but one.
+fn attempts<'a>(sources: &[&'a str]) -> Vec<Vec<&'a str>> {
+    let mut attempts = vec![sources.to_vec()];
+    if sources.len() > 1 {
+        attempts.extend(sources.iter().map(|source| vec![*source]));
+    }
+    if (3..=SOURCES_MAX).contains(&sources.len()) {
+        for omitted in sources {
+            attempts.push(sources.iter().copied().filter(|source| source != omitted).collect());
+        }
+    }
+    attempts
 }
 
 fn kinds() -> impl Iterator<Item = Kind> {
@@ -214,35 +273,51 @@ fn kinds() -> impl Iterator<Item = Kind> {
 
 /// Divides changes into the smallest sets that have no source in common, and between which no entry has a reference.
 fn related<'a>(changes: &'a [Change], stored: &'a Stored) -> Vec<Vec<&'a Change>> {
-    let is_in_chain = |kind: Kind| matches!(kind, Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver);
-    let chains = stored.iter().filter(|(key, _)| is_in_chain(key.0) && !changes.is_empty());
-    let chains = chains.map(|(_, entry)| (entry.mentions.iter().map(String::as_str).collect(), Vec::new()));
-    let changed: BTreeSet<_> = changes.iter().map(|change| change.key.1.as_str()).collect();
-    let of_change = |change: &'a Change| {
-        let mentioned = change
-            .mentions
-            .iter()
-            .map(String::as_str)
-            .filter(|name| is_in_chain(change.key.0) || changed.contains(name));
-        // The default protocol is a part of every discovery chain.
-        let all = changed.iter().copied().filter(|_| change.key.0 == Kind::ProxyDefaults);
-        (
-            [change.key.1.as_str(), change.source.as_str()].into_iter().chain(mentioned).chain(all).collect(),
-            vec![change],
-        )
-    };
-    let mut sets = Vec::<(BTreeSet<&str>, Vec<&Change>)>::new();
-    for (links, own) in chains.chain(changes.iter().map(of_change)) {
-        let mut joined = (BTreeSet::clone(&links), own);
-        for (names, others) in sets.extract_if(.., |(names, _)| !names.is_disjoint(&links)) {
-            joined.0.extend(names);
-            joined.1.extend(others);
-        }
-        sets.push(joined);
+    if changes.is_empty() {
+        return Vec::new();
     }
+    let is_in_chain = |kind: Kind| matches!(kind, Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver);
+
+    // A stored discovery chain links its services even if it does not change.
+    let mut sets = Vec::new();
+    for ((kind, _), entry) in stored {
+        if is_in_chain(*kind) {
+            link(&mut sets, &entry.mentions.iter().map(String::as_str).collect(), Vec::new());
+        }
+    }
+
+    let changed: BTreeSet<_> = changes.iter().map(|change| change.key.1.as_str()).collect();
+    for change in changes {
+        let (kind, name) = &change.key;
+        let mut names = BTreeSet::from([name.as_str(), change.source.as_str()]);
+        let mentioned = change.mentions.iter().map(String::as_str);
+        names.extend(mentioned.filter(|name| is_in_chain(*kind) || changed.contains(name)));
+        // The default protocol is a part of every discovery chain.
+        if *kind == Kind::ProxyDefaults {
+            names.extend(changed.iter().copied());
+        }
+        link(&mut sets, &names, vec![change]);
+    }
+
     // The resolvers of many Services share a transaction.
-    let is_service = |set: &Vec<&Change>| matches!(set[..], [one] if one.source.starts_with("Service "));
-    let sets = sets.into_iter().map(|(_, changes)| changes).filter(|changes| !changes.is_empty());
+    let is_service = |set: &Vec<&Change>| matches!(set[..], [only] if only.source.starts_with("Service "));
+    let sets = sets.into_iter().map(|set| set.changes).filter(|changes| !changes.is_empty());
     let (services, others): (Vec<_>, Vec<_>) = sets.partition(is_service);
     others.into_iter().chain(services.chunks(4 * SOURCES_MAX).map(<[_]>::concat)).collect()
+}
+
+/// Changes that belong in one transaction, and the names of the entries and sources that link them.
+struct RelatedSet<'a> {
+    names: BTreeSet<&'a str>,
+    changes: Vec<&'a Change>,
+}
+
+/// Adds a set, merged with all sets that have one of its names.
+fn link<'a>(sets: &mut Vec<RelatedSet<'a>>, names: &BTreeSet<&'a str>, changes: Vec<&'a Change>) {
+    let mut merged = RelatedSet { names: names.clone(), changes };
+    for other in sets.extract_if(.., |set| !set.names.is_disjoint(names)) {
+        merged.names.extend(other.names);
+        merged.changes.extend(other.changes);
+    }
+    sets.push(merged);
 }

@@ -9,7 +9,7 @@ mod routers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use weft_model::config_entry::{BACKENDS_MAX, Backend, Kind};
 use weft_model::names::namespace::DEFAULT;
 use weft_model::settings::PROTOCOLS_FROM_PORT_NAMES;
@@ -18,13 +18,13 @@ use super::entries::Entries;
 use super::protocols::{Port, Protocols};
 use crate::cluster::Cluster;
 use crate::endpoints::Groups;
-use crate::kubernetes::resource::SERVICE;
-use crate::kubernetes::{Key, Object, text};
+use crate::kubernetes::Key;
+use crate::kubernetes::api::{Service, ServiceType, SessionAffinity, TrafficPolicy};
 use crate::names;
 use crate::owners::uses::Subject;
 use crate::pod::annotations::{self, Annotations};
 use crate::pod::registration::Group;
-use crate::pod::selection::{Selection, tcp_ports};
+use crate::pod::selection::Selection;
 use crate::settings::{Settings, may_use};
 use crate::slices::Listed;
 
@@ -70,7 +70,7 @@ impl<'a> Member<'a> {
     fn of(group: &'a Group, target: u16, is_whole: bool, backend: Backend) -> Self {
         let name = group.ports.name(target);
         let is_default = group.ports.default == target;
-        let port_name = name.filter(|_| !is_default).unwrap_or_default().to_owned();
+        let port_name = if is_default { String::new() } else { name.unwrap_or_default().to_owned() };
         let backend = Backend { service: group.service.clone(), port: target, port_name, ..backend };
         Self { port: Port { service: &group.service, name, is_default }, is_whole, backend }
     }
@@ -82,6 +82,7 @@ impl<'a> Member<'a> {
 }
 
 impl<'a> Destinations<'a> {
+    /// Indexes the groups of pods by their service, and by the Services that select them.
     pub(crate) fn new(
         settings: &'a Settings,
         cluster: &'a Cluster,
@@ -92,10 +93,14 @@ impl<'a> Destinations<'a> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (group, generation) in all.pods.iter() {
             groups.entry(group.service.as_str()).or_default().push((&**group, *generation));
-            for selection in group.selections.iter().filter(|_| group.has_port) {
+            if !group.has_port {
+                continue;
+            }
+            for selection in &group.selections {
                 selected.entry(Key::new(&group.namespace, &selection.service)).or_default().push((&**group, selection));
             }
         }
+
         Self {
             settings,
             cluster,
@@ -122,16 +127,18 @@ impl<'a> Destinations<'a> {
         self.groups.iter().filter(|(_, groups)| runs_there(groups)).map(|(service, _)| (*service).to_owned()).collect()
     }
 
-    fn listed(&self, service: &Object) -> Option<&'a Listed> {
+    fn listed(&self, service: &Service) -> Option<&'a Listed> {
         self.all.listed.get(&service.key()).map(|listed| &**listed)
     }
 
     /// The service that the annotation of a Service without a selector names.
-    fn annotated(&self, service: &Object) -> Option<&'a str> {
+    fn annotated(&self, service: &Service) -> Option<&'a str> {
         self.represented.get(&service.key()).map(String::as_str)
     }
 
-    fn members<'s>(&self, service: &'s Object, port: u16) -> Vec<Member<'s>>
+    /// The services with sidecars to which a port of a Service leads: the one that its annotation names, or else those of
+    /// the pods that it selects or that its EndpointSlices list.
+    fn members<'s>(&self, service: &'s Service, port: u16) -> Vec<Member<'s>>
     where
         'a: 's,
     {
@@ -143,29 +150,27 @@ impl<'a> Destinations<'a> {
                 backend,
             }];
         }
+
         let selected = self.selected.get(&service.key()).map_or(&[][..], Vec::as_slice);
         let mut members = Vec::new();
         for (group, selection) in selected {
             let Some((target, tags)) = selection.targets.get(&port) else { continue };
-            // The two names of a service that moves fail over to each other.
-            let mut names = self.cluster.owners.other_names(&group.service);
-            names.push(group.service.clone());
-            let all =
-                names.iter().filter_map(|name| self.groups.get(name.as_str())).flatten().filter(|it| it.0.has_port);
-            let is_whole = all.count() == selected.iter().filter(|it| names.contains(&it.0.service)).count();
+            let is_whole = self.selects_all_pods(selected, &group.service);
             let backend = Backend {
                 tags: tags.clone(),
                 scope_tag: if is_whole { self.settings.owner() } else { String::new() },
-                include_unhealthy: service.spec["publishNotReadyAddresses"] == true,
+                include_unhealthy: service.spec.publish_not_ready_addresses,
                 ..Backend::default()
             };
             members.push(Member::of(group, *target, is_whole, backend));
         }
+
         // Until the slices have the pods of a new selector that have no sidecars, the former pods get the calls.
         for (listed, endpoints) in self.listed(service).into_iter().flat_map(|listed| &listed.endpoints) {
-            let counts =
-                listed.name == text(&port_of(service, port)["name"]) && (!listed.is_outdated || selected.is_empty());
-            let Some(group) = listed.group.as_deref().filter(|_| counts) else { continue };
+            let Some(group) = listed.group.as_deref() else { continue };
+            if listed.name != service.port_name(port) || (listed.is_outdated && !selected.is_empty()) {
+                continue;
+            }
             let endpoints = endpoints.iter().cloned().collect();
             let backend = Backend { endpoints, include_unhealthy: true, ..Backend::default() };
             members.push(Member::of(group, listed.target, false, backend));
@@ -173,8 +178,19 @@ impl<'a> Destinations<'a> {
         members
     }
 
+    /// Whether the `selected` groups include all pods of a service that get calls.
+    fn selects_all_pods(&self, selected: &[(&Group, &Selection)], service: &str) -> bool {
+        // The two names of a service that moves fail over to each other.
+        let mut names = self.cluster.owners.other_names(service);
+        names.push(service.to_owned());
+
+        let groups = names.iter().filter_map(|name| self.groups.get(name.as_str())).flatten();
+        let total = groups.filter(|(group, _)| group.has_port).count();
+        total == selected.iter().filter(|(group, _)| names.contains(&group.service)).count()
+    }
+
     /// The backends of a port. `start_at` tells which entries of a whole service apply.
-    fn backends(&self, entries: &mut Entries<'_>, (service, port): (&Object, u16), start_at: &str) -> Vec<Backend> {
+    fn backends(&self, entries: &mut Entries<'_>, service: &Service, port: u16, start_at: &str) -> Vec<Backend> {
         let mut all = Vec::<Backend>::new();
         for Member { is_whole, mut backend, .. } in self.members(service, port) {
             // The routes of another Service, or of another port, do not apply.
@@ -186,6 +202,7 @@ impl<'a> Destinations<'a> {
             }
             merge(&mut all, backend);
         }
+
         // A service that moves fails over to its other name, where only the selected pods may get the calls too.
         for backend in all.clone().into_iter().filter(|backend| backend.start_at.is_empty()) {
             let mut others = self.cluster.owners.other_names(&backend.service);
@@ -193,37 +210,47 @@ impl<'a> Destinations<'a> {
             let unnamed = Backend { service_subset: String::new(), ..backend };
             all.extend(others.into_iter().map(|service| Backend { service, ..unnamed.clone() }));
         }
-        self.plain_backends(service, port).for_each(|backend| merge(&mut all, backend));
+
+        for backend in self.plain_backends(service, port) {
+            merge(&mut all, backend);
+        }
         all.extend(self.without_pods(service, port));
+
         for backend in &mut all {
-            backend.client_affinity = service.spec["sessionAffinity"] == "ClientIP";
-            backend.node_local = service.spec["internalTrafficPolicy"] == "Local";
+            backend.client_affinity = service.spec.session_affinity == SessionAffinity::ClientIp;
+            backend.node_local = service.spec.internal_traffic_policy == TrafficPolicy::Local;
         }
         all
     }
 
     /// The service with the name of a Service that has no endpoints. It may have instances on machines, or a failover.
-    fn without_pods(&self, service: &Object, port: u16) -> Option<Backend> {
-        if !service.spec["selector"].is_object() || self.selected.contains_key(&service.key()) {
+    fn without_pods(&self, service: &Service, port: u16) -> Option<Backend> {
+        if service.spec.selector.is_none() || self.selected.contains_key(&service.key()) {
             return None;
         }
         let name = self.cluster.service_name(self.settings, service.namespace(), service.name());
         let is_empty = !self.has_pods(&name) && self.listed(service).is_none_or(|listed| listed.endpoints.is_empty());
-        (is_empty && self.default_ports(service).contains(&port) && self.check_owner(service, &name).is_ok()).then(
-            || Backend {
-                service: name,
-                tags: vec![names::selected_by(&self.settings.cluster, service.namespace(), service.name())],
-                scope_tag: self.settings.owner(),
-                start_at: Backend::SPLITTER.to_owned(),
-                ..Backend::default()
-            },
-        )
+        if !is_empty || !self.default_ports(service).contains(&port) || self.check_owner(service, &name).is_err() {
+            return None;
+        }
+
+        Some(Backend {
+            service: name,
+            tags: vec![names::selected_by(&self.settings.cluster, service.namespace(), service.name())],
+            scope_tag: self.settings.owner(),
+            start_at: Backend::SPLITTER.to_owned(),
+            ..Backend::default()
+        })
     }
 
-    fn plain_backends(&self, service: &Object, port: u16) -> impl Iterator<Item = Backend> {
-        let name = text(&port_of(service, port)["name"]);
-        let all = self.listed(service).filter(|_| self.annotated(service).is_none()).into_iter();
-        let plain = all.flat_map(|it| &it.endpoints).filter(move |(port, _)| port.name == name && port.group.is_none());
+    /// The endpoints of a port that have no sidecar.
+    fn plain_backends(&self, service: &Service, port: u16) -> impl Iterator<Item = Backend> {
+        let name = service.port_name(port);
+        let listed = if self.annotated(service).is_some() { None } else { self.listed(service) };
+        let plain = listed
+            .into_iter()
+            .flat_map(|listed| &listed.endpoints)
+            .filter(move |(port, _)| port.name == name && port.group.is_none());
         plain.map(|(port, endpoints)| Backend {
             port: port.target,
             endpoints: endpoints.iter().cloned().collect(),
@@ -233,7 +260,7 @@ impl<'a> Destinations<'a> {
     }
 
     /// Adds the subset by which mesh gateways know the pods of a Service. `None` if somebody else has the resolver.
-    fn subset(&self, entries: &mut Entries<'_>, service: &Object, name: &str) -> Option<String> {
+    fn subset(&self, entries: &mut Entries<'_>, service: &Service, name: &str) -> Option<String> {
         let tag = names::selected_by(&self.settings.cluster, service.namespace(), service.name());
         let start: String = service.name().chars().take(50).collect();
         let subset = format!("{start}-{}", names::digest(&tag, 6));
@@ -243,22 +270,27 @@ impl<'a> Destinations<'a> {
     }
 
     /// Checks that proxies can call the endpoints of a Service for a route.
-    pub(crate) fn check_backend(&self, service: &Object, port: u16) -> Result<(), String> {
+    pub(crate) fn check_backend(&self, service: &Service, port: u16) -> Result<(), String> {
         let fault = if let Some(name) = self.annotated(service) {
             return self.check_name(service, name);
-        } else if service.spec["type"] == "ExternalName" {
+        } else if service.spec.kind == ServiceType::ExternalName {
             Some("it is an ExternalName, which can lead anywhere: name the Service behind it, or use a terminating gateway".to_owned())
         } else {
             let is_empty =
                 self.members(service, port).is_empty() && self.plain_backends(service, port).next().is_none();
-            self.fault(service).filter(|_| is_empty)
+            if is_empty { self.fault(service) } else { None }
         };
         fault.map_or(Ok(()), |why| Err(format!("the Service {} cannot be a backend: {why}", service.key())))
     }
 
     /// Why some endpoints of a Service get no calls.
-    fn fault(&self, service: &Object) -> Option<String> {
-        let closed = self.selected.get(&service.key()).into_iter().flatten().find_map(|it| it.1.closed_ports.first());
+    fn fault(&self, service: &Service) -> Option<String> {
+        let closed = self
+            .selected
+            .get(&service.key())
+            .into_iter()
+            .flatten()
+            .find_map(|(_, selection)| selection.closed_ports.first());
         let closed = closed.map(|port| {
             format!(
                 "the sidecars of some pods have no listener for the target of its port {port}: declare it in a container, \
@@ -273,13 +305,13 @@ impl<'a> Destinations<'a> {
     pub(crate) fn backend(
         &self,
         entries: &mut Entries<'_>,
-        service: &Object,
+        service: &Service,
         port: u16,
         protocol: &str,
     ) -> Result<String, String> {
         let name = format!("{}_{protocol}-{port}", self.alias(service));
         if !entries.wanted.contains_key(&(Kind::ServiceResolver, name.clone())) {
-            let mut backends = self.backends(entries, (service, port), Backend::SPLITTER);
+            let mut backends = self.backends(entries, service, port, Backend::SPLITTER);
             if backends.len() > BACKENDS_MAX {
                 return Err(format!(
                     "the port {port} of the Service {} leads to more than {BACKENDS_MAX} services",
@@ -295,25 +327,35 @@ impl<'a> Destinations<'a> {
     }
 
     /// The ports of a Service that lead to the default port of its pods; if none does, those with the target of the first.
-    pub(crate) fn default_ports(&self, service: &Object) -> Vec<u16> {
+    pub(crate) fn default_ports(&self, service: &Service) -> Vec<u16> {
         let is_default = |port: &u16| self.members(service, *port).iter().any(|member| member.port.is_default);
-        let found: Vec<_> = tcp_ports(service).map(|(number, _)| number).filter(is_default).collect();
-        let Some((_, first)) = tcp_ports(service).next().filter(|_| found.is_empty()) else { return found };
-        tcp_ports(service).filter(|(_, port)| port["targetPort"] == first["targetPort"]).map(|it| it.0).collect()
+        let default: Vec<_> = service.tcp_port_numbers().filter(is_default).collect();
+        if default.is_empty()
+            && let Some(first) = service.tcp_ports().next()
+        {
+            let with_same_target = service.tcp_ports().filter(|port| port.target_port == first.target_port);
+            return with_same_target.map(|port| port.number).collect();
+        }
+        default
     }
 
     /// Whether the sync has created a Service for a service of the catalog.
-    fn is_copy(&self, service: &Object) -> bool {
+    fn is_copy(&self, service: &Service) -> bool {
         service.namespace() == self.settings.sync.write_namespace && service.label(names::SYNCED_LABEL).is_some()
     }
 
     /// The services of other namespaces to which the annotation, splitters and resolvers of a backend lead.
-    pub(crate) fn foreign_targets(&self, entries: &Entries<'_>, service: &Object, port: u16) -> Vec<String> {
-        let mut open: Vec<_> = self.members(service, port).iter().map(|it| it.port.service.to_owned()).collect();
+    pub(crate) fn foreign_targets(&self, entries: &Entries<'_>, service: &Service, port: u16) -> Vec<String> {
+        if self.is_copy(service) {
+            return Vec::new();
+        }
+
+        let mut open: Vec<_> =
+            self.members(service, port).iter().map(|member| member.port.service.to_owned()).collect();
         open.extend(self.without_pods(service, port).map(|backend| backend.service));
         let mut seen = BTreeSet::new();
         let mut foreign = Vec::new();
-        while let Some(name) = open.pop().filter(|_| !self.is_copy(service)) {
+        while let Some(name) = open.pop() {
             if self.cluster.owners.check(self.settings, service.namespace(), &Subject::Service(name.clone())).is_err() {
                 foreign.push(name);
             } else if seen.insert(name.clone()) {
@@ -323,7 +365,7 @@ impl<'a> Destinations<'a> {
         foreign
     }
 
-    fn check_name(&self, service: &Object, name: &str) -> Result<(), String> {
+    fn check_name(&self, service: &Service, name: &str) -> Result<(), String> {
         if self.is_copy(service) {
             return Ok(());
         }
@@ -331,20 +373,20 @@ impl<'a> Destinations<'a> {
     }
 
     /// Checks that the entries of a service may be written for a Service.
-    fn check_owner(&self, service: &Object, name: &str) -> Result<(), String> {
+    fn check_owner(&self, service: &Service, name: &str) -> Result<(), String> {
         self.check_name(service, name)?;
         self.cluster.owners.check(self.settings, service.namespace(), &Subject::Service(name.to_owned()))
     }
 
     /// The name of the resolver of a Service. No name in Kubernetes has an underscore.
-    pub(crate) fn alias(&self, service: &Object) -> String {
+    pub(crate) fn alias(&self, service: &Service) -> String {
         format!("{}_{}_{}", self.settings.owner(), service.namespace(), service.name())
     }
 }
 
 /// The full names of the services that Services without a selector name in their annotation.
 pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Key, String> {
-    let of_service = |service: &Object| {
+    let of_service = |service: &Service| {
         let name = Annotations(service.annotations()).text(annotations::SERVICE)?;
         let namespace = service.namespace();
         let is_valid = name.len() <= NAME_MAX && name.contains(char::is_alphanumeric);
@@ -354,9 +396,9 @@ pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Ke
         // Other addresses could displace the cluster IP of a Service's resolver.
         let is_alias = settings.is_reserved(&name);
         let may_name = is_for_copies || cluster.mesh_namespace(settings, namespace).is_some();
-        (may_name && is_valid && !is_alias && service.spec["selector"].is_null()).then(|| (service.key(), name))
+        (may_name && is_valid && !is_alias && service.spec.selector.is_none()).then(|| (service.key(), name))
     };
-    cluster.all(&SERVICE).filter_map(|service| of_service(service)).collect()
+    cluster.services.values().filter_map(|service| of_service(service)).collect()
 }
 
 /// Adds a backend, or its endpoints to the one with the same instances.
@@ -373,16 +415,12 @@ fn local_name(service: &str) -> &str {
     weft_model::names::namespace::split(service).1
 }
 
-fn port_of(service: &Object, port: u16) -> &Value {
-    tcp_ports(service).find(|(number, _)| *number == port).map_or(&Value::Null, |(_, fields)| fields)
-}
-
 /// The kind of HTTP that a Service declares for a port: by `appProtocol`, or else by a name such as `http` or `grpc-web`.
-pub(crate) fn app_protocol(settings: &Settings, service: &Object, port: u16) -> Option<&'static str> {
-    let port = port_of(service, port);
-    let prefix = text(&port["name"]).split('-').next();
+pub(crate) fn app_protocol(settings: &Settings, service: &Service, port: u16) -> Option<&'static str> {
+    let port = service.tcp_port(port)?;
+    let prefix = port.name.split('-').next();
     let named = if settings.get(&PROTOCOLS_FROM_PORT_NAMES) { prefix } else { None };
-    match port["appProtocol"].as_str().or(named)?.to_lowercase().as_str() {
+    match port.app_protocol.as_deref().or(named)?.to_lowercase().as_str() {
         "http" | "kubernetes.io/ws" => Some("http"),
         "http2" | "kubernetes.io/h2c" => Some("http2"),
         "grpc" => Some("grpc"),

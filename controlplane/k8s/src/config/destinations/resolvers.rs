@@ -9,9 +9,8 @@ use super::{ADDRESSES_MAX, Addresses, Destinations, app_protocol};
 use crate::config::entries::Entries;
 use crate::config::protocols::Port;
 use crate::config::resources::source;
-use crate::kubernetes::Object;
+use crate::kubernetes::api::{PortRef, Service, ServicePort};
 use crate::kubernetes::resource::SERVICE;
-use crate::pod::selection::{cluster_ip, cluster_ips, tcp_ports};
 use crate::report::Problem;
 
 impl Destinations<'_> {
@@ -19,16 +18,21 @@ impl Destinations<'_> {
     pub(crate) fn addresses(&self, entries: &mut Entries<'_>) -> (BTreeMap<String, Addresses>, Vec<Problem>) {
         let mut all = BTreeMap::<String, Addresses>::new();
         let mut problems = Vec::new();
-        let is_in_mesh = |it: &Object| self.cluster.mesh_namespace(self.settings, it.namespace()).is_some();
-        let mut services: Vec<_> =
-            self.cluster.all(&SERVICE).filter(|it| is_in_mesh(it) || self.annotated(it).is_some()).collect();
+        let is_in_mesh = |service: &Service| self.cluster.mesh_namespace(self.settings, service.namespace()).is_some();
+        let mut services: Vec<_> = self
+            .cluster
+            .services
+            .values()
+            .filter(|service| is_in_mesh(service) || self.annotated(service).is_some())
+            .collect();
         services.sort_by_cached_key(|service| service.age());
+
         for service in services {
             let mut fault = self.fault(service).map(|why| format!("sidecars do not call all its endpoints: {why}"));
-            if cluster_ip(service).is_some() && self.is_destination(entries, service) {
+            if service.cluster_ip().is_some() && self.is_destination(entries, service) {
                 match self.entry_point(entries, service, &all) {
                     Ok((name, addresses)) => {
-                        all.entry(name).or_insert(addresses).ips.extend(cluster_ips(service).map(str::to_owned))
+                        all.entry(name).or_insert(addresses).ips.extend(service.cluster_ips().map(str::to_owned))
                     }
                     Err(why) => fault = Some(format!("sidecars cannot call the Service: {why}")),
                 }
@@ -41,41 +45,53 @@ impl Destinations<'_> {
 
     /// Whether sidecars choose the endpoints of a Service, instead of kube-proxy. They begin before a new selector can lead
     /// to pods with sidecars, and do not stop, which would close their connections.
-    fn is_destination(&self, entries: &Entries<'_>, service: &Object) -> bool {
-        let may_select = |target: &Value| {
-            let mut groups = self.all.pods.keys().filter(|group| group.namespace == service.namespace());
-            service.spec["selector"].is_object()
-                && groups.any(|group| group.ports.all.iter().any(|it| *target == it.number || *target == it.name))
-        };
+    fn is_destination(&self, entries: &Entries<'_>, service: &Service) -> bool {
         self.annotated(service).is_some()
-            || tcp_ports(service).any(|(port, fields)| {
+            || service.tcp_ports().any(|port| {
                 self.selected.contains_key(&service.key())
                     || self.has_resolver(entries, service)
-                    || self.routed.contains_key(&(service.key(), port))
-                    || !self.members(service, port).is_empty()
-                    || may_select(&fields["targetPort"])
+                    || self.routed.contains_key(&(service.key(), port.number))
+                    || !self.members(service, port.number).is_empty()
+                    || self.could_select_sidecars(service, port)
             })
     }
 
-    fn has_resolver(&self, entries: &Entries<'_>, service: &Object) -> bool {
+    /// Whether a pod with a sidecar in the Service's namespace has the target of a port, so that a new selector could lead to it.
+    fn could_select_sidecars(&self, service: &Service, port: &ServicePort) -> bool {
+        if service.spec.selector.is_none() {
+            return false;
+        }
+
+        let groups = self.all.pods.keys().filter(|group| group.namespace == service.namespace());
+        let mut pod_ports = groups.flat_map(|group| &group.ports.all);
+        match &port.target_port {
+            Some(PortRef::Number(number)) => pod_ports.any(|port| port.number == *number),
+            Some(PortRef::Name(name)) => pod_ports.any(|port| port.name == *name),
+            None => false,
+        }
+    }
+
+    fn has_resolver(&self, entries: &Entries<'_>, service: &Service) -> bool {
         entries.is_written_by(Some(&(Kind::ServiceResolver, self.alias(service))), &source(&SERVICE, service))
     }
 
-    /// The name that gets the cluster IP of a Service.
+    /// The name that gets the cluster IP of a Service: if possible the service that its annotation names, and otherwise a
+    /// resolver that is added for it. `known` has the addresses that older Services have assigned.
     fn entry_point(
         &self,
         entries: &mut Entries<'_>,
-        service: &Object,
+        service: &Service,
         known: &BTreeMap<String, Addresses>,
     ) -> Result<(String, Addresses), String> {
         let is_new = !self.has_resolver(entries, service);
         if let Some(name) = self.annotated(service) {
             self.check_name(service, name)?;
-            let mut routers = tcp_ports(service).filter_map(|(port, _)| self.routed.get(&(service.key(), port)));
+            let mut routers = service.tcp_port_numbers().filter_map(|port| self.routed.get(&(service.key(), port)));
             // Other namespaces than the owner must not displace the addresses that operators have assigned.
             let most = if self.is_copy(service) || self.check_owner(service, name).is_ok() { ADDRESSES_MAX } else { 1 };
             let has_room =
-                known.get(name).is_none_or(|addresses| addresses.ips.len() + cluster_ips(service).count() <= most);
+                known.get(name).is_none_or(|addresses| addresses.ips.len() + service.cluster_ips().count() <= most);
+
             // Such a Service stands for all ports of its service.
             if is_new && has_room && routers.all(|(router, _)| router == name) {
                 // A service behind a terminating gateway has no instances in the mesh, so only a resolver lets it have
@@ -83,37 +99,47 @@ impl Destinations<'_> {
                 if !self.has_pods(name) && entries.is_linked(name) {
                     let _ = entries.shared(Kind::ServiceResolver, name);
                 }
-                let generation = self.groups.get(name).into_iter().flatten().map(|it| it.1).min().unwrap_or_default();
+                let generation = self
+                    .groups
+                    .get(name)
+                    .into_iter()
+                    .flatten()
+                    .map(|(_, generation)| *generation)
+                    .min()
+                    .unwrap_or_default();
                 return Ok((name.to_owned(), Addresses { generation, ..Addresses::default() }));
             }
         }
+
         self.add_resolver(entries, service)?;
         Ok((self.alias(service), Addresses { ips: Vec::new(), generation: 1, is_new }))
     }
 
-    fn add_resolver(&self, entries: &mut Entries<'_>, service: &Object) -> Result<(), String> {
+    /// Adds the resolver of a Service. Each port leads to its router if it has routes, and otherwise to its backends.
+    fn add_resolver(&self, entries: &mut Entries<'_>, service: &Service) -> Result<(), String> {
         let alias = self.alias(service);
         let source = source(&SERVICE, service);
         let mut ports = Vec::new();
-        for (port, _) in tcp_ports(service) {
+        for port in service.tcp_port_numbers() {
             let (protocol, backends) = match self.routed.get(&(service.key(), port)).cloned() {
                 Some((service, protocol)) => {
                     (protocol, vec![Backend { service, start_at: Backend::ROUTER.to_owned(), ..Backend::default() }])
                 }
-                None => {
-                    (self.protocol(entries, service, port), self.backends(entries, (service, port), Backend::ROUTER))
-                }
+                None => (self.protocol(entries, service, port), self.backends(entries, service, port, Backend::ROUTER)),
             };
             ports.push(VirtualPort { port, protocol, backends });
         }
+
         let mut fields = json!({"Ports": ports});
-        let mut members = ports.iter().flat_map(|it| self.members(service, it.port)).map(|member| member.port);
+        // A port that speaks HTTP only because its Service says so must not get HTTP's default timeout.
+        let mut members = ports.iter().flat_map(|port| self.members(service, port.port)).map(|member| member.port);
         if self.has_standard_app_protocol()
-            && ports.iter().any(|it| app_protocol(self.settings, service, it.port).is_some())
+            && ports.iter().any(|port| app_protocol(self.settings, service, port.port).is_some())
             && members.all(|port| entries.port_protocol(port.service, port.name).is_none_or(|set| set == "tcp"))
         {
             fields["RequestTimeout"] = json!("-1s");
         }
+
         match self.former_redirect(entries, service, &ports) {
             Some((redirect, protocol)) => {
                 fields["Redirect"] = redirect;
@@ -124,18 +150,23 @@ impl Destinations<'_> {
     }
 
     /// Earlier versions gave the alias a discovery chain and a protocol. Sidecars close the connections of a chain that
-    /// disappears, so the alias keeps one.
+    /// disappears, so the alias keeps one. Returns the `Redirect` and the protocol for it.
     fn former_redirect(
         &self,
         entries: &mut Entries<'_>,
-        service: &Object,
+        service: &Service,
         ports: &[VirtualPort],
     ) -> Option<(Value, String)> {
         let alias = self.alias(service);
         let source = source(&SERVICE, service);
         let had_chain = entries.is_written_by(Some(&(Kind::ServiceDefaults, alias.clone())), &source);
-        let number = *had_chain.then(|| self.default_ports(service))?.first()?;
-        let VirtualPort { protocol, backends, .. } = ports.iter().find(|it| it.port == number)?;
+        if !had_chain {
+            return None;
+        }
+        let number = *self.default_ports(service).first()?;
+        let VirtualPort { protocol, backends, .. } = ports.iter().find(|port| port.port == number)?;
+
+        // If the port leads to a single subset with the same protocol, the alias redirects to that subset.
         let port = |name| Port { service: name, name: None, is_default: true };
         if let [Backend { service, service_subset, port_name, .. }] = &backends[..]
             && !service_subset.is_empty()
@@ -144,6 +175,8 @@ impl Destinations<'_> {
         {
             return Some((json!({"Service": service, "ServiceSubset": service_subset}), protocol.clone()));
         }
+
+        // Otherwise it gets a copy of the port's routes, and redirects to the port's backends.
         if let Some((router, _)) = self.routed.get(&(service.key(), number)) {
             let routes = entries.wanted.get(&(Kind::ServiceRouter, router.clone()))?.fields.clone();
             entries.add(Kind::ServiceRouter, &alias, &source, routes).ok()?;
