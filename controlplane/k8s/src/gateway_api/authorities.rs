@@ -10,15 +10,16 @@ use super::listeners::Certificates;
 use super::{Reference, may_refer};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
+use crate::kubernetes::api::{Gateway, ListenerSpec, ObjectRef, TlsMode, ValidationMode};
 use crate::kubernetes::resource::{CONFIG_MAP, GATEWAY};
-use crate::kubernetes::{Key, Object, Resource, items, text};
+use crate::kubernetes::{Key, Object, Resource};
 
 const FIELD: &str = "ca.crt";
 const BYTES_MAX: usize = 64 << 10;
 
 /// The certificates of a ConfigMap in PEM, without the other text of its field.
 pub(super) fn read(config_map: &Object) -> Result<Value, String> {
-    let given = text(&config_map.data[FIELD]).trim_start_matches('\u{feff}');
+    let given = config_map.config_value(FIELD).trim_start_matches('\u{feff}');
     let block = |der: Result<CertificateDer<'_>, _>| {
         let der = der.ok().filter(|der| x509_parser::parse_x509_certificate(der).is_ok())?;
         let lines: Vec<_> = der.chunks(48).map(|chunk| STANDARD.encode(chunk)).collect();
@@ -32,37 +33,46 @@ pub(super) fn read(config_map: &Object) -> Result<Value, String> {
 /// The `validation` of a Gateway or a BackendTLSPolicy.
 pub(super) struct Validation<'a> {
     pub(super) resource: Resource,
-    pub(super) object: &'a Object,
-    pub(super) fields: &'a Value,
+    pub(super) namespace: &'a str,
+    pub(super) references: &'a [ObjectRef],
+    /// Only for Gateways.
+    pub(super) mode: Option<&'a ValidationMode>,
 }
 
 impl<'a> Validation<'a> {
     /// The validation of the clients of a listener; `None` if they need no certificate.
-    pub(super) fn of_clients(gateway: &'a Object, listener: &Value) -> Option<Self> {
-        let frontend = &gateway.spec["tls"]["frontend"];
-        let of_port = items(&frontend["perPort"]).iter().find(|it| it["port"] == listener["port"]);
-        let fields = &of_port.map_or(&frontend["default"], |it| &it["tls"])["validation"];
-        let terminates =
-            !items(&listener["tls"]["certificateRefs"]).is_empty() && listener["tls"]["mode"] != "Passthrough";
-        (terminates && !fields.is_null()).then_some(Self { resource: GATEWAY, object: gateway, fields })
+    pub(super) fn of_clients(gateway: &'a Gateway, listener: &ListenerSpec) -> Option<Self> {
+        if listener.tls.certificate_refs.is_empty() || listener.tls.mode == TlsMode::Passthrough {
+            return None;
+        }
+
+        let frontend = &gateway.spec.tls.frontend;
+        let of_port = frontend.per_port.iter().find(|settings| settings.port == listener.port);
+        let validation = of_port.map_or(&frontend.default, |settings| &settings.tls).validation.as_ref()?;
+        Some(Self {
+            resource: GATEWAY,
+            namespace: gateway.namespace(),
+            references: &validation.ca_certificate_refs,
+            mode: validation.mode.as_ref(),
+        })
     }
 
     /// For each reference, its ConfigMap if the object may use it.
     pub(super) fn config_maps(&self, cluster: &Cluster) -> Vec<Result<Key, Fault>> {
         let key = |reference| {
-            let reference = Reference::read(reference, self.object, ("", CONFIG_MAP.kind));
+            let reference = Reference::read(reference, self.namespace, "", CONFIG_MAP.kind);
             if !reference.is(&CONFIG_MAP) {
                 let reason = if self.resource == GATEWAY { "InvalidCACertificateKind" } else { "InvalidKind" };
                 return Err(Fault::new(reason, format!("a CA has the kind {}: expected a ConfigMap", reference.kind)));
             }
             let key = reference.key;
-            if !may_refer(cluster, (self.resource.kind, self.object.namespace()), (CONFIG_MAP.kind, &key)) {
+            if !may_refer(cluster, self.resource.kind, self.namespace, CONFIG_MAP.kind, &key) {
                 let why = format!("no ReferenceGrant in the namespace {} allows the ConfigMap {key}", key.namespace);
                 return Err(Fault::new("RefNotPermitted", why));
             }
             Ok(key)
         };
-        items(&self.fields["caCertificateRefs"]).iter().map(key).collect()
+        self.references.iter().map(key).collect()
     }
 
     /// The certificates of all valid references, or the fault that there are none; and the first invalid reference.
@@ -76,7 +86,7 @@ impl<'a> Validation<'a> {
                 None => Err(invalid(format!("the ConfigMap {key} does not exist"))),
             });
             match found {
-                Ok(found) => pem.push_str(text(found)),
+                Ok(found) => pem.push_str(found.as_str().unwrap_or_default()),
                 Err(fault) => unresolved = unresolved.or(Some(fault)),
             }
         }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde_json::json;
 
 use crate::config::conditions::{Conditions, Fault};
-use crate::config::{Outcome, Update};
-use crate::kubernetes::Object;
+use crate::config::{Update, WriteResults};
+use crate::kubernetes::api::GatewayClass;
 use crate::kubernetes::resource::GATEWAY_CLASS;
 use crate::names::GATEWAY_CONTROLLER;
 use crate::pod::Program;
@@ -27,47 +27,49 @@ const FEATURES: &str = "BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute
     HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout HTTPRouteResponseHeaderModification \
     HTTPRouteSchemeRedirect ReferenceGrant TCPRoute TLSRoute TLSRouteModeMixed TLSRouteModeTerminate";
 
-pub(super) fn is_own(class: &Object) -> bool {
-    class.spec["controllerName"] == GATEWAY_CONTROLLER
+pub(super) fn is_own(class: &GatewayClass) -> bool {
+    class.spec.controller_name == GATEWAY_CONTROLLER
 }
 
 /// The proxy that runs the Gateways of a class.
-pub(super) fn program(class: &Object, settings: &Settings) -> Result<Program, Fault> {
+pub(super) fn program(class: &GatewayClass, settings: &Settings) -> Result<Program, Fault> {
     chosen(class, Program::for_gateways(settings))
 }
 
-fn chosen(class: &Object, default: Program) -> Result<Program, Fault> {
+fn chosen(class: &GatewayClass, default: Program) -> Result<Program, Fault> {
     let fault = |why| Fault::new("InvalidParameters", format!("the GatewayClass {}: {why}", class.name()));
     Program::of_gateway(Annotations(class.annotations()), default).map_err(fault)
 }
 
 /// Why a class is not accepted.
-pub(super) fn refusal(class: &Object) -> Option<Fault> {
-    let why = || {
+pub(super) fn refusal(class: &GatewayClass) -> Option<Fault> {
+    if class.spec.parameters_ref.is_some() {
         let name = class.name();
-        format!(
+        let why = format!(
             "the GatewayClass {name} has a parametersRef: remove it, and use the values of connectInject.apiGateway"
-        )
-    };
-    (!class.spec["parametersRef"].is_null())
-        .then(|| Fault::new("InvalidParameters", why()))
-        .or_else(|| chosen(class, Program::Envoy).err())
+        );
+        return Some(Fault::new("InvalidParameters", why));
+    }
+    chosen(class, Program::Envoy).err()
 }
 
-pub(super) fn update(object: &Arc<Object>, is_used: bool, outcome: &Outcome<'_>) -> Update {
-    let conditions = Conditions { object, former: &object.status["conditions"], now: outcome.now };
+pub(super) fn update(object: &GatewayClass, is_used: bool, results: &WriteResults<'_>) -> Update {
+    let stored = object.stored_status();
+    let conditions = Conditions::new(object, &stored.conditions, results.now);
     let refusal = refusal(object);
     let features = FEATURES.split(' ').map(|name| json!({"name": name}));
     let status = json!({
         "conditions": [conditions.unless("Accepted", refusal.as_ref())],
         "supportedFeatures": features.collect::<Vec<_>>(),
     });
+
     let mut finalizers = object.metadata.finalizers.clone().unwrap_or_default();
     finalizers.retain(|name| is_used || name != FINALIZER);
     if is_used && !object.is_being_deleted() && finalizers.iter().all(|name| name != FINALIZER) {
         finalizers.push(FINALIZER.to_owned());
     }
-    let object = Arc::clone(object);
+
+    let object = Arc::new(object.without_spec());
     let faults = refusal.into_iter().collect();
     Update { resource: GATEWAY_CLASS, object, status, finalizers: Some(finalizers), faults }
 }

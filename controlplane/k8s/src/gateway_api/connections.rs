@@ -7,7 +7,7 @@ use super::Planner;
 use super::backends::{self, Compiled, Parent};
 use super::route::{Attachment, Route};
 use crate::config::conditions::Fault;
-use crate::kubernetes::{Object, items};
+use crate::kubernetes::api::Service;
 use crate::names;
 
 /// The services of a route, and its status. Without a valid backend, the list of services is empty.
@@ -19,18 +19,25 @@ pub(super) fn compile(
     let mut attachment = Attachment { source: parent.source.to_owned(), ..Attachment::default() };
     let mut shares = Vec::new();
     // The Gateway API allows one rule.
-    for reference in items(&route.object.spec["rules"][0]["backendRefs"]) {
+    let references = route.object.spec.rules.first().map(|rule| rule.backend_refs.as_slice()).unwrap_or_default();
+    for reference in references {
         let name = backends::service(planner, route, parent, reference)
             .and_then(|(service, port)| backend(planner, service, port));
         let name = name.map_err(|fault| attachment.unresolved.get_or_insert(fault)).ok();
-        shares.push((name, reference["weight"].as_u64().unwrap_or(1)));
+        shares.push((name, reference.weight.unwrap_or(1)));
     }
+
     shares.retain(|(_, weight)| *weight > 0);
     if shares.iter().all(|(name, _)| name.is_none()) {
         shares.clear();
     }
-    let service = |(name, weight): (Option<String>, u64)| json!({"Name": name.unwrap_or_else(|| nowhere(planner, parent.source)), "Weight": weight});
-    let route: Value = shares.into_iter().map(service).collect();
+
+    let mut services = Vec::new();
+    for (name, weight) in shares {
+        let name = name.unwrap_or_else(|| nowhere(planner, parent.source));
+        services.push(json!({"Name": name, "Weight": weight}));
+    }
+    let route = Value::from(services);
     (vec![Compiled { precedence: Default::default(), route, protocol: None }], attachment)
 }
 
@@ -43,6 +50,6 @@ fn nowhere(planner: &mut Planner<'_, '_, '_>, source: &str) -> String {
 }
 
 /// The service that gets the connections for a port of a Service.
-pub(super) fn backend(planner: &mut Planner<'_, '_, '_>, service: &Object, port: u16) -> Result<String, Fault> {
+pub(super) fn backend(planner: &mut Planner<'_, '_, '_>, service: &Service, port: u16) -> Result<String, Fault> {
     planner.destinations.backend(planner.entries, service, port, "tcp").map_err(Fault::with("UnsupportedValue"))
 }

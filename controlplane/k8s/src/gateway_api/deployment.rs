@@ -10,8 +10,10 @@ use super::Planned;
 use super::gateway::PlannedGateway;
 use crate::config::conditions::Fault;
 use crate::http::Error;
+use crate::kubernetes::api::{Gateway, WorkloadSpec};
 use crate::kubernetes::resource::{DEPLOYMENT, GATEWAY, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
+use crate::lenient;
 use crate::names::{self, GATEWAY_LABEL};
 use crate::pod::Program;
 use crate::pod::annotations::GATEWAY_PROXY;
@@ -23,7 +25,7 @@ const DIGEST: &str = "weft.internal/digest";
 /// Why the pods of Gateways do not run, by Gateway.
 pub(crate) type Deployed = BTreeMap<Key, Fault>;
 
-pub(super) fn belongs_to(object: &Object, gateway: &Object) -> bool {
+pub(super) fn belongs_to<Spec, Status>(object: &Object<Spec, Status>, gateway: &Gateway) -> bool {
     object.metadata.owner_references.iter().flatten().any(|owner| owner.uid == gateway.uid())
 }
 
@@ -41,13 +43,14 @@ impl Planned {
                 deploy(kubernetes.clone(), Arc::clone(&gateway.object), objects, settings.gateways.replicas),
             ))
         };
-        self.gateways.iter().filter(|it| it.refusal.is_none()).filter_map(work).collect()
+        self.gateways.iter().filter(|gateway| gateway.refusal.is_none()).filter_map(work).collect()
     }
 }
 
+/// Writes those objects of a Gateway that are missing or outdated. Returns a fault if somebody else's object has the name.
 async fn deploy(
     kubernetes: Kubernetes,
-    gateway: Arc<Object>,
+    gateway: Arc<Gateway>,
     objects: [(Resource, Value); 3],
     replicas: u32,
 ) -> Result<Option<Fault>, Error> {
@@ -62,11 +65,16 @@ async fn deploy(
             );
             return Ok(Some(Fault::new("NoResources", why)));
         }
+
         if stored.as_ref().is_none_or(|stored| stored.annotation(DIGEST) != Some(&digest)) {
             object["metadata"]["annotations"][DIGEST] = json!(digest);
             if resource == DEPLOYMENT {
                 // After its creation, the number of pods is left to the user and to autoscalers.
-                object["spec"]["replicas"] = stored.map_or(json!(replicas), |it| it.spec["replicas"].clone());
+                let replicas = match stored {
+                    Some(stored) => lenient::decode::<WorkloadSpec>(&stored.spec).replicas,
+                    None => Some(replicas.into()),
+                };
+                object["spec"]["replicas"] = json!(replicas);
             }
             kubernetes.apply(&resource, &key, object).await?;
         }
@@ -74,50 +82,52 @@ async fn deploy(
     Ok(None)
 }
 
+/// The manifests of a Gateway's ServiceAccount, Deployment and Service.
 fn objects(settings: &Settings, gateway: &PlannedGateway, program: Program) -> [(Resource, Value); 3] {
-    let object = &gateway.object;
     let name = gateway.object.name();
-    let infrastructure = |field: &str| object.spec["infrastructure"][field].as_object().cloned().unwrap_or_default();
+    let infrastructure = &gateway.object.spec.infrastructure;
     let selector = json!({"gateway.networking.k8s.io/gateway-name": name, GATEWAY_LABEL: "api"});
-    let labels: Value =
-        infrastructure("labels").into_iter().chain(selector.as_object().cloned().unwrap_or_default()).collect();
-    let owner = GATEWAY.typed(json!({"name": name, "uid": object.uid(), "controller": true}));
-    let metadata = json!({"labels": labels, "annotations": infrastructure("annotations"), "ownerReferences": [owner]});
-    let ports: BTreeSet<_> = gateway.listeners.iter().filter(|it| it.refusal.is_none()).map(|it| it.port).collect();
-    let ports: Vec<_> = ports
-        .into_iter()
-        .map(|port| json!({"name": format!("port-{port}"), "port": port, "protocol": "TCP"}))
-        .collect();
-    let mut annotations = infrastructure("annotations");
-    let mut container = match program {
-        Program::Weft => {
-            annotations.insert(GATEWAY_PROXY.to_owned(), json!("weft"));
-            json!({"name": "weft", "image": settings.image})
-        }
-        Program::Envoy => {
-            annotations.remove(GATEWAY_PROXY);
-            json!({"name": "envoy", "image": settings.envoy_image})
-        }
+    let mut labels = infrastructure.labels.clone();
+    labels.extend(selector.as_object().cloned().unwrap_or_default());
+    let owner = GATEWAY.typed(json!({"name": name, "uid": gateway.object.uid(), "controller": true}));
+    let metadata = json!({"labels": labels, "annotations": infrastructure.annotations, "ownerReferences": [owner]});
+
+    // The class chooses the proxy, whatever the Gateway's own annotations say.
+    let mut annotations = infrastructure.annotations.clone();
+    match program {
+        Program::Weft => annotations.insert(GATEWAY_PROXY.to_owned(), json!("weft")),
+        Program::Envoy => annotations.remove(GATEWAY_PROXY),
     };
-    container["resources"] = settings.gateways.resources.clone();
-    // Load balancers send connections for some seconds after a pod has begun to end.
-    container["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 5}}});
+    let container = container(settings, program);
+    let pod = json!({"serviceAccountName": name, "automountServiceAccountToken": false, "containers": [container]});
+    let template = json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": pod});
+    let deployment = json!({"selector": {"matchLabels": selector}, "template": template});
+
+    let accepted = gateway.listeners.iter().filter(|listener| listener.refusal.is_none());
+    let numbers: BTreeSet<_> = accepted.map(|listener| listener.port).collect();
+    let ports: Vec<_> =
+        numbers.iter().map(|port| json!({"name": format!("port-{port}"), "port": port, "protocol": "TCP"})).collect();
+    let service = json!({"type": settings.gateways.service_type, "selector": selector, "ports": ports});
+
+    [
+        (SERVICE_ACCOUNT, json!({"metadata": metadata})),
+        (DEPLOYMENT, json!({"metadata": metadata, "spec": deployment})),
+        (SERVICE, json!({"metadata": metadata, "spec": service})),
+    ]
+}
+
+fn container(settings: &Settings, program: Program) -> Value {
+    let (name, image) = match program {
+        Program::Weft => ("weft", &settings.image),
+        Program::Envoy => ("envoy", &settings.envoy_image),
+    };
+    let mut container = json!({
+        "name": name, "image": image, "resources": settings.gateways.resources,
+        // Load balancers send connections for some seconds after a pod has begun to end.
+        "lifecycle": {"preStop": {"sleep": {"seconds": 5}}},
+    });
     if let Some(policy) = &settings.image_pull_policy {
         container["imagePullPolicy"] = json!(policy);
     }
-    let pod = json!({
-        "serviceAccountName": name, "automountServiceAccountToken": false, "containers": [container],
-    });
-    let template = json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": pod});
-    [
-        (SERVICE_ACCOUNT, json!({"metadata": metadata})),
-        (
-            DEPLOYMENT,
-            json!({"metadata": metadata, "spec": {"selector": {"matchLabels": selector}, "template": template}}),
-        ),
-        (
-            SERVICE,
-            json!({"metadata": metadata, "spec": {"type": settings.gateways.service_type, "selector": selector, "ports": ports}}),
-        ),
-    ]
+    container
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 
-use super::backends::{Parent, Rules, compile};
+use super::backends::{Compiled, Parent, Rules, compile};
 use super::hostnames::{Specificity, intersection, specificity};
 use super::listeners::{Certificates, Listener, own_gateways};
 use super::ports::{ListenerRoutes, Port};
@@ -14,12 +14,14 @@ use super::route::{Attachment, Route};
 use super::{Planner, class, connections};
 use crate::config::conditions::{Conditions, Fault};
 use crate::config::resources::source;
-use crate::config::{Outcome, Update};
-use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, GATEWAY_CLASS, SERVICE};
-use crate::kubernetes::{Key, Object, items, text};
+use crate::config::{Update, WriteResults};
+use crate::kubernetes::Key;
+use crate::kubernetes::api::{
+    Gateway, GatewayAddress, GatewayAddressType, GatewayClass, GatewaySpec, ObjectRef, Service, ServiceType,
+};
+use crate::kubernetes::resource::{GATEWAY, GATEWAY_API};
 use crate::names::is_label;
 use crate::pod::Program;
-use crate::pod::selection::{cluster_ips, load_balancer};
 
 /// The most bytes that one route, and all routes, may take in the entries of a Gateway, which one transaction writes.
 const ROUTE_BYTES_MAX: usize = 128 << 10;
@@ -29,7 +31,7 @@ const TCP_ROUTE_BYTES: usize = 1536;
 
 /// A Gateway, and what the plan has found out about it.
 pub(super) struct PlannedGateway {
-    pub(super) object: Arc<Object>,
+    pub(super) object: Arc<Gateway>,
     /// Why the Gateway is not accepted.
     pub(super) refusal: Option<Fault>,
     /// `None` while the class names no valid proxy: the pods of the Gateway then stay as they are.
@@ -41,6 +43,10 @@ pub(super) struct PlannedGateway {
     bytes: usize,
 }
 
+/// The hosts that a route has in common with a listener, each with the specificity of the route's own host name.
+type Hosts = Vec<(Specificity, String)>;
+
+/// Checks each of weft's Gateways, attaches its routes, and adds its config entries if it is accepted.
 pub(super) fn plan(
     planner: &mut Planner<'_, '_, '_>,
     certificates: &Certificates,
@@ -49,7 +55,7 @@ pub(super) fn plan(
     let mut planned = Vec::new();
     for object in own_gateways(planner.settings, planner.cluster) {
         let listeners = Listener::all(planner.cluster, object, certificates);
-        let class = planner.cluster.get(&GATEWAY_CLASS, &Key::new("", text(&object.spec["gatewayClassName"])));
+        let class = planner.cluster.class_of(object);
         let refusal = check(planner, object, class, &listeners).err();
         let mut gateway = PlannedGateway {
             object: Arc::clone(object),
@@ -59,8 +65,11 @@ pub(super) fn plan(
             addresses: addresses(planner, object),
             bytes: 0,
         };
+
         let mut by_listener = vec![ListenerRoutes::new(); gateway.listeners.len()];
-        routes.iter_mut().for_each(|route| gateway.attach(planner, route, &mut by_listener));
+        for route in routes.iter_mut() {
+            gateway.attach(planner, route, &mut by_listener);
+        }
         if gateway.refusal.is_none() {
             gateway.refusal =
                 gateway.add_entries(planner, certificates, &by_listener).map_err(Fault::with("Invalid")).err();
@@ -70,10 +79,11 @@ pub(super) fn plan(
     planned
 }
 
+/// Checks that a Gateway can be accepted: its namespace, its name, its class, its settings and its listeners.
 fn check(
     planner: &Planner<'_, '_, '_>,
-    gateway: &Object,
-    class: Option<&Object>,
+    gateway: &Gateway,
+    class: Option<&GatewayClass>,
     listeners: &[Listener],
 ) -> Result<(), Fault> {
     let name = gateway.name();
@@ -82,6 +92,7 @@ fn check(
     let namespace = namespace
         .ok_or_else(|| invalid(format!("the namespace {} is not in the mesh: label it", gateway.namespace())))?;
     let name = &planner.cluster.service_name(planner.settings, namespace.name(), name);
+
     // Pods that come later must not end a Gateway that runs.
     let runs = planner.entries.is_written_by(Some(&(Kind::ApiGateway, name.to_owned())), &source(&GATEWAY, gateway));
     if !is_label(gateway.name()) || (planner.destinations.has_pods(name) && !runs) {
@@ -94,42 +105,48 @@ fn check(
         .may_configure(planner.settings, namespace.name(), name)
         .and_then(|()| planner.entries.check_free(&(Kind::ApiGateway, name.to_owned())))
         .map_err(&invalid)?;
-    if let Some(fault) = class.and_then(class::refusal).filter(|_| !runs) {
+
+    // A class that becomes invalid does not end a Gateway that runs either.
+    if !runs && let Some(fault) = class.and_then(class::refusal) {
         return Err(fault);
     }
-    let is_any_ip = |address: &Value| {
-        text(&address["value"]).is_empty() && address["type"].as_str().is_none_or(|it| it == "IPAddress")
+    check_supported(&gateway.spec)?;
+    if listeners.iter().all(|listener| listener.refusal.is_some() || listener.conflict.is_some()) {
+        return Err(Fault::new("ListenersNotValid", "no listener is valid"));
+    }
+    Ok(())
+}
+
+/// Refuses the settings of a Gateway that weft cannot apply.
+fn check_supported(spec: &GatewaySpec) -> Result<(), Fault> {
+    let is_any_ip = |address: &GatewayAddress| {
+        address.value.is_empty() && matches!(address.kind, None | Some(GatewayAddressType::Ip))
     };
-    if !items(&gateway.spec["addresses"]).iter().all(is_any_ip) {
+    if !spec.addresses.iter().all(is_any_ip) {
         return Err(Fault::new(
             "UnsupportedAddress",
             "spec.addresses cannot choose an address: use the annotations of your load balancer in spec.infrastructure",
         ));
     }
+
     // A Gateway that ignored one of these fields would be less protected than its owner expects.
-    if !gateway.spec["tls"]["backend"]["clientCertificateRef"].is_null()
-        || !gateway.spec["infrastructure"]["parametersRef"].is_null()
-    {
+    if spec.tls.backend.client_certificate_ref.is_some() || spec.infrastructure.parameters_ref.is_some() {
         return Err(Fault::new(
             "InvalidParameters",
             "spec.tls.backend and spec.infrastructure.parametersRef are not supported",
         ));
     }
-    if listeners.iter().all(|listener| listener.refusal.is_some() || listener.conflict.is_some()) {
-        Err(Fault::new("ListenersNotValid", "no listener is valid"))
-    } else {
-        Ok(())
-    }
+    Ok(())
 }
 
-fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Object) -> Vec<String> {
+fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Gateway) -> Vec<String> {
     let service =
-        planner.cluster.get(&SERVICE, &gateway.key()).filter(|service| super::deployment::belongs_to(service, gateway));
-    let of_service = |service: &Object| {
-        if service.spec["type"] == "LoadBalancer" {
-            load_balancer(service).map(str::to_owned).collect()
+        planner.cluster.service(&gateway.key()).filter(|service| super::deployment::belongs_to(service, gateway));
+    let of_service = |service: &Service| {
+        if service.spec.kind == ServiceType::LoadBalancer {
+            service.load_balancer().map(str::to_owned).collect()
         } else {
-            cluster_ips(service).map(str::to_owned).collect()
+            service.cluster_ips().map(str::to_owned).collect()
         }
     };
     service.map(of_service).unwrap_or_default()
@@ -138,79 +155,109 @@ fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Object) -> Vec<String> {
 impl PlannedGateway {
     /// Attaches a route to the listeners that it names, if this Gateway is among its parents.
     fn attach(&mut self, planner: &mut Planner<'_, '_, '_>, route: &mut Route, by_listener: &mut [ListenerRoutes]) {
-        let own =
-            route.parent_references().filter(|(_, parent, _)| parent.is(&GATEWAY) && parent.key == self.object.key());
-        let selected: Vec<_> =
-            own.map(|(position, _, fields)| (position, self.select(planner, route, fields))).collect();
+        // A route can refer to the same Gateway several times, and each reference gets its own status.
+        let mut selected = Vec::new();
+        for (position, parent, reference) in route.parent_references() {
+            if parent.is(&GATEWAY) && parent.key == self.object.key() {
+                selected.push((position, self.select(planner, route, reference)));
+            }
+        }
         if selected.is_empty() {
             return;
         }
-        let hosts: BTreeMap<_, _> = selected.iter().flat_map(|(_, hosts)| hosts.iter().flatten()).cloned().collect();
-        let source = source(&GATEWAY, &self.object);
-        let rules = Rules::read(route).and_then(|rules| match &self.refusal {
-            Some(fault) => {
-                Err(Fault::new("NoMatchingParent", format!("the Gateway is not accepted: {}", fault.message)))
-            }
-            None => Ok(rules),
-        });
-        // A route that no listener allows must not change the protocol of a service.
-        let rules = rules.map(|rules| {
-            let parent = Parent { source: &source, namespace: self.object.namespace(), protocol: None };
-            (!hosts.is_empty()).then(|| {
-                if route.is_http() {
-                    compile(planner, route, &rules, parent)
-                } else {
-                    connections::compile(planner, route, parent)
-                }
-            })
-        });
-        let (compiled, mut attachment) = rules
-            .map(Option::unwrap_or_default)
-            .unwrap_or_else(|fault| (Vec::new(), Attachment { refusal: Some(fault), ..Attachment::default() }));
-        let bytes = compiled.iter().map(|one| one.route.to_string().len()).sum::<usize>();
-        let overhead = if route.is_http() { 16 } else { TCP_ROUTE_BYTES };
-        let names = || hosts.values().flatten().map(|(_, host)| host.len() + overhead);
-        let bytes = bytes * names().count() + names().sum::<usize>() * compiled.len();
-        if bytes > ROUTE_BYTES_MAX.min(GATEWAY_BYTES_MAX - self.bytes) {
-            let why = format!(
-                "the matches of the route take {bytes} bytes for all its host names and listeners: a route may take {ROUTE_BYTES_MAX}, and all routes of a Gateway {GATEWAY_BYTES_MAX}"
-            );
-            attachment.refusal = Some(Fault::new("UnsupportedValue", why));
+        let hosts: BTreeMap<usize, Hosts> =
+            selected.iter().filter_map(|(_, listeners)| listeners.clone().ok()).flatten().collect();
+
+        let (compiled, mut attachment) = match self.compile_route(planner, route, !hosts.is_empty()) {
+            Ok(compiled) => compiled,
+            Err(fault) => (Vec::new(), Attachment::refused(fault)),
+        };
+        if let Err(fault) = self.reserve_bytes(route, &compiled, &hosts) {
+            attachment.refusal = Some(fault);
             super::backends::remove_splitters(planner.entries, &compiled);
-        } else {
-            self.bytes += bytes;
         }
-        for (listener, hosts) in hosts.into_iter().filter(|_| attachment.refusal.is_none()) {
-            self.listeners[listener].attached += 1;
-            for (rank, host) in hosts {
-                by_listener[listener].extend(compiled.iter().map(|one| (rank, host.clone(), one.clone())));
+
+        if attachment.refusal.is_none() {
+            for (listener, hosts) in hosts {
+                self.listeners[listener].attached += 1;
+                for (rank, host) in hosts {
+                    by_listener[listener]
+                        .extend(compiled.iter().map(|compiled| (rank, host.clone(), compiled.clone())));
+                }
             }
         }
-        for (position, hosts) in selected {
-            route.parents.insert(
-                position,
-                Attachment { refusal: hosts.err().or(attachment.refusal.clone()), ..attachment.clone() },
-            );
+
+        for (position, listeners) in selected {
+            let refusal = listeners.err().or(attachment.refusal.clone());
+            route.parents.insert(position, Attachment { refusal, ..attachment.clone() });
         }
     }
 
+    /// Compiles a route for this Gateway. `is_allowed` tells whether any listener takes it.
+    fn compile_route(
+        &self,
+        planner: &mut Planner<'_, '_, '_>,
+        route: &Route,
+        is_allowed: bool,
+    ) -> Result<(Vec<Compiled>, Attachment), Fault> {
+        let rules = Rules::read(route)?;
+        if let Some(fault) = &self.refusal {
+            return Err(Fault::new("NoMatchingParent", format!("the Gateway is not accepted: {}", fault.message)));
+        }
+        // A route that no listener allows must not change the protocol of a service.
+        if !is_allowed {
+            return Ok((Vec::new(), Attachment::default()));
+        }
+
+        let source = source(&GATEWAY, &self.object);
+        let parent = Parent { source: &source, namespace: self.object.namespace(), protocol: None };
+        Ok(if route.is_http() {
+            compile(planner, route, &rules, parent)
+        } else {
+            connections::compile(planner, route, parent)
+        })
+    }
+
+    /// Counts a route against the Gateway's size limits. Its matches are repeated for each host of each listener.
+    fn reserve_bytes(
+        &mut self,
+        route: &Route,
+        compiled: &[Compiled],
+        hosts: &BTreeMap<usize, Hosts>,
+    ) -> Result<(), Fault> {
+        let route_bytes: usize = compiled.iter().map(|compiled| compiled.route.to_string().len()).sum();
+        let overhead = if route.is_http() { 16 } else { TCP_ROUTE_BYTES };
+        let bytes: usize =
+            hosts.values().flatten().map(|(_, host)| route_bytes + (host.len() + overhead) * compiled.len()).sum();
+
+        if bytes > ROUTE_BYTES_MAX.min(GATEWAY_BYTES_MAX - self.bytes) {
+            let why = format!(
+                "the matches of the route take {bytes} bytes for all its host names and listeners: a route may take \
+                 {ROUTE_BYTES_MAX}, and all routes of a Gateway {GATEWAY_BYTES_MAX}"
+            );
+            return Err(Fault::new("UnsupportedValue", why));
+        }
+        self.bytes += bytes;
+        Ok(())
+    }
+
     /// The listeners that a reference to this Gateway selects, each with the hosts of the route there.
-    #[allow(clippy::type_complexity)]
     fn select(
         &self,
         planner: &Planner<'_, '_, '_>,
         route: &Route,
-        reference: &Value,
-    ) -> Result<Vec<(usize, Vec<(Specificity, String)>)>, Fault> {
+        reference: &ObjectRef,
+    ) -> Result<Vec<(usize, Hosts)>, Fault> {
         let is_named = |listener: &Listener| {
-            reference["sectionName"].as_str().is_none_or(|name| name == listener.name)
-                && reference["port"].as_u64().is_none_or(|port| port == u64::from(listener.port))
+            reference.section_name.as_deref().is_none_or(|name| name == listener.name)
+                && reference.port.is_none_or(|port| port == listener.port)
         };
         let mut listeners: Vec<_> =
             self.listeners.iter().enumerate().filter(|(_, listener)| is_named(listener)).collect();
         if listeners.is_empty() {
             return Err(Fault::new("NoMatchingParent", "no listener of the Gateway has this sectionName and port"));
         }
+
         listeners.retain(|(_, listener)| listener.allows(planner.cluster, &self.object, route));
         if listeners.is_empty() {
             return Err(Fault::new(
@@ -218,18 +265,14 @@ impl PlannedGateway {
                 "no listener allows the kind and the namespace of the route in allowedRoutes",
             ));
         }
-        let hostnames =
-            Some(items(&route.object.spec["hostnames"])).filter(|all| !all.is_empty()).unwrap_or(&[Value::Null]);
-        let hosts = |listener: &Listener| -> Vec<_> {
-            let common =
-                |hostname| Some((specificity(hostname), intersection(hostname, &listener.hostname)?.to_owned()));
-            hostnames.iter().map(text).filter_map(common).collect()
-        };
-        let selected: Vec<_> = listeners
-            .into_iter()
-            .map(|(position, it)| (position, hosts(it)))
-            .filter(|(_, hosts)| !hosts.is_empty())
-            .collect();
+
+        let mut selected = Vec::new();
+        for (position, listener) in listeners {
+            let hosts = common_hosts(route, listener);
+            if !hosts.is_empty() {
+                selected.push((position, hosts));
+            }
+        }
         if selected.is_empty() {
             Err(Fault::new("NoMatchingListenerHostname", "no host name of the route matches that of a listener"))
         } else {
@@ -237,6 +280,7 @@ impl PlannedGateway {
         }
     }
 
+    /// Adds the entries of each port, and then the `api-gateway` that lists them. Without a port, there is no such entry.
     fn add_entries(
         &self,
         planner: &mut Planner<'_, '_, '_>,
@@ -247,12 +291,14 @@ impl PlannedGateway {
         let source = source(&GATEWAY, &self.object);
         let owner = planner.settings.owner();
         let name = &planner.cluster.service_name(planner.settings, self.object.namespace(), name);
+
         let mut by_port = BTreeMap::<u16, Vec<(&Listener, &ListenerRoutes)>>::new();
         for (listener, routes) in
             self.listeners.iter().zip(by_listener).filter(|(listener, _)| listener.refusal.is_none())
         {
             by_port.entry(listener.port).or_default().push((listener, routes));
         }
+
         let mut ports = Vec::new();
         for (number, listeners) in by_port {
             let prefix = format!("{owner}_{}_{}_{number}", self.object.namespace(), self.object.name());
@@ -267,6 +313,7 @@ impl PlannedGateway {
             };
             ports.extend(port.add(listeners)?);
         }
+
         let mut fields = json!({"Listeners": ports});
         let backends = planner.policies.of_gateway(&source);
         if !backends.is_empty() {
@@ -275,42 +322,52 @@ impl PlannedGateway {
         if ports.is_empty() { Ok(()) } else { planner.entries.add(Kind::ApiGateway, name, &source, fields) }
     }
 
-    pub(super) fn update(&self, outcome: &Outcome<'_>) -> Update {
+    /// The status of the Gateway and of its listeners, after its entries and its pods were written.
+    pub(super) fn update(&self, results: &WriteResults<'_>) -> Update {
         let object = &*self.object;
-        let conditions = Conditions { object, former: &object.status["conditions"], now: outcome.now };
-        let listeners: Vec<_> = self.listeners.iter().map(|listener| listener.after(outcome.refused)).collect();
-        let of_listeners = listeners.iter().filter_map(|listener| {
-            let fault = listener.fault().or(listener.unresolved.as_ref())?;
-            Some(Fault::new(fault.reason, format!("listener {}: {}", listener.name, fault.message)))
-        });
-        let of_listeners: Vec<_> = of_listeners.collect();
-        let accepted =
-            match (&self.refusal, self.listeners.iter().find_map(|it| it.refusal.as_ref().or(it.conflict.as_ref()))) {
-                (None, Some(fault)) => conditions.stated("Accepted", true, "ListenersNotValid", &fault.message),
-                (refusal, _) => conditions.unless("Accepted", refusal.as_ref()),
-            };
-        let invalid = |message: &str| Fault::new("Invalid", message);
+        let stored = object.stored_status();
+        let conditions = Conditions::new(object, &stored.conditions, results.now);
+        let listeners: Vec<_> = self.listeners.iter().map(|listener| listener.after(results.refused)).collect();
+
+        // A Gateway with some invalid listeners is accepted, and the condition names the first problem.
+        let invalid_listener =
+            self.listeners.iter().find_map(|listener| listener.refusal.as_ref().or(listener.conflict.as_ref()));
+        let accepted = match (&self.refusal, invalid_listener) {
+            (None, Some(fault)) => conditions.stated("Accepted", true, "ListenersNotValid", &fault.message),
+            (refusal, _) => conditions.unless("Accepted", refusal.as_ref()),
+        };
+
+        // It is programmed once it has config entries, a valid listener, pods and an address.
         let unwritten =
-            self.refusal.as_ref().map(|fault| &fault.message).or(outcome.refused.get(&source(&GATEWAY, object)));
-        let unwritten = unwritten.map(|message| invalid(message));
-        let unprogrammed = unwritten
-            .clone()
-            .or_else(|| {
-                listeners.iter().all(|listener| listener.fault().is_some()).then(|| invalid("no listener is valid"))
-            })
-            .or_else(|| outcome.deployed.get(&object.key()).cloned());
+            self.refusal.as_ref().map(|fault| &fault.message).or(results.refused.get(&source(&GATEWAY, object)));
+        let unwritten = unwritten.map(|message| Fault::new("Invalid", message));
+        let unprogrammed = if unwritten.is_some() {
+            unwritten.clone()
+        } else if listeners.iter().all(|listener| listener.fault().is_some()) {
+            Some(Fault::new("Invalid", "no listener is valid"))
+        } else {
+            results.deployed.get(&object.key()).cloned()
+        };
         let unaddressed = self
             .addresses
             .is_empty()
             .then(|| Fault::new("AddressNotAssigned", "the Service of the Gateway has no address yet"));
-        let address = |value: &String| json!({"type": if value.parse::<std::net::IpAddr>().is_ok() { "IPAddress" } else { "Hostname" }, "value": value});
-        let status = json!({
-            "conditions": [accepted, conditions.unless("Programmed", unprogrammed.as_ref().or(unaddressed.as_ref()))],
-            "addresses": self.addresses.iter().take(16).map(address).collect::<Vec<_>>(),
-            "listeners": listeners.iter().map(|listener| listener_status(conditions, listener, unwritten.as_ref())).collect::<Vec<_>>(),
-        });
-        let faults = unprogrammed.into_iter().chain(of_listeners).collect();
-        Update { resource: GATEWAY, object: Arc::clone(&self.object), status, finalizers: None, faults }
+        let programmed = conditions.unless("Programmed", unprogrammed.as_ref().or(unaddressed.as_ref()));
+
+        let mut faults = Vec::from_iter(unprogrammed);
+        let mut statuses = Vec::new();
+        for listener in &listeners {
+            let former = stored.listeners.iter().find(|former| former.name == listener.name);
+            let conditions = Conditions::new(object, former.map_or(&[], |former| &former.conditions), results.now);
+            statuses.push(listener_status(conditions, listener, unwritten.as_ref()));
+            if let Some(fault) = listener.fault().or(listener.unresolved.as_ref()) {
+                faults.push(Fault::new(fault.reason, format!("listener {}: {}", listener.name, fault.message)));
+            }
+        }
+
+        let addresses: Vec<_> = self.addresses.iter().take(16).map(|address| address_status(address)).collect();
+        let status = json!({"conditions": [accepted, programmed], "addresses": addresses, "listeners": statuses});
+        Update { resource: GATEWAY, object: Arc::new(object.without_spec()), status, finalizers: None, faults }
     }
 
     pub(super) fn key(&self) -> Key {
@@ -318,9 +375,22 @@ impl PlannedGateway {
     }
 }
 
-fn listener_status(of_gateway: Conditions<'_>, listener: &Listener, unwritten: Option<&Fault>) -> Value {
-    let former = items(&of_gateway.object.status["listeners"]).iter().find(|former| former["name"] == listener.name);
-    let conditions = Conditions { former: former.map_or(&Value::Null, |former| &former["conditions"]), ..of_gateway };
+/// A route without host names has all hosts of the listener.
+fn common_hosts(route: &Route, listener: &Listener) -> Hosts {
+    let common = |hostname: &str| Some((specificity(hostname), intersection(hostname, &listener.hostname)?.to_owned()));
+    match route.object.spec.hostnames.as_slice() {
+        [] => Vec::from_iter(common("")),
+        hostnames => hostnames.iter().filter_map(|hostname| common(hostname)).collect(),
+    }
+}
+
+fn address_status(address: &str) -> Value {
+    let kind = if address.parse::<std::net::IpAddr>().is_ok() { "IPAddress" } else { "Hostname" };
+    json!({"type": kind, "value": address})
+}
+
+/// The status of a listener. `unwritten` says why the servers lack the entries of its Gateway.
+fn listener_status(conditions: Conditions<'_>, listener: &Listener, unwritten: Option<&Fault>) -> Value {
     let unprogrammed = listener.fault().or(unwritten).map(|fault| Fault::new("Invalid", &fault.message));
     let conflicted = match &listener.conflict {
         Some(fault) => conditions.stated("Conflicted", true, fault.reason, &fault.message),
@@ -330,6 +400,7 @@ fn listener_status(of_gateway: Conditions<'_>, listener: &Listener, unwritten: O
         let message = format!("the host name overlaps that of the listener {other}");
         conditions.stated("OverlappingTLSConfig", true, "OverlappingHostnames", &message)
     });
+
     let usual = [
         conditions.unless("Accepted", listener.refusal.as_ref().or(listener.conflict.as_ref())),
         conditions.unless("ResolvedRefs", listener.unresolved.as_ref()),

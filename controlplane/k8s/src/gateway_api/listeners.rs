@@ -17,11 +17,14 @@ use crate::bootstrap::{CERTIFICATE, PRIVATE_KEY};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
 use crate::http::Error;
-use crate::kubernetes::resource::{
-    BACKEND_TLS_POLICY, CONFIG_MAP, GATEWAY, GATEWAY_API, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, SECRET, TCP_ROUTE,
-    TLS_ROUTE,
+use crate::kubernetes::api::{
+    FromNamespaces, Gateway, ListenerProtocol, ListenerSpec, ObjectRef, RouteKind, RouteNamespaces, TlsMode,
+    ValidationMode,
 };
-use crate::kubernetes::{Key, Kubernetes, Object, Resource, items, selects, text};
+use crate::kubernetes::resource::{
+    CONFIG_MAP, GATEWAY, GATEWAY_API, GRPC_ROUTE, HTTP_ROUTE, SECRET, TCP_ROUTE, TLS_ROUTE,
+};
+use crate::kubernetes::{Key, Kubernetes, Object, Resource};
 use crate::pod::{ADMIN_PORT, READY_PORT};
 use crate::settings::Settings;
 
@@ -38,13 +41,13 @@ pub(super) struct Listener {
     pub(super) name: String,
     pub(super) port: u16,
     pub(super) hostname: String,
-    pub(super) protocol: String,
+    pub(super) protocol: ListenerProtocol,
     terminates_tls: bool,
     /// The CA certificates that verify clients; empty: clients need no certificate.
     pub(super) client_roots: String,
     /// The kinds of routes that the listener allows and weft supports.
     pub(super) kinds: Vec<&'static str>,
-    namespaces: Value,
+    namespaces: RouteNamespaces,
     /// The Secrets with the certificates.
     pub(super) secrets: Vec<Key>,
     /// Why the listener is not accepted.
@@ -58,14 +61,14 @@ pub(super) struct Listener {
 }
 
 /// The Gateways of weft's classes, from the oldest to the newest.
-pub(crate) fn own_gateways<'a>(settings: &Settings, cluster: &'a Cluster) -> Vec<&'a Arc<Object>> {
-    let has_own_class = |gateway: &Object| {
-        settings.gateways.enabled
-            && cluster.get(&GATEWAY_CLASS, &Key::new("", text(&gateway.spec["gatewayClassName"]))).is_some_and(is_own)
-    };
+pub(crate) fn own_gateways<'a>(settings: &Settings, cluster: &'a Cluster) -> Vec<&'a Arc<Gateway>> {
+    let has_own_class = |gateway: &Gateway| settings.gateways.enabled && cluster.class_of(gateway).is_some_and(is_own);
     let mut gateways: Vec<_> = cluster
-        .all(&GATEWAY)
-        .filter(|it| settings.watches(it.namespace()) && !it.is_being_deleted() && has_own_class(it))
+        .gateways
+        .values()
+        .filter(|gateway| {
+            settings.watches(gateway.namespace()) && !gateway.is_being_deleted() && has_own_class(gateway)
+        })
         .collect();
     gateways.sort_by_cached_key(|gateway| gateway.age());
     gateways
@@ -80,13 +83,16 @@ pub(crate) async fn read_certificates(
     let mut certificates = Certificates::new();
     let mut counts = BTreeMap::<String, usize>::new();
     for (resource, key) in referenced(settings, cluster) {
-        if resource == CONFIG_MAP
-            && *counts.entry(key.namespace.clone()).and_modify(|it| *it += 1).or_insert(1) > CONFIG_MAPS_MAX
-        {
-            let why = format!("a namespace can have {CONFIG_MAPS_MAX} ConfigMaps with CA certificates");
-            certificates.insert((resource, key), Err(why));
-            continue;
+        if resource == CONFIG_MAP {
+            let count = counts.entry(key.namespace.clone()).or_default();
+            *count += 1;
+            if *count > CONFIG_MAPS_MAX {
+                let why = format!("a namespace can have {CONFIG_MAPS_MAX} ConfigMaps with CA certificates");
+                certificates.insert((resource, key), Err(why));
+                continue;
+            }
         }
+
         let read = if resource == SECRET { certificate } else { authorities::read };
         let found = match kubernetes.get(&resource, &key).await {
             Err(error) if error.is_refusal() => Some(Err(error.to_string())),
@@ -101,17 +107,24 @@ fn referenced(settings: &Settings, cluster: &Cluster) -> BTreeSet<(Resource, Key
     let mut gateways = own_gateways(settings, cluster);
     gateways.retain(|gateway| cluster.mesh_namespace(settings, gateway.namespace()).is_some());
     let policies =
-        cluster.all(&BACKEND_TLS_POLICY).filter(|it| !gateways.is_empty() && settings.watches(it.namespace()));
+        cluster.tls_policies.values().filter(|policy| !gateways.is_empty() && settings.watches(policy.namespace()));
     let mut validations: Vec<_> = policies.map(|policy| tls_policy::validation(policy)).collect();
     let mut found = BTreeSet::new();
     for gateway in gateways {
-        for listener in items(&gateway.spec["listeners"]) {
-            let secrets = items(&listener["tls"]["certificateRefs"]).iter().flat_map(|it| secret(cluster, gateway, it));
+        for listener in &gateway.spec.listeners {
+            let secrets =
+                listener.tls.certificate_refs.iter().flat_map(|reference| secret(cluster, gateway, reference));
             found.extend(secrets.map(|key| (SECRET, key)));
             validations.extend(Validation::of_clients(gateway, listener));
         }
     }
-    found.extend(validations.iter().flat_map(|it| it.config_maps(cluster)).flatten().map(|key| (CONFIG_MAP, key)));
+    found.extend(
+        validations
+            .iter()
+            .flat_map(|validation| validation.config_maps(cluster))
+            .flatten()
+            .map(|key| (CONFIG_MAP, key)),
+    );
     found
 }
 
@@ -133,8 +146,8 @@ pub(super) fn secret_source(secret: &Key) -> String {
     format!("Secret {secret}")
 }
 
-fn secret(cluster: &Cluster, gateway: &Object, reference: &Value) -> Result<Key, Fault> {
-    let reference = Reference::read(reference, gateway, ("", SECRET.kind));
+fn secret(cluster: &Cluster, gateway: &Gateway, reference: &ObjectRef) -> Result<Key, Fault> {
+    let reference = Reference::read(reference, gateway.namespace(), "", SECRET.kind);
     if !reference.is(&SECRET) {
         return Err(Fault::new(
             "InvalidCertificateRef",
@@ -142,7 +155,7 @@ fn secret(cluster: &Cluster, gateway: &Object, reference: &Value) -> Result<Key,
         ));
     }
     let key = reference.key;
-    if !may_refer(cluster, (GATEWAY.kind, gateway.namespace()), (SECRET.kind, &key)) {
+    if !may_refer(cluster, GATEWAY.kind, gateway.namespace(), SECRET.kind, &key) {
         return Err(Fault::new(
             "RefNotPermitted",
             format!("no ReferenceGrant in the namespace {} allows the Secret {key}", key.namespace),
@@ -152,75 +165,40 @@ fn secret(cluster: &Cluster, gateway: &Object, reference: &Value) -> Result<Key,
 }
 
 impl Listener {
-    pub(super) fn all(cluster: &Cluster, gateway: &Object, certificates: &Certificates) -> Vec<Self> {
-        let given = items(&gateway.spec["listeners"]);
-        given
-            .iter()
-            .map(|one| Self {
-                conflict: conflict(one, given),
-                overlaps: overlap(one, given),
-                ..Self::read(cluster, gateway, certificates, one)
-            })
-            .collect()
+    pub(super) fn all(cluster: &Cluster, gateway: &Gateway, certificates: &Certificates) -> Vec<Self> {
+        gateway.spec.listeners.iter().map(|given| Self::read(cluster, gateway, certificates, given)).collect()
     }
 
-    fn read(cluster: &Cluster, gateway: &Object, certificates: &Certificates, given: &Value) -> Self {
-        let port = given["port"].as_u64().and_then(|port| u16::try_from(port).ok()).unwrap_or_default();
-        let protocol = text(&given["protocol"]);
-        let allowed = items(&given["allowedRoutes"]["kinds"]);
-        let refusal = if route_kinds(protocol).is_empty() {
-            Some(Fault::new(
-                "UnsupportedProtocol",
-                format!("expected HTTP, HTTPS, TLS or TCP, found the protocol {protocol}"),
-            ))
-        } else {
-            let is_taken = [ADMIN_PORT, READY_PORT].contains(&port);
-            is_taken.then(|| Fault::new("PortUnavailable", format!("Envoy itself uses the port {port}")))
-        };
-        let terminates_tls = protocol == "HTTPS" || (protocol == "TLS" && given["tls"]["mode"] != "Passthrough");
-        let (client_roots, of_clients) = match Validation::of_clients(gateway, given) {
+    /// Checks one listener of a Gateway, and resolves its certificates and the CAs of its clients.
+    fn read(cluster: &Cluster, gateway: &Gateway, certificates: &Certificates, given: &ListenerSpec) -> Self {
+        let terminates_tls = given.protocol == ListenerProtocol::Https
+            || (given.protocol == ListenerProtocol::Tls && given.tls.mode != TlsMode::Passthrough);
+        let secrets =
+            if terminates_tls { usable_secrets(cluster, gateway, certificates, given) } else { Ok(Vec::new()) };
+
+        let (client_roots, unresolved_ca) = match Validation::of_clients(gateway, given) {
             None => (Ok(String::new()), None),
-            Some(validation) if validation.fields["mode"].as_str().is_none_or(|mode| mode == "AllowValidOnly") => {
+            Some(validation) if matches!(validation.mode, None | Some(ValidationMode::AllowValidOnly)) => {
                 validation.resolve(cluster, certificates)
             }
             Some(_) => (Err(Fault::new("UnsupportedValue", "spec.tls.frontend needs the mode AllowValidOnly")), None),
         };
-        let is = |one: &Value, kind: &str| {
-            one["kind"] == kind && one["group"].as_str().unwrap_or(GATEWAY_API) == GATEWAY_API
-        };
-        let supported = route_kinds(protocol).iter().copied();
-        let kinds: Vec<_> =
-            supported.filter(|kind| allowed.is_empty() || allowed.iter().any(|one| is(one, kind))).collect();
-        let other_kind = allowed.iter().find(|one| !kinds.iter().any(|kind| is(one, kind)));
-        let other_kind = other_kind
-            .map(|one| Fault::new("InvalidRouteKinds", format!("the kind {} is not supported", text(&one["kind"]))));
-        let usable = |reference| {
-            let key = secret(cluster, gateway, reference)?;
-            match certificates.get(&(SECRET, key.clone())) {
-                Some(Ok(_)) => Ok(key),
-                Some(Err(why)) => Err(Fault::new("InvalidCertificateRef", format!("the Secret {key}: {why}"))),
-                None => Err(Fault::new("InvalidCertificateRef", format!("the Secret {key} does not exist"))),
-            }
-        };
-        let secrets = match items(&given["tls"]["certificateRefs"]) {
-            _ if !terminates_tls => Ok(Vec::new()),
-            [] => Err(Fault::new("InvalidCertificateRef", "a listener that terminates TLS needs tls.certificateRefs")),
-            references => references.iter().map(usable).collect::<Result<Vec<_>, _>>(),
-        };
+        let (kinds, unsupported_kind) = allowed_kinds(given);
+
         Self {
-            name: text(&given["name"]).to_owned(),
-            port,
-            hostname: text(&given["hostname"]).to_owned(),
-            protocol: protocol.to_owned(),
+            name: given.name.clone(),
+            port: given.port,
+            hostname: given.hostname.clone(),
+            protocol: given.protocol.clone(),
             terminates_tls,
             kinds,
-            namespaces: given["allowedRoutes"]["namespaces"].clone(),
-            unresolved: secrets.clone().err().or(of_clients).or(other_kind),
+            namespaces: given.allowed_routes.namespaces.clone(),
+            unresolved: secrets.clone().err().or(unresolved_ca).or(unsupported_kind),
             secrets: secrets.unwrap_or_default(),
-            refusal: refusal.or(client_roots.clone().err()),
+            refusal: refusal(given).or(client_roots.clone().err()),
             client_roots: client_roots.unwrap_or_default(),
-            conflict: None,
-            overlaps: None,
+            conflict: conflict(given, &gateway.spec.listeners),
+            overlaps: overlap(given, &gateway.spec.listeners),
             attached: 0,
         }
     }
@@ -241,61 +219,133 @@ impl Listener {
 
     /// Why the gateway does not serve this listener.
     pub(super) fn fault(&self) -> Option<&Fault> {
-        let without_certificate = self.unresolved.as_ref().filter(|_| self.terminates_tls && self.secrets.is_empty());
+        let without_certificate =
+            if self.terminates_tls && self.secrets.is_empty() { self.unresolved.as_ref() } else { None };
         self.refusal.as_ref().or(self.conflict.as_ref()).or(without_certificate)
     }
 
     /// Whether the listener allows the kind and the namespace of a route.
-    pub(super) fn allows(&self, cluster: &Cluster, gateway: &Object, route: &Route) -> bool {
-        let is_selected = || {
-            let selector = weft_codec::json::from_value(&self.namespaces["selector"].clone()).ok()?;
-            Some(selects(&selector, cluster.namespace(route.object.namespace())?.labels()))
-        };
-        self.kinds.contains(&route.resource.kind)
-            && match self.namespaces["from"].as_str().unwrap_or("Same") {
-                "All" => true,
-                "Same" => route.object.namespace() == gateway.namespace(),
-                "Selector" => is_selected() == Some(true),
-                _ => false,
-            }
+    pub(super) fn allows(&self, cluster: &Cluster, gateway: &Gateway, route: &Route) -> bool {
+        if !self.kinds.contains(&route.resource.kind) {
+            return false;
+        }
+
+        let namespace = route.object.namespace();
+        match self.namespaces.from {
+            Some(FromNamespaces::All) => true,
+            Some(FromNamespaces::Same) | None => namespace == gateway.namespace(),
+            Some(FromNamespaces::Selector) => cluster
+                .namespace(namespace)
+                .is_some_and(|namespace| self.namespaces.selector.selects(namespace.labels())),
+            Some(FromNamespaces::Other(_)) => false,
+        }
     }
 }
 
 /// The kinds of routes for the protocol of a listener; none if weft does not support the protocol.
-fn route_kinds(protocol: &str) -> &'static [&'static str] {
+const fn route_kinds(protocol: &ListenerProtocol) -> &'static [&'static str] {
     match protocol {
-        "HTTP" | "HTTPS" => &[HTTP_ROUTE.kind, GRPC_ROUTE.kind],
-        "TLS" => &[TLS_ROUTE.kind],
-        "TCP" => &[TCP_ROUTE.kind],
-        _ => &[],
+        ListenerProtocol::Http | ListenerProtocol::Https => &[HTTP_ROUTE.kind, GRPC_ROUTE.kind],
+        ListenerProtocol::Tls => &[TLS_ROUTE.kind],
+        ListenerProtocol::Tcp => &[TCP_ROUTE.kind],
+        ListenerProtocol::Other(_) => &[],
     }
 }
 
-fn has_tls(listener: &Value) -> bool {
-    matches!(text(&listener["protocol"]), "HTTPS" | "TLS")
+/// The kinds of routes that a listener allows and supports, and a fault for the first one that it allows but cannot support.
+fn allowed_kinds(listener: &ListenerSpec) -> (Vec<&'static str>, Option<Fault>) {
+    let listed = &listener.allowed_routes.kinds;
+    let names = |item: &RouteKind, kind: &str| {
+        item.kind == kind && item.group.as_ref().is_none_or(|group| group == GATEWAY_API)
+    };
+
+    let mut kinds = route_kinds(&listener.protocol).to_vec();
+    if !listed.is_empty() {
+        kinds.retain(|kind| listed.iter().any(|item| names(item, kind)));
+    }
+
+    let unsupported = listed.iter().find(|item| !kinds.iter().any(|kind| names(item, kind)));
+    let fault =
+        unsupported.map(|item| Fault::new("InvalidRouteKinds", format!("the kind {} is not supported", item.kind)));
+    (kinds, fault)
 }
 
-fn overlap(listener: &Value, all: &[Value]) -> Option<String> {
-    let mut others = all.iter().filter(|other| other["name"] != listener["name"] && other["port"] == listener["port"]);
-    let has_common = |other: &Value| intersection(text(&listener["hostname"]), text(&other["hostname"])).is_some();
-    let found = others.find(|other| has_tls(listener) && has_tls(other) && has_common(other));
-    found.map(|other| text(&other["name"]).to_owned())
+/// Why a listener cannot have its protocol or its port.
+fn refusal(listener: &ListenerSpec) -> Option<Fault> {
+    let ListenerSpec { protocol, port, .. } = listener;
+    if !is_supported(listener) {
+        let why = format!("expected HTTP, HTTPS, TLS or TCP, found the protocol {protocol}");
+        return Some(Fault::new("UnsupportedProtocol", why));
+    }
+    if [ADMIN_PORT, READY_PORT].contains(port) {
+        return Some(Fault::new("PortUnavailable", format!("Envoy itself uses the port {port}")));
+    }
+    None
 }
 
-fn conflict(listener: &Value, all: &[Value]) -> Option<Fault> {
-    let port = &listener["port"];
-    let is_supported = |one: &&Value| !route_kinds(text(&one["protocol"])).is_empty();
-    let others =
-        || all.iter().filter(is_supported).filter(|other| other["name"] != listener["name"] && other["port"] == *port);
-    if !is_supported(&listener) {
+/// The Secrets with a listener's certificates, if it has some and can use them all.
+fn usable_secrets(
+    cluster: &Cluster,
+    gateway: &Gateway,
+    certificates: &Certificates,
+    listener: &ListenerSpec,
+) -> Result<Vec<Key>, Fault> {
+    let invalid = Fault::with("InvalidCertificateRef");
+    if listener.tls.certificate_refs.is_empty() {
+        return Err(invalid("a listener that terminates TLS needs tls.certificateRefs".to_owned()));
+    }
+
+    let mut secrets = Vec::new();
+    for reference in &listener.tls.certificate_refs {
+        let key = secret(cluster, gateway, reference)?;
+        match certificates.get(&(SECRET, key.clone())) {
+            Some(Ok(_)) => secrets.push(key),
+            Some(Err(why)) => return Err(invalid(format!("the Secret {key}: {why}"))),
+            None => return Err(invalid(format!("the Secret {key} does not exist"))),
+        }
+    }
+    Ok(secrets)
+}
+
+const fn is_supported(listener: &ListenerSpec) -> bool {
+    !matches!(listener.protocol, ListenerProtocol::Other(_))
+}
+
+const fn has_tls(listener: &ListenerSpec) -> bool {
+    matches!(listener.protocol, ListenerProtocol::Https | ListenerProtocol::Tls)
+}
+
+/// The other supported listeners on a listener's port.
+fn neighbours<'a>(listener: &ListenerSpec, all: &'a [ListenerSpec]) -> impl Iterator<Item = &'a ListenerSpec> {
+    all.iter().filter(move |other| is_supported(other) && other.name != listener.name && other.port == listener.port)
+}
+
+/// For a listener with TLS, the name of another one on its port that has a host in common with it.
+fn overlap(listener: &ListenerSpec, all: &[ListenerSpec]) -> Option<String> {
+    if !has_tls(listener) {
         return None;
     }
-    if others().any(|other| other["protocol"] != listener["protocol"] && !(has_tls(other) && has_tls(listener))) {
-        return Some(Fault::new(
-            "ProtocolConflict",
-            format!("the listeners of the port {port} have different protocols"),
-        ));
+    let other = neighbours(listener, all)
+        .find(|other| has_tls(other) && intersection(&listener.hostname, &other.hostname).is_some())?;
+    Some(other.name.clone())
+}
+
+/// Why a listener cannot share its port with the others. HTTPS and TLS can share one, because the server name tells them apart.
+fn conflict(listener: &ListenerSpec, all: &[ListenerSpec]) -> Option<Fault> {
+    if !is_supported(listener) {
+        return None;
     }
-    let same = others().find(|other| other["hostname"] == listener["hostname"]);
-    same.map(|_| Fault::new("HostnameConflict", format!("two listeners of the port {port} have the same host name")))
+
+    let port = listener.port;
+    let is_compatible =
+        |other: &ListenerSpec| other.protocol == listener.protocol || (has_tls(other) && has_tls(listener));
+    if !neighbours(listener, all).all(is_compatible) {
+        let why = format!("the listeners of the port {port} have different protocols");
+        return Some(Fault::new("ProtocolConflict", why));
+    }
+    if neighbours(listener, all).any(|other| other.hostname == listener.hostname) {
+        let why = format!("two listeners of the port {port} have the same host name");
+        return Some(Fault::new("HostnameConflict", why));
+    }
+    None
 }

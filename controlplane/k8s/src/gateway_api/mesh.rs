@@ -13,9 +13,9 @@ use super::rule::{respond, router};
 use crate::config::conditions::Fault;
 use crate::config::destinations::app_protocol;
 use crate::config::resources::source;
+use crate::kubernetes::Key;
+use crate::kubernetes::api::{ObjectRef, Service};
 use crate::kubernetes::resource::SERVICE;
-use crate::kubernetes::{Key, Object};
-use crate::pod::selection::{cluster_ip, tcp_ports};
 
 /// The position of a route among all routes, and the position of the parent in the route.
 type Position = (usize, usize);
@@ -30,7 +30,9 @@ const SPLITTER_BYTES_MIN: usize = 1 << 10;
 /// The bytes of the accepted routes of other namespaces for one Service, by the positions of the routes.
 type Consumers = BTreeMap<usize, usize>;
 
+/// Adds a router for each port of a Service that has routes, and records the result in each route's parents.
 pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
+    // Group the routes by the ports to which they apply.
     let mut attachments = Vec::new();
     let mut by_port = BTreeMap::<(Key, u16), Vec<(Position, Rc<Rules>)>>::new();
     for (index, route) in routes.iter().enumerate() {
@@ -50,15 +52,14 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
                             .push(((index, position), Rc::clone(&rules)));
                     }
                 }
-                Err(fault) => attachments.push(((index, position), refused(fault))),
+                Err(fault) => attachments.push(((index, position), Attachment::refused(fault))),
             }
         }
     }
+
     let cluster = planner.cluster;
-    let mut services: Vec<_> = by_port
-        .iter()
-        .filter_map(|((key, port), attached)| Some(((cluster.get(&SERVICE, key)?, *port), attached)))
-        .collect();
+    let mut services: Vec<_> =
+        by_port.iter().filter_map(|((key, port), attached)| Some(((cluster.service(key)?, *port), attached))).collect();
     // Of several Services for one service of the mesh, one with routes of its own namespace gets its router, and then the
     // one with its name.
     services.sort_by_cached_key(|((service, _), attached)| {
@@ -69,27 +70,32 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
         let mut names = planner.cluster.owners.other_names(&name).into_iter().chain([name]);
         (!has_producer, !names.any(|name| planner.destinations.has_pods(&name)), service.age())
     });
+
     let mut consumers = BTreeMap::<Key, Consumers>::new();
-    for (service, attached) in services {
-        match add_router(planner, routes, service, attached, consumers.entry(service.0.key()).or_default()) {
+    for ((service, port), attached) in services {
+        match add_router(planner, routes, service, port, attached, consumers.entry(service.key()).or_default()) {
             Ok(added) => attachments.extend(added),
-            Err(fault) => attachments.extend(attached.iter().map(|(position, _)| (*position, refused(fault.clone())))),
+            Err(fault) => {
+                attachments.extend(attached.iter().map(|(position, _)| (*position, Attachment::refused(fault.clone()))))
+            }
         }
     }
-    // A route is accepted if one port of its parent takes it.
+
+    // A route is accepted if one port of its parent takes it. Refusals come first, so they are overwritten.
     attachments.sort_by_key(|(_, attachment)| (attachment.refusal.is_none(), attachment.unresolved.is_some()));
     for ((index, position), attachment) in attachments {
         routes[index].parents.insert(position, attachment);
     }
 }
 
-fn refused(fault: Fault) -> Attachment {
-    Attachment { refusal: Some(fault), ..Attachment::default() }
-}
-
 /// The ports of a Service to which a route applies. Without a port in the reference, these are the ones that declare the
 /// route's protocol and the default ones: other ports may not speak HTTP.
-fn parent_ports(planner: &Planner<'_, '_, '_>, route: &Route, key: &Key, fields: &Value) -> Result<Vec<u16>, Fault> {
+fn parent_ports(
+    planner: &Planner<'_, '_, '_>,
+    route: &Route,
+    key: &Key,
+    reference: &ObjectRef,
+) -> Result<Vec<u16>, Fault> {
     if !route.is_http() {
         return Err(Fault::new(
             "UnsupportedValue",
@@ -103,39 +109,51 @@ fn parent_ports(planner: &Planner<'_, '_, '_>, route: &Route, key: &Key, fields:
             format!("the namespace {namespace} is not in the mesh: label it"),
         ));
     }
+
     let missing = Fault::with("NoMatchingParent");
-    let service =
-        planner.cluster.get(&SERVICE, key).ok_or_else(|| missing(format!("the Service {key} does not exist")))?;
-    if cluster_ip(service).is_none() {
+    let service = planner.cluster.service(key).ok_or_else(|| missing(format!("the Service {key} does not exist")))?;
+    if service.cluster_ip().is_none() {
         return Err(missing(format!("the Service {key} has no cluster IP, by which proxies recognize its calls")));
     }
-    if fields["port"].is_null() && fields["sectionName"].is_null() {
-        let declares = |port: &u16| {
-            app_protocol(planner.settings, service, *port).is_some_and(|it| (it != "http") == route.is_grpc())
-        };
-        let mut ports: Vec<_> = tcp_ports(service).map(|(port, _)| port).filter(declares).collect();
-        let mut default = planner.destinations.default_ports(service);
-        default.retain(|port| {
-            !ports.contains(port) && (ports.is_empty() || app_protocol(planner.settings, service, *port).is_none())
-        });
-        ports.extend(default);
+
+    if reference.port.is_none() && reference.section_name.is_none() {
+        let ports = implied_ports(planner, route, service);
         return if ports.is_empty() { Err(missing(format!("the Service {key} has no TCP port"))) } else { Ok(ports) };
     }
-    let fits = |wanted: &Value, found: &Value| wanted.is_null() || wanted == found;
-    let port = tcp_ports(service)
-        .find(|(_, port)| fits(&fields["port"], &port["port"]) && fits(&fields["sectionName"], &port["name"]));
-    let (port, _) = port.ok_or_else(|| missing(format!("the Service {key} has no such port")))?;
-    Ok(vec![port])
+
+    let named = service.tcp_ports().find(|port| {
+        reference.port.is_none_or(|number| number == port.number)
+            && reference.section_name.as_ref().is_none_or(|name| *name == port.name)
+    });
+    let port = named.ok_or_else(|| missing(format!("the Service {key} has no such port")))?;
+    Ok(vec![port.number])
+}
+
+/// The ports that declare the route's protocol, and the default ports that declare none. If no port declares the route's
+/// protocol, all default ports are used.
+fn implied_ports(planner: &Planner<'_, '_, '_>, route: &Route, service: &Service) -> Vec<u16> {
+    let declared = |port: u16| app_protocol(planner.settings, service, port);
+    let fits_route = |protocol: &str| if route.is_grpc() { protocol != "http" } else { protocol == "http" };
+    let mut ports: Vec<_> = service.tcp_port_numbers().filter(|port| declared(*port).is_some_and(fits_route)).collect();
+
+    let default = planner.destinations.default_ports(service);
+    if ports.is_empty() {
+        return default;
+    }
+    ports.extend(default.into_iter().filter(|port| declared(*port).is_none()));
+    ports
 }
 
 /// Adds the router of a Service's port, and returns the status of each of its routes.
 fn add_router(
     planner: &mut Planner<'_, '_, '_>,
     routes: &[Route],
-    (service, port): (&Object, u16),
+    service: &Service,
+    port: u16,
     attached: &[(Position, Rc<Rules>)],
     consumers: &mut Consumers,
 ) -> Result<Vec<(Position, Attachment)>, Fault> {
+    // Only the routes in the Service's own namespace, the producer routes, can give the port a protocol.
     let is_producer = |route: &Route| route.object.namespace() == service.namespace();
     let of_producer = || attached.iter().map(|((index, _), _)| &routes[*index]).filter(|route| is_producer(route));
     let is_grpc = of_producer().any(Route::is_grpc);
@@ -144,55 +162,45 @@ fn add_router(
         planner.destinations.check_no_router(planner.entries, service, port).map_err(Fault::with("Conflicted"))?;
     }
     let default = has_producer.then_some(if is_grpc { "grpc" } else { "http" });
-    let protocol = planner.destinations.require_http(planner.entries, (service, port), default);
+    let protocol = planner.destinations.require_http(planner.entries, service, port, default);
     let protocol = protocol.map_err(Fault::with("UnsupportedValue"))?;
-    let (name, is_virtual) = planner.destinations.router_of(planner.entries, (service, port), &protocol);
+
+    let (name, is_virtual) = planner.destinations.router_of(planner.entries, service, port, &protocol);
     planner.entries.check_free(&(Kind::ServiceRouter, name.clone())).map_err(Fault::with("Conflicted"))?;
     let source = source(&SERVICE, service);
-    // The routes of another namespace apply only to the callers in that namespace, and come first.
-    let mut by_callers = BTreeMap::<(bool, &str), Vec<Compiled>>::new();
+    let parent = Parent { source: &source, namespace: service.namespace(), protocol: Some(&protocol) };
+
+    let mut by_callers = BTreeMap::<Callers<'_>, Vec<Compiled>>::new();
     let mut attachments = Vec::<(Position, Attachment)>::new();
-    for (position, rules) in attached {
-        let route = &routes[position.0];
-        let attachment = if let Some((_, same)) = attachments.iter().find(|(earlier, _)| earlier.0 == position.0) {
+    for (position @ (index, _), rules) in attached {
+        let route = &routes[*index];
+        // A route that names the port twice is compiled once.
+        let attachment = if let Some((_, same)) = attachments.iter().find(|((earlier, _), _)| earlier == index) {
             same.clone()
         } else if is_producer(route) && !route.is_grpc() && is_grpc {
-            refused(Fault::new(
-                "Conflicted",
-                format!("the Service {} has a GRPCRoute, which takes precedence", service.key()),
-            ))
+            let why = format!("the Service {} has a GRPCRoute, which takes precedence", service.key());
+            Attachment::refused(Fault::new("Conflicted", why))
         } else {
-            let parent = Parent { source: &source, namespace: service.namespace(), protocol: Some(&protocol) };
             let (compiled, attachment) = compile(planner, route, rules, parent);
-            if is_producer(route) || admits(planner, consumers, (routes, position.0), &compiled) {
-                by_callers.entry((is_producer(route), route.object.namespace())).or_default().extend(compiled);
+            let callers = if is_producer(route) { Callers::All } else { Callers::In(route.object.namespace()) };
+            if is_producer(route) || admits(planner, consumers, routes, *index, &compiled) {
+                by_callers.entry(callers).or_default().extend(compiled);
                 attachment
             } else {
                 remove_splitters(planner.entries, &compiled);
-                let why = format!(
-                    "the routes of another namespace may take {CONSUMER_BYTES_MAX} bytes of a Service, and those of all {CONSUMERS_BYTES_MAX}"
-                );
-                refused(Fault::new("UnsupportedValue", why))
+                Attachment::refused(too_large())
             }
         };
         attachments.push((*position, attachment));
     }
-    let mut all = Vec::new();
-    for ((is_producer, namespace), mut compiled) in by_callers {
-        let callers = if is_producer { Vec::new() } else { planner.destinations.services_in(namespace) };
-        compiled.sort_by_key(|one| one.precedence);
-        // A request that matches no route is refused.
-        let own = compiled.into_iter().map(|one| one.route).chain([respond(json!({"PathPrefix": "/"}), 404)]);
-        all.extend(own.filter(|_| is_producer || !callers.is_empty()).map(|mut route| {
-            route["Match"]["HTTP"]["Callers"] = json!(callers);
-            route
-        }));
-    }
+
+    let mut all = ordered_routes(planner, by_callers);
     // The route to the Service itself also lets its callers get the answers of routes without a backend.
     if !has_producer || is_virtual {
         let own = planner.destinations.backend(planner.entries, service, port, &protocol);
         all.push(json!({"Destination": {"Service": own.map_err(Fault::with("UnsupportedValue"))?}}));
     }
+
     let fields = router(&json!(all));
     let added = if is_virtual {
         planner.entries.add_virtual((Kind::ServiceRouter, fields), &name, &protocol, &source)
@@ -200,15 +208,54 @@ fn add_router(
         planner.entries.add(Kind::ServiceRouter, &name, &source, fields)
     };
     added.map_err(Fault::with("Conflicted"))?;
-    planner.destinations.set_router((service, port), name, protocol);
+    planner.destinations.set_router(service, port, name, protocol);
     Ok(attachments)
+}
+
+/// The callers to which routes apply. The routes of another namespace apply only to the callers there, and come first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Callers<'a> {
+    In(&'a str),
+    All,
+}
+
+/// The routes of a router. Those of each group of callers are sorted by precedence, and end with a 404 for all other requests.
+fn ordered_routes(planner: &Planner<'_, '_, '_>, by_callers: BTreeMap<Callers<'_>, Vec<Compiled>>) -> Vec<Value> {
+    let mut routes = Vec::new();
+    for (callers, mut compiled) in by_callers {
+        let names = match callers {
+            Callers::All => Vec::new(),
+            Callers::In(namespace) => planner.destinations.services_in(namespace),
+        };
+        // An empty list would match all callers.
+        if names.is_empty() && callers != Callers::All {
+            continue;
+        }
+
+        compiled.sort_by_key(|compiled| compiled.precedence);
+        let not_found = respond(json!({"PathPrefix": "/"}), 404);
+        for mut route in compiled.into_iter().map(|compiled| compiled.route).chain([not_found]) {
+            route["Match"]["HTTP"]["Callers"] = json!(names);
+            routes.push(route);
+        }
+    }
+    routes
+}
+
+fn too_large() -> Fault {
+    let why = format!(
+        "the routes of another namespace may take {CONSUMER_BYTES_MAX} bytes of a Service, and those of all \
+         {CONSUMERS_BYTES_MAX}"
+    );
+    Fault::new("UnsupportedValue", why)
 }
 
 /// Counts a route of another namespace for one port, if its Service has room for it.
 fn admits(
     planner: &Planner<'_, '_, '_>,
     consumers: &mut Consumers,
-    (routes, index): (&[Route], usize),
+    routes: &[Route],
+    index: usize,
     compiled: &[Compiled],
 ) -> bool {
     let namespace = routes[index].object.namespace();
@@ -216,8 +263,14 @@ fn admits(
     let of_splitters = splitters(planner.entries, compiled).into_iter().map(|name| {
         planner.entries.wanted[&(Kind::ServiceSplitter, name)].fields.to_string().len().max(SPLITTER_BYTES_MIN)
     });
-    let bytes: usize = compiled.iter().map(|one| one.route.to_string().len() + callers).chain(of_splitters).sum();
-    let own: usize = consumers.iter().filter(|it| routes[*it.0].object.namespace() == namespace).map(|it| it.1).sum();
+    let bytes: usize =
+        compiled.iter().map(|compiled| compiled.route.to_string().len() + callers).chain(of_splitters).sum();
+
+    let own: usize = consumers
+        .iter()
+        .filter(|(other, _)| routes[**other].object.namespace() == namespace)
+        .map(|(_, bytes)| bytes)
+        .sum();
     let fits = own + bytes <= CONSUMER_BYTES_MAX && consumers.values().sum::<usize>() + bytes <= CONSUMERS_BYTES_MAX;
     if fits {
         *consumers.entry(index).or_default() += bytes;

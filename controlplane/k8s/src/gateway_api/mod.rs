@@ -33,10 +33,13 @@ pub(crate) use listeners::{Certificates, own_gateways, read_certificates};
 use crate::cluster::Cluster;
 use crate::config::destinations::Destinations;
 use crate::config::entries::Entries;
-use crate::config::{Outcome, Update};
-use crate::kubernetes::resource::{GATEWAY_API, GATEWAY_CLASS, REFERENCE_GRANT};
+use crate::config::{Update, WriteResults};
+use crate::kubernetes::Key;
+use crate::kubernetes::api::{GatewayClass, GrantSource, GrantTarget, ObjectRef, ParentStatus};
+use crate::kubernetes::resource::GATEWAY_API;
 use crate::kubernetes::watch::in_namespace;
-use crate::kubernetes::{Key, Object, items, text};
+use crate::lenient::WithJson;
+use crate::names::GATEWAY_CONTROLLER;
 use crate::settings::Settings;
 use gateway::PlannedGateway;
 use route::Route;
@@ -44,7 +47,7 @@ use tls_policy::TlsPolicies;
 
 /// The objects of the Gateway API that are weft's, with what the plan has found out about them.
 pub(crate) struct Planned {
-    classes: Vec<Arc<Object>>,
+    classes: Vec<Arc<GatewayClass>>,
     gateways: Vec<PlannedGateway>,
     routes: Vec<Route>,
     policies: TlsPolicies,
@@ -73,49 +76,65 @@ pub(crate) fn plan(
     // The mesh comes first, because it needs equal protocols, and a Gateway accepts any.
     mesh::plan(&mut planner, &mut routes);
     let gateways = gateway::plan(&mut planner, certificates, &mut routes);
-    let classes = cluster.all(&GATEWAY_CLASS).filter(|it| class::is_own(it)).cloned().collect();
+    let classes = cluster.gateway_classes.values().filter(|object| class::is_own(object)).cloned().collect();
     Planned { classes, gateways, routes, policies: planner.policies }
 }
 
 impl Planned {
-    pub(crate) fn updates(&self, outcome: &Outcome<'_>) -> Vec<Update> {
-        let class = |object: &Arc<Object>| {
-            let is_used = self.gateways.iter().any(|gateway| gateway.object.spec["gatewayClassName"] == object.name());
-            class::update(object, is_used, outcome)
+    pub(crate) fn updates(&self, results: &WriteResults<'_>) -> Vec<Update> {
+        let class = |object: &Arc<GatewayClass>| {
+            let is_used = self.gateways.iter().any(|gateway| gateway.object.spec.gateway_class_name == object.name());
+            class::update(object, is_used, results)
         };
-        let gateways = self.gateways.iter().map(|gateway| gateway.update(outcome));
+        let gateways = self.gateways.iter().map(|gateway| gateway.update(results));
         self.classes
             .iter()
             .map(class)
             .chain(gateways)
-            .chain(self.routes.iter().map(|route| route.update(outcome)))
-            .chain(self.policies.updates(&self.gateways, outcome))
+            .chain(self.routes.iter().map(|route| route.update(results)))
+            .chain(self.policies.updates(&self.gateways, results))
             .collect()
     }
 }
 
 /// The status with a list that several controllers write; `null` if only its order differs, because another controller may
 /// keep its items last too.
-fn status_list(object: &Object, field: &str, list: &[Value]) -> Value {
-    let stored = items(&object.status[field]);
-    if stored.len() == list.len() && list.iter().all(|item| stored.contains(item)) {
+fn status_list(field: &str, stored: &[WithJson<ParentStatus>], list: &[Value]) -> Value {
+    if stored.len() == list.len() && list.iter().all(|item| stored.iter().any(|stored| stored.json == *item)) {
         Value::Null
     } else {
         json!({field: list})
     }
 }
 
-/// Whether an object of the kind `from.0` in the namespace `from.1` may refer to an object of the core group.
-fn may_refer(cluster: &Cluster, from: (&str, &str), (kind, to): (&str, &Key)) -> bool {
-    let grants = |grant: &Object| {
-        let mut sources = items(&grant.spec["from"]).iter();
-        let mut targets =
-            items(&grant.spec["to"]).iter().filter(|it| text(&it["group"]).is_empty() && it["kind"] == kind);
-        sources.any(|it| it["group"] == GATEWAY_API && it["kind"] == from.0 && it["namespace"] == from.1)
-            && targets.any(|it| it["name"].is_null() || it["name"] == to.name)
+/// Divides such a list into the items of weft, and those of other controllers, which are written back unchanged.
+fn split_by_controller(stored: &[WithJson<ParentStatus>]) -> (Vec<&ParentStatus>, Vec<Value>) {
+    let mut ours = Vec::new();
+    let mut others = Vec::new();
+    for item in stored {
+        if item.controller_name == GATEWAY_CONTROLLER {
+            ours.push(&**item);
+        } else {
+            others.push(item.json.clone());
+        }
+    }
+    (ours, others)
+}
+
+/// Whether an object of the Gateway API may refer to an object of the core group. Across namespaces, that needs a ReferenceGrant.
+fn may_refer(cluster: &Cluster, from_kind: &str, from_namespace: &str, to_kind: &str, to: &Key) -> bool {
+    if from_namespace == to.namespace {
+        return true;
+    }
+
+    let is_source = |source: &GrantSource| {
+        source.group == GATEWAY_API && source.kind == from_kind && source.namespace == from_namespace
     };
-    from.1 == to.namespace
-        || in_namespace(&cluster.table(&REFERENCE_GRANT), &to.namespace).any(|(_, grant)| grants(grant))
+    let is_target = |target: &GrantTarget| {
+        target.group.is_empty() && target.kind == to_kind && target.name.as_ref().is_none_or(|name| *name == to.name)
+    };
+    in_namespace(&cluster.grants, &to.namespace)
+        .any(|(_, grant)| grant.spec.from.iter().any(is_source) && grant.spec.to.iter().any(is_target))
 }
 
 /// A reference to another object, with the defaults of its place.
@@ -126,12 +145,13 @@ struct Reference<'a> {
 }
 
 impl<'a> Reference<'a> {
-    /// `default` are the group and the kind of a reference that names none.
-    fn read(reference: &'a Value, from: &Object, default: (&'a str, &'a str)) -> Self {
+    /// Completes a reference with the namespace of the object that has it, and with the default group and kind of its field.
+    fn read(reference: &'a ObjectRef, namespace: &str, default_group: &'a str, default_kind: &'a str) -> Self {
+        let group = reference.group.as_deref().unwrap_or(default_group);
         Self {
-            group: reference["group"].as_str().map_or(default.0, |group| if group == "core" { "" } else { group }),
-            kind: reference["kind"].as_str().unwrap_or(default.1),
-            key: Key::new(reference["namespace"].as_str().unwrap_or(from.namespace()), text(&reference["name"])),
+            group: if group == "core" { "" } else { group },
+            kind: reference.kind.as_deref().unwrap_or(default_kind),
+            key: Key::new(reference.namespace.as_deref().unwrap_or(namespace), &reference.name),
         }
     }
 

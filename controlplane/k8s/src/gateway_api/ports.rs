@@ -9,11 +9,11 @@ use weft_model::config_entry::{Kind, SERVICE_ROUTERS_META};
 use super::backends::Compiled;
 use super::hostnames::{Specificity, covers, specificity};
 use super::listeners::{Certificates, Listener, secret_source};
-use super::rule::{respond, usual_port};
+use super::rule::{RouteFields, respond, usual_port};
 use crate::config::entries::Entries;
-use crate::kubernetes::items;
+use crate::kubernetes::api::ListenerProtocol;
 use crate::kubernetes::resource::SECRET;
-use crate::names;
+use crate::{lenient, names};
 
 /// The routes of a listener from the oldest to the newest, each with the specificity of its own host name, and the hosts
 /// that it has in common with the listener.
@@ -41,9 +41,11 @@ impl Port<'_, '_> {
         let Some((first, routes)) = all.iter().copied().find(|(listener, _)| listener.fault().is_none()) else {
             return Ok(Vec::new());
         };
-        match (first.protocol.as_str(), all.len()) {
-            ("TCP", _) => Ok(vec![self.tcp("", &[], routes.first().map_or(&Value::Null, |it| &it.2.route))?]),
-            ("HTTP", _) | ("HTTPS", 1) => {
+        match (&first.protocol, all.len()) {
+            (ListenerProtocol::Tcp, _) => {
+                Ok(vec![self.tcp("", &[], routes.first().map_or(&Value::Null, |(_, _, compiled)| &compiled.route))?])
+            }
+            (ListenerProtocol::Http, _) | (ListenerProtocol::Https, 1) => {
                 let routers = self.routers("", all.iter().copied().flat_map(ordered).collect())?;
                 Ok(vec![self.http("", &[first], &routers)?])
             }
@@ -54,11 +56,15 @@ impl Port<'_, '_> {
     /// The HTTPS listeners of a port whose clients choose a listener by the server name. The `api-gateway` answers a request
     /// for the host of another listener with status 421.
     fn https(&mut self, all: &[Attached<'_>]) -> Result<Vec<Value>, String> {
-        let own: Vec<_> =
-            all.iter().copied().filter(|(it, _)| it.protocol == "HTTPS" && it.fault().is_none()).collect();
+        let own: Vec<_> = all
+            .iter()
+            .copied()
+            .filter(|(listener, _)| listener.protocol == ListenerProtocol::Https && listener.fault().is_none())
+            .collect();
         if own.is_empty() {
             return Ok(Vec::new());
         }
+
         let hosts = || all.iter().map(|(listener, _)| listener.hostname.as_str());
         let mut listeners = Vec::new();
         let mut of_all = Vec::new();
@@ -71,9 +77,10 @@ impl Port<'_, '_> {
             listeners.push(self.http(name, &[listener], &routers)?);
             of_all.extend(routers);
         }
+
         // Load balancers often send no server name.
         if hosts().all(|host| !host.is_empty()) {
-            listeners.push(self.http("", &own.iter().map(|it| it.0).collect::<Vec<_>>(), &of_all)?);
+            listeners.push(self.http("", &own.iter().map(|(listener, _)| *listener).collect::<Vec<_>>(), &of_all)?);
         }
         Ok(listeners)
     }
@@ -85,9 +92,10 @@ impl Port<'_, '_> {
         for (position, (listener, routes)) in all.iter().copied().enumerate() {
             let is_own = |host: &str| all[..position].iter().all(|(narrower, _)| !covers(&narrower.hostname, host));
             let is_valid = listener.fault().is_none();
-            if is_valid && listener.protocol != "TLS" {
+            if is_valid && listener.protocol != ListenerProtocol::Tls {
                 continue;
             }
+
             let mut routes: Vec<_> = routes.iter().filter(|(_, host, _)| is_valid && is_own(host)).collect();
             routes.sort_by_key(|(rank, ..)| *rank);
             for (_, host, compiled) in routes {
@@ -127,7 +135,7 @@ impl Port<'_, '_> {
 
     /// Without services, the listener closes its connections.
     fn tcp(&mut self, server_name: &str, of: &[&Listener], services: &Value) -> Result<Value, String> {
-        if !items(services).is_empty() {
+        if services.as_array().is_some_and(|services| !services.is_empty()) {
             self.route(Kind::TcpRoute, server_name, json!({"Services": services}))?;
         }
         Ok(self.listener("tcp", server_name, of))
@@ -156,8 +164,9 @@ impl Port<'_, '_> {
                 references.push(reference);
             }
         }
+
         let mut tls = json!({"Certificates": references});
-        let roots = of.first().map_or("", |it| &it.client_roots);
+        let roots = of.first().map_or("", |listener| &listener.client_roots);
         // Older servers refuse these fields even if they are empty.
         for (field, value) in [("ServerName", server_name), ("ClientCACertificates", roots)] {
             if !value.is_empty() {
@@ -195,10 +204,11 @@ fn for_host(mut compiled: Compiled, host: &str) -> Compiled {
 
 /// A redirect to another host without a scheme has the scheme of the listener, and by default also its port.
 fn with_port(mut compiled: Compiled, listener: &Listener) -> Compiled {
-    let redirect = &compiled.route["Redirect"];
-    if redirect["Scheme"].is_null() && redirect["Host"].is_string() {
-        let port = redirect["Port"].as_u64().unwrap_or(listener.port.into());
-        compiled.route["Redirect"]["Port"] = json!((port != usual_port(&listener.protocol)).then_some(port));
+    let RouteFields { redirect, .. } = lenient::decode(&compiled.route);
+    if redirect.scheme.is_none() && redirect.host.is_some() {
+        let port = redirect.port.unwrap_or(listener.port.into());
+        let is_usual = port == usual_port(&listener.protocol.to_string());
+        compiled.route["Redirect"]["Port"] = if is_usual { Value::Null } else { json!(port) };
     }
     compiled
 }

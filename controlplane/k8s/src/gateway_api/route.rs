@@ -3,20 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{Reference, status_list};
+use super::{Reference, split_by_controller, status_list};
 use crate::cluster::Cluster;
 use crate::config::conditions::{Conditions, Fault};
-use crate::config::{Outcome, Update};
+use crate::config::{Update, WriteResults};
+use crate::kubernetes::Resource;
+use crate::kubernetes::api::{ObjectRef, RouteObject};
 use crate::kubernetes::resource::{GATEWAY, GRPC_ROUTE, HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE};
-use crate::kubernetes::{Object, Resource, items};
+use crate::kubernetes::watch::Table;
 use crate::names::GATEWAY_CONTROLLER;
 use crate::settings::Settings;
 
 pub(super) struct Route {
     pub(super) resource: Resource,
-    pub(super) object: Arc<Object>,
+    pub(super) object: Arc<RouteObject>,
     /// The parents that are weft's, by their position in `parentRefs`.
     pub(super) parents: BTreeMap<usize, Attachment>,
 }
@@ -34,11 +36,22 @@ pub(super) struct Attachment {
     pub(super) invalid_rule: Option<Fault>,
 }
 
+impl Attachment {
+    pub(super) fn refused(fault: Fault) -> Self {
+        Self { refusal: Some(fault), ..Self::default() }
+    }
+}
+
 impl Route {
     /// All routes, from the oldest to the newest, which is their order among equal matches.
     pub(super) fn all(settings: &Settings, cluster: &Cluster) -> Vec<Self> {
         let of_kind = |resource: Resource| {
-            let objects = cluster.all(&resource).filter(|object| settings.watches(object.namespace()));
+            let objects = cluster
+                .routes
+                .get(&resource)
+                .into_iter()
+                .flat_map(Table::values)
+                .filter(|object| settings.watches(object.namespace()));
             objects.map(move |object| Self { resource, object: Arc::clone(object), parents: BTreeMap::new() })
         };
         let mut routes: Vec<_> = [HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE].into_iter().flat_map(of_kind).collect();
@@ -56,41 +69,42 @@ impl Route {
     }
 
     /// The references to parents, each with its position and its fields.
-    pub(super) fn parent_references(&self) -> impl Iterator<Item = (usize, Reference<'_>, &Value)> {
-        let all = items(&self.object.spec["parentRefs"]).iter().enumerate();
-        all.map(|(position, parent)| {
-            (position, Reference::read(parent, &self.object, (GATEWAY.group, GATEWAY.kind)), parent)
+    pub(super) fn parent_references(&self) -> impl Iterator<Item = (usize, Reference<'_>, &ObjectRef)> {
+        self.object.spec.parent_refs.iter().enumerate().map(|(position, parent)| {
+            (position, Reference::read(parent, self.object.namespace(), GATEWAY.group, GATEWAY.kind), &**parent)
         })
     }
 
-    pub(super) fn update(&self, outcome: &Outcome<'_>) -> Update {
+    /// The route's status: an item for each parent that is weft's, after the items of other controllers.
+    pub(super) fn update(&self, results: &WriteResults<'_>) -> Update {
         let object = &*self.object;
-        let (own, mut parents): (Vec<_>, Vec<_>) = items(&object.status["parents"])
-            .iter()
-            .cloned()
-            .partition(|parent| parent["controllerName"] == GATEWAY_CONTROLLER);
+        let stored = object.stored_status().parents;
+        let (ours, mut parents) = split_by_controller(&stored);
+
         let mut faults = Vec::new();
         for (position, attachment) in &self.parents {
-            let reference = &object.spec["parentRefs"][position];
-            let former = own.iter().find(|former| former["parentRef"] == *reference);
-            let conditions =
-                Conditions { object, former: former.map_or(&Value::Null, |it| &it["conditions"]), now: outcome.now };
-            let of_servers = || outcome.refused.get(&attachment.source).map(|why| Fault::new("UnsupportedValue", why));
+            let reference = &object.spec.parent_refs[*position].json;
+            let former = ours.iter().find(|former| former.parent_ref == *reference);
+            let conditions = Conditions::new(object, former.map_or(&[], |former| &former.conditions), results.now);
+
+            let of_servers = || results.refused.get(&attachment.source).map(|why| Fault::new("UnsupportedValue", why));
             let refusal = attachment.refusal.clone().or_else(of_servers);
-            let mut all = vec![
+            let mut list = vec![
                 conditions.unless("Accepted", refusal.as_ref()),
                 conditions.unless("ResolvedRefs", attachment.unresolved.as_ref()),
             ];
-            let invalid_rule = attachment.invalid_rule.as_ref().filter(|_| refusal.is_none());
-            all.extend(
-                invalid_rule.map(|fault| conditions.stated("PartiallyInvalid", true, fault.reason, &fault.message)),
-            );
-            faults.extend(
-                [refusal.as_ref(), attachment.unresolved.as_ref(), invalid_rule].into_iter().flatten().cloned(),
-            );
-            parents.push(json!({"parentRef": reference, "controllerName": GATEWAY_CONTROLLER, "conditions": all}));
+            faults.extend(refusal.clone());
+            faults.extend(attachment.unresolved.clone());
+            if refusal.is_none()
+                && let Some(fault) = &attachment.invalid_rule
+            {
+                list.push(conditions.stated("PartiallyInvalid", true, fault.reason, &fault.message));
+                faults.push(fault.clone());
+            }
+            parents.push(json!({"parentRef": reference, "controllerName": GATEWAY_CONTROLLER, "conditions": list}));
         }
-        let status = status_list(object, "parents", &parents);
-        Update { resource: self.resource, object: Arc::clone(&self.object), status, finalizers: None, faults }
+
+        let status = status_list("parents", &stored, &parents);
+        Update { resource: self.resource, object: Arc::new(object.without_spec()), status, finalizers: None, faults }
     }
 }

@@ -1,12 +1,18 @@
 //! Translates the matches and filters of a rule into routes of a `service-router`.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use weft_model::config_entry::Kind;
 
 use crate::config::kinds::checked;
-use crate::kubernetes::{items, text};
+use crate::kubernetes::api::{
+    CorsFilter, FilterType, Header, HeaderModifier, MatchType, MirrorFilter, RedirectFilter, RewriteFilter,
+    RouteFilter, RouteMatch, RouteRule, RouteTimeouts, ValueMatch,
+};
+use crate::lenient;
 
 /// The place of a match among all matches of a host: the smaller one comes first.
 pub(super) type Precedence = (u8, Reverse<[usize; 4]>);
@@ -19,50 +25,84 @@ pub(super) struct Match {
     pub(super) criteria: Value,
 }
 
-/// The matches of a rule. A rule without any matches all requests.
-pub(super) fn matches(rule: &Value, is_grpc: bool) -> Result<Vec<Match>, String> {
-    let given = Some(items(&rule["matches"])).filter(|given| !given.is_empty()).unwrap_or(&[Value::Null]);
-    let matches = given
-        .iter()
-        .map(|one| if is_grpc { grpc_match(one) } else { http_match(one) })
-        .collect::<Result<Vec<_>, _>>()?;
-    check(matches.iter().map(|one| json!({"Match": {"HTTP": one.criteria}}))).map(|()| matches)
+/// The fields of a compiled route that later steps read.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct RouteFields {
+    pub(super) redirect: RedirectFields,
+    pub(super) destination: DestinationFields,
 }
 
-fn http_match(given: &Value) -> Result<Match, String> {
-    let value = given["path"]["value"].as_str().unwrap_or("/");
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct RedirectFields {
+    pub(super) scheme: Option<String>,
+    pub(super) host: Option<String>,
+    pub(super) port: Option<u64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct DestinationFields {
+    pub(super) service: String,
+}
+
+/// The field of compiled criteria that a rewrite of the prefix depends on.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct CriteriaFields {
+    path_segments: Option<String>,
+}
+
+/// The matches of a rule. A rule without any matches all requests.
+pub(super) fn matches(rule: &RouteRule, is_grpc: bool) -> Result<Vec<Match>, String> {
+    let translate = if is_grpc { grpc_match } else { http_match };
+    let mut matches = rule.matches.iter().map(translate).collect::<Result<Vec<_>, _>>()?;
+    if matches.is_empty() {
+        matches.push(translate(&RouteMatch::default())?);
+    }
+
+    check(matches.iter().map(|Match { criteria, .. }| json!({"Match": {"HTTP": criteria}})))?;
+    Ok(matches)
+}
+
+fn http_match(given: &RouteMatch) -> Result<Match, String> {
+    let value = given.path.value.as_deref().unwrap_or("/");
     let prefix = value.trim_end_matches('/');
-    let (class, length, mut criteria) = match given["path"]["type"].as_str().unwrap_or("PathPrefix") {
-        "Exact" => (0, 0, json!({"PathExact": value})),
-        "RegularExpression" => (1, value.len(), json!({"PathRegex": value})),
-        "PathPrefix" if prefix.is_empty() => (2, 0, json!({"PathPrefix": "/"})),
-        "PathPrefix" => (2, prefix.len(), json!({"PathSegments": prefix})),
-        other => return Err(format!("path.type: {other} is not supported")),
+    let (class, length, mut criteria) = match given.path.kind.as_ref().unwrap_or(&MatchType::PathPrefix) {
+        MatchType::Exact => (0, 0, json!({"PathExact": value})),
+        MatchType::RegularExpression => (1, value.len(), json!({"PathRegex": value})),
+        MatchType::PathPrefix if prefix.is_empty() => (2, 0, json!({"PathPrefix": "/"})),
+        MatchType::PathPrefix => (2, prefix.len(), json!({"PathSegments": prefix})),
+        MatchType::Other(other) => return Err(format!("path.type: {other} is not supported")),
     };
-    let headers = conditions(&given["headers"], str::to_lowercase)?;
-    let parameters = conditions(&given["queryParams"], str::to_owned)?;
-    let methods: Vec<_> = given["method"].as_str().into_iter().collect();
+
+    let headers = conditions(&given.headers, str::to_lowercase)?;
+    let parameters = conditions(&given.query_params, str::to_owned)?;
+    let methods = given.method.http.as_slice();
     let precedence = (class, Reverse([length, methods.len(), headers.len(), parameters.len()]));
-    (criteria["Methods"], criteria["Header"], criteria["QueryParam"]) =
-        (json!(methods), json!(headers), json!(parameters));
+    criteria["Methods"] = json!(methods);
+    criteria["Header"] = json!(headers);
+    criteria["QueryParam"] = json!(parameters);
     Ok(Match { precedence, criteria })
 }
 
-fn grpc_match(given: &Value) -> Result<Match, String> {
-    let service = text(&given["method"]["service"]);
-    let method = text(&given["method"]["method"]);
+fn grpc_match(given: &RouteMatch) -> Result<Match, String> {
+    let service = given.method.grpc.service.as_str();
+    let method = given.method.grpc.method.as_str();
     let or_any = |pattern: &str| if pattern.is_empty() { "[^/]+".to_owned() } else { format!("(?:{pattern})") };
-    let mut criteria = match (given["method"]["type"].as_str().unwrap_or("Exact"), service, method) {
+    let mut criteria = match (given.method.grpc.kind.as_ref().unwrap_or(&MatchType::Exact), service, method) {
         (_, "", "") => json!({"PathPrefix": "/"}),
         // The name of a method has no character with a meaning in a regular expression.
-        ("RegularExpression", ..) | ("Exact", "", _) => {
+        (MatchType::RegularExpression, ..) | (MatchType::Exact, "", _) => {
             json!({"PathRegex": format!("/{}/{}", or_any(service), or_any(method))})
         }
-        ("Exact", _, "") => json!({"PathPrefix": format!("/{service}/")}),
-        ("Exact", ..) => json!({"PathExact": format!("/{service}/{method}")}),
+        (MatchType::Exact, _, "") => json!({"PathPrefix": format!("/{service}/")}),
+        (MatchType::Exact, ..) => json!({"PathExact": format!("/{service}/{method}")}),
         (other, ..) => return Err(format!("method.type: {other} is not supported")),
     };
-    let headers = conditions(&given["headers"], str::to_lowercase)?;
+
+    let headers = conditions(&given.headers, str::to_lowercase)?;
     let class = if service.is_empty() && method.is_empty() { 2 } else { 0 };
     let precedence = (class, Reverse([service.len(), method.len(), headers.len(), 0]));
     criteria["Header"] = json!(headers);
@@ -70,20 +110,21 @@ fn grpc_match(given: &Value) -> Result<Match, String> {
 }
 
 /// The conditions for headers or query parameters. Of several for one name, only the first one counts.
-fn conditions(given: &Value, normal: fn(&str) -> String) -> Result<Vec<Value>, String> {
-    let mut all = Vec::<Value>::new();
-    for one in items(given) {
-        let name = normal(text(&one["name"]));
-        let field = match one["type"].as_str().unwrap_or("Exact") {
-            "Exact" => "Exact",
-            "RegularExpression" => "Regex",
-            other => return Err(format!("the type {other} of the match for {name} is not supported")),
+fn conditions(given: &[ValueMatch], normalize: fn(&str) -> String) -> Result<Vec<Value>, String> {
+    let mut seen = BTreeSet::new();
+    let mut conditions = Vec::new();
+    for condition in given {
+        let name = normalize(&condition.name);
+        let field = match &condition.kind {
+            Some(MatchType::Exact) | None => "Exact",
+            Some(MatchType::RegularExpression) => "Regex",
+            Some(other) => return Err(format!("the type {other} of the match for {name} is not supported")),
         };
-        if all.iter().all(|earlier| earlier["Name"] != name) {
-            all.push(json!({"Name": name, field: one["value"]}));
+        if seen.insert(name.clone()) {
+            conditions.push(json!({"Name": name, field: condition.value}));
         }
     }
-    Ok(all)
+    Ok(conditions)
 }
 
 /// What a rule does with its requests, besides choosing a backend.
@@ -98,76 +139,93 @@ pub(super) struct Filters {
     /// The replacement of the matched prefix of the path.
     prefix: Option<String>,
     /// The `requestMirror` of each such filter.
-    pub(super) mirrors: Vec<Value>,
+    pub(super) mirrors: Vec<MirrorFilter>,
 }
 
 impl Filters {
-    pub(super) fn of_rule(rule: &Value) -> Result<Self, String> {
-        let mut this = Self::default();
-        for filter in items(&rule["filters"]) {
-            match text(&filter["type"]) {
-                "RequestMirror" => this.mirrors.push(filter["requestMirror"].clone()),
-                "RequestRedirect" => this.add_redirect(&filter["requestRedirect"]),
-                "CORS" => this.cors = Some(cors(&filter["cors"])),
-                "URLRewrite" => this.add_rewrite(&filter["urlRewrite"]),
-                _ => this.destination.extend([header_changes(filter)?]),
+    /// Translates the filters, timeouts and retries of a rule. The error names what weft does not support.
+    pub(super) fn of_rule(rule: &RouteRule) -> Result<Self, String> {
+        let mut filters = Self::default();
+        for filter in &rule.filters {
+            match filter.kind {
+                FilterType::RequestMirror => filters.mirrors.push(filter.request_mirror.clone()),
+                FilterType::RequestRedirect => filters.add_redirect(&filter.request_redirect),
+                FilterType::Cors => filters.cors = Some(cors(&filter.cors)),
+                FilterType::UrlRewrite => filters.add_rewrite(&filter.url_rewrite),
+                FilterType::RequestHeaderModifier | FilterType::ResponseHeaderModifier | FilterType::Other(_) => {
+                    let (field, changes) = header_changes(filter)?;
+                    filters.destination.insert(field, changes);
+                }
             }
         }
-        if let Some((redirect, changes)) = this.redirect.as_mut().zip(this.destination.get("ResponseHeaders")) {
-            redirect["Headers"] = reply_headers(changes);
+
+        // A redirect has no destination, so it carries the response headers itself.
+        if let Some(redirect) = &mut filters.redirect
+            && let Some(filter) = rule.filters.iter().rfind(|filter| filter.kind == FilterType::ResponseHeaderModifier)
+        {
+            redirect["Headers"] = reply_headers(&filter.response_header_modifier);
         }
-        let mut set = |field: &str, value: &Value| {
-            this.destination.extend((!value.is_null()).then(|| (field.to_owned(), value.clone())))
-        };
-        let is_zero = |duration: &Value| !text(duration).contains(|digit: char| digit.is_ascii_digit() && digit != '0');
-        let timeouts = &rule["timeouts"];
-        let retry = &rule["retry"];
-        if timeouts["request"].is_string() && is_zero(&timeouts["request"]) {
-            set("NoTimeout", &json!(true))
-        } else {
-            set("RequestTimeout", &timeouts["request"])
+        filters.add_timeouts(rule);
+
+        if rule.session_persistence.is_some() {
+            return Err("sessionPersistence is not supported: use the loadBalancer of a ServiceResolver".to_owned());
         }
-        if retry.is_object() {
-            set("PerTryTimeout", &timeouts["backendRequest"]);
-            set("NumRetries", &json!(retry["attempts"].as_u64().unwrap_or(1)));
-            set("RetryOnStatusCodes", &retry["codes"]);
-            set("RetryOnConnectFailure", &json!(true));
-            set(
-                "RetryBackOff",
-                &if is_zero(&retry["backoff"]) { Value::Null } else { json!({"Base": retry["backoff"]}) },
-            );
-        } else if !is_zero(&timeouts["backendRequest"]) {
-            // Without retries, a request has one try.
-            set("RequestTimeout", &timeouts["backendRequest"]);
-            set("NoTimeout", &json!(false));
-        } else if timeouts["request"].is_null() && timeouts["backendRequest"].is_string() {
-            set("NoTimeout", &json!(true));
-        }
-        if rule["sessionPersistence"].is_null() {
-            Ok(this)
-        } else {
-            Err("sessionPersistence is not supported: use the loadBalancer of a ServiceResolver".to_owned())
+        Ok(filters)
+    }
+
+    /// Sets a field of the destination, unless the value is null.
+    fn set(&mut self, field: &str, value: Value) {
+        if !value.is_null() {
+            self.destination.insert(field.to_owned(), value);
         }
     }
 
-    fn add_redirect(&mut self, given: &Value) {
-        self.prefix = given["path"]["replacePrefixMatch"].as_str().map(str::to_owned);
-        let is_usual = given["scheme"].as_str().is_some_and(|scheme| given["port"] == usual_port(scheme));
+    /// Adds the timeouts and the retries. In the Gateway API, a timeout of zero means that there is none.
+    fn add_timeouts(&mut self, rule: &RouteRule) {
+        let RouteTimeouts { request, backend_request } = &rule.timeouts;
+        if request.as_deref().is_some_and(is_zero) {
+            self.set("NoTimeout", json!(true));
+        } else {
+            self.set("RequestTimeout", json!(request));
+        }
+
+        if let Some(retry) = &rule.retry {
+            let attempts = retry.attempts.filter(|attempts| *attempts >= 0).unwrap_or(1);
+            self.set("PerTryTimeout", json!(backend_request));
+            self.set("NumRetries", json!(attempts));
+            self.set("RetryOnStatusCodes", json!(retry.codes));
+            self.set("RetryOnConnectFailure", json!(true));
+            if !is_zero(&retry.backoff) {
+                self.set("RetryBackOff", json!({"Base": retry.backoff}));
+            }
+            return;
+        }
+
+        // Without retries, a request has one try, so the timeout of that try limits the request.
+        let Some(per_try) = backend_request else { return };
+        if !is_zero(per_try) {
+            self.set("RequestTimeout", json!(per_try));
+            self.set("NoTimeout", json!(false));
+        } else if request.is_none() {
+            self.set("NoTimeout", json!(true));
+        }
+    }
+
+    fn add_redirect(&mut self, given: &RedirectFilter) {
+        self.prefix = given.path.replace_prefix_match.clone();
+        let is_usual = given.scheme.as_ref().is_some_and(|scheme| given.port == Some(usual_port(scheme)));
         self.redirect = Some(json!({
-            "Scheme": given["scheme"], "Host": given["hostname"], "Path": given["path"]["replaceFullPath"],
-            "Port": if is_usual { &Value::Null } else { &given["port"] },
-            "Status": given["statusCode"].as_u64().unwrap_or(302),
+            "Scheme": given.scheme, "Host": given.hostname, "Path": given.path.replace_full_path,
+            "Port": if is_usual { None } else { given.port },
+            "Status": given.status_code.unwrap_or(302),
         }));
     }
 
-    fn add_rewrite(&mut self, given: &Value) {
-        self.prefix = given["path"]["replacePrefixMatch"].as_str().map(str::to_owned);
-        self.destination.insert("HostRewrite".to_owned(), given["hostname"].clone());
-        if let Some(path) = given["path"]["replaceFullPath"].as_str() {
-            self.destination.insert(
-                "RegexRewrite".to_owned(),
-                json!({"Pattern": "^.*$", "Substitution": path.replace('\\', "\\\\")}),
-            );
+    fn add_rewrite(&mut self, given: &RewriteFilter) {
+        self.prefix = given.path.replace_prefix_match.clone();
+        self.destination.insert("HostRewrite".to_owned(), json!(given.hostname));
+        if let Some(path) = &given.path.replace_full_path {
+            self.set("RegexRewrite", json!({"Pattern": "^.*$", "Substitution": path.replace('\\', "\\\\")}));
         }
     }
 
@@ -199,10 +257,11 @@ impl Filters {
         };
         let with_path = |field: &str, path: String| {
             let mut criteria = criteria.clone();
-            (criteria["PathSegments"], criteria[field]) = (Value::Null, json!(path));
+            criteria["PathSegments"] = Value::Null;
+            criteria[field] = json!(path);
             (criteria, Some("/".to_owned()))
         };
-        match criteria["PathSegments"].as_str() {
+        match lenient::decode::<CriteriaFields>(criteria).path_segments.as_deref() {
             Some(old) if new.is_empty() => {
                 vec![with_path("PathExact", old.to_owned()), with_path("PathPrefix", format!("{old}/"))]
             }
@@ -212,22 +271,37 @@ impl Filters {
     }
 }
 
-fn cors(given: &Value) -> Value {
+/// Whether a duration such as `0h0s` is zero.
+fn is_zero(duration: &str) -> bool {
+    !duration.contains(|digit| matches!(digit, '1'..='9'))
+}
+
+fn cors(given: &CorsFilter) -> Value {
     json!({
-        "AllowOrigins": given["allowOrigins"], "AllowMethods": given["allowMethods"],
-        "AllowHeaders": given["allowHeaders"], "ExposeHeaders": given["exposeHeaders"],
-        "AllowCredentials": given["allowCredentials"], "MaxAge": format!("{}s", given["maxAge"].as_u64().unwrap_or(5)),
+        "AllowOrigins": given.allow_origins, "AllowMethods": given.allow_methods,
+        "AllowHeaders": given.allow_headers, "ExposeHeaders": given.expose_headers,
+        "AllowCredentials": given.allow_credentials, "MaxAge": format!("{}s", given.max_age.unwrap_or(5)),
     })
 }
 
 /// The headers that these changes give a response which has none.
-fn reply_headers(changes: &Value) -> Value {
+fn reply_headers(changes: &HeaderModifier) -> Value {
     let mut headers = Map::new();
-    for (name, value) in ["Set", "Add"].iter().filter_map(|field| changes[field].as_object()).flatten() {
-        let append = |first: &mut Value| *first = json!(format!("{},{}", text(first), text(value)));
-        headers.entry(name.to_lowercase()).and_modify(append).or_insert_with(|| value.clone());
+    for (name, value) in header_values(&changes.set).into_iter().chain(header_values(&changes.add)) {
+        let name = name.to_lowercase();
+        if let Some(Value::String(earlier)) = headers.get_mut(&name) {
+            earlier.push(',');
+            earlier.push_str(value.as_str().unwrap_or_default());
+        } else {
+            headers.insert(name, value);
+        }
     }
     headers.into()
+}
+
+/// Headers as a config entry has them. There, `%` begins a variable of Envoy, so it is escaped.
+fn header_values(headers: &[Header]) -> Map<String, Value> {
+    headers.iter().map(|header| (header.name.clone(), json!(header.value.replace('%', "%%")))).collect()
 }
 
 pub(super) const fn usual_port(scheme: &str) -> u64 {
@@ -237,28 +311,30 @@ pub(super) const fn usual_port(scheme: &str) -> u64 {
 /// A redirect with a scheme and without a port leads to the usual port of the scheme, which its URL should not show. Proxies
 /// can replace the port in the request's host but not remove it, so requests with a port get a route of their own.
 fn with_usual_port(route: Value) -> Vec<Value> {
-    let redirect = &route["Redirect"];
-    let scheme = redirect["Scheme"].as_str().filter(|_| redirect["Host"].is_null() && redirect["Port"].is_null());
-    let Some(scheme) = scheme else { return vec![route] };
+    let RouteFields { redirect, .. } = lenient::decode(&route);
+    let RedirectFields { scheme: Some(scheme), host: None, port: None } = redirect else { return vec![route] };
+
     let mut replacing = route.clone();
-    let has_port = json!({"Name": ":authority", "Regex": ".*:[0-9]+"});
-    replacing["Redirect"]["Port"] = json!(usual_port(scheme));
-    replacing["Match"]["HTTP"]["Header"] =
-        items(&route["Match"]["HTTP"]["Header"]).iter().cloned().chain([has_port]).collect();
+    replacing["Redirect"]["Port"] = json!(usual_port(&scheme));
+    // Every match has a list of headers.
+    if let Value::Array(headers) = &mut replacing["Match"]["HTTP"]["Header"] {
+        headers.push(json!({"Name": ":authority", "Regex": ".*:[0-9]+"}));
+    }
     vec![replacing, route]
 }
 
 /// The field of a route's destination or of a split for a filter that changes headers.
-pub(super) fn header_changes(filter: &Value) -> Result<(String, Value), String> {
-    let (field, given) = match text(&filter["type"]) {
-        "RequestHeaderModifier" => ("RequestHeaders", &filter["requestHeaderModifier"]),
-        "ResponseHeaderModifier" => ("ResponseHeaders", &filter["responseHeaderModifier"]),
-        other => return Err(format!("the filter {other} is not supported here")),
+pub(super) fn header_changes(filter: &RouteFilter) -> Result<(String, Value), String> {
+    let (field, given) = if filter.kind == FilterType::RequestHeaderModifier {
+        ("RequestHeaders", &filter.request_header_modifier)
+    } else if filter.kind == FilterType::ResponseHeaderModifier {
+        ("ResponseHeaders", &filter.response_header_modifier)
+    } else {
+        return Err(format!("the filter {} is not supported here", filter.kind));
     };
-    // In the values of weft's entries, % begins a variable of Envoy.
-    let pair = |one: &Value| (text(&one["name"]).to_owned(), json!(text(&one["value"]).replace('%', "%%")));
-    let pairs = |list: &Value| items(list).iter().map(pair).collect::<Value>();
-    Ok((field.to_owned(), json!({"Add": pairs(&given["add"]), "Set": pairs(&given["set"]), "Remove": given["remove"]})))
+
+    let changes = json!({"Add": header_values(&given.add), "Set": header_values(&given.set), "Remove": given.remove});
+    Ok((field.to_owned(), changes))
 }
 
 /// Checks routes as the servers will, so that a fault in one of them stops no other route of the same parent.

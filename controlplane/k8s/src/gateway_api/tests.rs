@@ -16,10 +16,11 @@ use super::Certificates;
 use super::hostnames::{covers, specificity};
 use crate::config::Update;
 use crate::config::tests::{Planned, namespace, outcomes, service};
+use crate::kubernetes::Key;
 use crate::kubernetes::resource::{CONFIG_MAP, SECRET};
-use crate::kubernetes::{Key, items, text};
+use crate::lenient;
 use crate::names::GATEWAY_CONTROLLER;
-use crate::testing::{documents, object, pod};
+use crate::testing::{documents, items, object, pod, text};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -74,7 +75,7 @@ fn certificates() -> Certificates {
     let valid = secret(&signing_key.serialize_pem());
     let other_key = secret(&rcgen::KeyPair::generate().unwrap().serialize_pem());
     let saved = format!("\u{feff}{}", cert.pem().replace('\n', "\r\n"));
-    let authority = crate::kubernetes::Object { data: json!({"ca.crt": saved}), ..Default::default() };
+    let authority = crate::kubernetes::Object { data: [("ca.crt".to_owned(), saved)].into(), ..Default::default() };
     [
         ((SECRET, Key::new("shop", "site")), valid.clone()),
         ((SECRET, Key::new("other", "site")), valid),
@@ -221,13 +222,15 @@ fn a_class_has_its_features_and_a_finalizer_while_it_is_used() {
 fn a_redirect_has_the_response_headers_of_its_rule() {
     let rule = "filters: [{type: RequestRedirect}, {type: ResponseHeaderModifier, responseHeaderModifier:
         {set: [{name: A, value: b}], add: [{name: a, value: c}, {name: d, value: e}]}}]";
-    let redirect = super::rule::Filters::of_rule(&documents(rule)[0]).unwrap().redirect.unwrap();
+    let redirect = super::rule::Filters::of_rule(&lenient::decode(&documents(rule)[0])).unwrap().redirect.unwrap();
     assert_eq!(redirect["Headers"], json!({"a": "b,c", "d": "e"}));
 }
 
 #[test]
 fn timeouts_retries_and_headers_become_fields_of_the_destination() {
-    let fields = |rule: &str| Value::from(super::rule::Filters::of_rule(&documents(rule)[0]).unwrap().destination);
+    let fields = |rule: &str| {
+        Value::from(super::rule::Filters::of_rule(&lenient::decode(&documents(rule)[0])).unwrap().destination)
+    };
     assert_eq!(fields("timeouts: {request: 2s}"), json!({"RequestTimeout": "2s"}));
     assert_eq!(fields("timeouts: {request: 0s}"), json!({"NoTimeout": true}));
     assert_eq!(
@@ -250,9 +253,9 @@ fn timeouts_retries_and_headers_become_fields_of_the_destination() {
 fn the_weights_of_a_splitter_add_up() {
     for weights in [&[1.0, 1.0, 1.0][..], &[0.0, 7.0], &[1.0, 1e6, 3.0, 999.0], &[1.0; 16]] {
         let target = |number: usize| format!("s{number}");
-        let mut fields = super::backends::splitter(
-            weights.iter().enumerate().map(|(number, weight)| (target(number), *weight, json!({}))),
-        );
+        let mut fields = super::backends::splitter(weights.iter().enumerate().map(|(number, weight)| {
+            super::backends::Share { target: target(number), weight: *weight, fields: serde_json::Map::new() }
+        }));
         fields["Name"] = json!("split");
         crate::config::kinds::checked(Kind::ServiceSplitter, fields.as_object().unwrap().clone()).unwrap();
     }
