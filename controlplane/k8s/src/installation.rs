@@ -1,12 +1,13 @@
 //! Finds an installation in a cluster, for the commands that run outside the controller.
 
 use http::StatusCode;
-use serde_json::Value;
 
 use crate::bootstrap::defaults;
 use crate::http::{Error, unless};
+use crate::kubernetes::api::RoleBinding;
 use crate::kubernetes::resource::{CLUSTER_ROLE_BINDING, CONFIG_MAP, NAMESPACE};
-use crate::kubernetes::{Key, Kubernetes, Object, Resource, text};
+use crate::kubernetes::{Key, Kubernetes, Object, Resource};
+use crate::lenient;
 use crate::report::{CONFIG_MAP_KEY, CONFIG_MAP_SUFFIX, Report};
 use crate::settings::Settings;
 
@@ -22,7 +23,7 @@ pub(crate) struct Installation<'a> {
 impl<'a> Installation<'a> {
     /// The installation in a namespace, or the only one of the cluster.
     pub(crate) async fn find(kubernetes: &'a Kubernetes, namespace: Option<&str>) -> Result<Self, Error> {
-        let place = namespace.map_or("the cluster".to_owned(), |it| format!("the namespace {it}"));
+        let place = namespace.map_or("the cluster".to_owned(), |name| format!("the namespace {name}"));
         let all = candidates(kubernetes, namespace.unwrap_or_default()).await?;
         Self::only(kubernetes, all, &place, "choose one with --namespace").await
     }
@@ -47,7 +48,8 @@ impl<'a> Installation<'a> {
             }
             Err(none) if none.is_empty() => Err(Error::Invalid(format!("weft is not installed in {place}"))),
             Err(several) => {
-                let namespaces = several.iter().map(|it| it.namespace.as_str()).collect::<Vec<_>>().join(", ");
+                let namespaces =
+                    several.iter().map(|settings| settings.namespace.as_str()).collect::<Vec<_>>().join(", ");
                 Err(Error::Invalid(format!(
                     "weft is installed several times, in the namespaces {namespaces}: {remedy}"
                 )))
@@ -63,28 +65,39 @@ impl<'a> Installation<'a> {
     /// `None` if no controller has written a report.
     pub(crate) async fn report(&self) -> Result<Option<Report>, Error> {
         let found = unless(StatusCode::NOT_FOUND, self.read(&CONFIG_MAP, CONFIG_MAP_SUFFIX).await)?;
-        Ok(found.and_then(|found| weft_codec::json::from_str(text(&found.data[CONFIG_MAP_KEY])).ok()))
+        Ok(found.and_then(|found| weft_codec::json::from_str(found.config_value(CONFIG_MAP_KEY)).ok()))
     }
 }
 
 /// The settings of the installations. A tenant can write such a ConfigMap too, but cannot bind a role of the cluster.
 async fn candidates(kubernetes: &Kubernetes, namespace: &str) -> Result<Vec<Settings>, Error> {
-    let all = kubernetes.list(&CONFIG_MAP, namespace, SETTINGS_LABELS).await?;
-    let mut found = Vec::new();
-    let parse = |config: &Object| Settings::parse(text(&config.data["settings.json"]));
-    if let [one] = &all[..] {
-        return Ok(vec![parse(one)?]);
+    let config_maps = kubernetes.list(&CONFIG_MAP, namespace, SETTINGS_LABELS).await?;
+    let parse = |config_map: &Object| Settings::parse(config_map.config_value("settings.json"));
+    if let [only] = &config_maps[..] {
+        return Ok(vec![parse(only)?]);
     }
-    for settings in all.iter().filter_map(|it| parse(it).ok().filter(|settings| settings.namespace == it.namespace())) {
-        let path = CLUSTER_ROLE_BINDING.path_of(&Key::new("", &settings.own("controller").name));
-        let is_bound = match kubernetes.read::<Value>(&path).await {
-            Ok(binding) => binding["subjects"][0]["namespace"] == settings.namespace,
-            // A user who may only view the cluster cannot tell.
-            Err(error) if error.is(StatusCode::FORBIDDEN) => true,
-            Err(error) if error.is(StatusCode::NOT_FOUND) => false,
-            Err(error) => return Err(error),
-        };
-        found.extend(is_bound.then_some(settings));
+
+    let mut installations = Vec::new();
+    for config_map in &config_maps {
+        if let Ok(settings) = parse(config_map)
+            && settings.namespace == config_map.namespace()
+            && has_role_binding(kubernetes, &settings).await?
+        {
+            installations.push(settings);
+        }
     }
-    Ok(found)
+    Ok(installations)
+}
+
+/// Whether the controller's ClusterRoleBinding exists, and is for the namespace in these settings.
+async fn has_role_binding(kubernetes: &Kubernetes, settings: &Settings) -> Result<bool, Error> {
+    let path = CLUSTER_ROLE_BINDING.path_of(&Key::new("", &settings.own("controller").name));
+    let binding: RoleBinding = match kubernetes.read(&path).await {
+        Ok(binding) => lenient::decode(&binding),
+        // A user who may only view the cluster cannot tell.
+        Err(error) if error.is(StatusCode::FORBIDDEN) => return Ok(true),
+        Err(error) if error.is(StatusCode::NOT_FOUND) => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    Ok(binding.subjects.first().is_some_and(|subject| subject.namespace == settings.namespace))
 }

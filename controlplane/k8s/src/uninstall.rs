@@ -5,16 +5,18 @@ use std::time::Duration;
 use http::StatusCode;
 use serde_json::json;
 
-use crate::access;
 use crate::cni::WAIT_COMMAND;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::gateway_api::CLASS_FINALIZER;
 use crate::http::{Error, unless};
 use crate::installation::Installation;
-use crate::kubernetes::resource::{DEPLOYMENT, GATEWAY_CLASS, NAMESPACE, POD};
-use crate::kubernetes::{Kubernetes, Object, items, text};
+use crate::kubernetes::Kubernetes;
+use crate::kubernetes::api::{GatewayClassSpec, PodObject, PodPhase};
+use crate::kubernetes::resource::{DEPLOYMENT, GATEWAY_CLASS, NAMESPACE};
 use crate::names::{FINALIZER, GATEWAY_CONTROLLER};
 use crate::pod::NodeState;
+use crate::settings::Settings;
+use crate::{access, lenient};
 
 const STOP_MAX: Duration = Duration::from_secs(120);
 
@@ -34,28 +36,30 @@ pub async fn find<'a>(
     namespace: Option<&str>,
 ) -> Result<Result<Unused<'a>, Vec<String>>, Error> {
     let installation = Installation::find(kubernetes, namespace).await?;
-    let settings = &installation.settings;
+    let mut pods = kubernetes.pods("", "").await?;
+    pods.retain(|pod| depends_on_mesh(&installation.settings, pod));
+    let controller = installation.read(&DEPLOYMENT, "controller").await?;
+
+    if !pods.is_empty() {
+        return Ok(Err(pods.iter().map(|pod| pod.key().to_string()).collect()));
+    }
+    let release = controller.label("app.kubernetes.io/instance").unwrap_or_default().to_owned();
+    Ok(Ok(Unused { installation, release }))
+}
+
+/// Whether an application's pod would stop working without the installation.
+fn depends_on_mesh(settings: &Settings, pod: &PodObject) -> bool {
+    let is_of_chart = pod.namespace() == settings.namespace && pod.label("app.kubernetes.io/name") == Some("weft");
+    if is_of_chart || !pod.is_active() {
+        return false;
+    }
+
     let controller = format!("https://{}", settings.controller_host());
-    let depends = |pod: &&Object| {
-        let logs_in =
-            items(&pod.spec["initContainers"]).iter().any(|it| items(&it["args"]).contains(&json!(controller)));
-        let is_of_chart = pod.namespace() == settings.namespace && pod.label("app.kubernetes.io/name") == Some("weft");
-        // A pod that has left keeps its init container, which waits again after a restart of the node.
-        let waits = items(&pod.spec["initContainers"]).iter().any(|it| it["args"] == json!(WAIT_COMMAND));
-        (logs_in || ((waits || NodeState::of(pod).is_some()) && settings.watches(pod.namespace())))
-            && !is_of_chart
-            && !pod.is_being_deleted()
-            && matches!(text(&pod.status["phase"]), "Pending" | "Running")
-    };
-    let pods = kubernetes.list(&POD, "", "").await?;
-    let pods: Vec<_> = pods.iter().filter(depends).map(|pod| pod.key().to_string()).collect();
-    let release = installation
-        .read(&DEPLOYMENT, "controller")
-        .await?
-        .label("app.kubernetes.io/instance")
-        .unwrap_or_default()
-        .to_owned();
-    Ok(if pods.is_empty() { Ok(Unused { installation, release }) } else { Err(pods) })
+    let logs_in = pod.spec.init_containers.iter().any(|container| container.args.contains(&controller));
+    // A pod that has left keeps its init container, which waits again after a restart of the node.
+    let waits = pod.spec.init_containers.iter().any(|container| container.args == WAIT_COMMAND);
+    let needs_node_proxy = waits || NodeState::of(pod).is_some();
+    logs_in || (needs_node_proxy && settings.watches(pod.namespace()))
 }
 
 impl Unused<'_> {
@@ -70,32 +74,49 @@ impl Unused<'_> {
     /// The API server refuses a request, or the controller does not stop.
     pub async fn release_objects(&self) -> Result<(), Error> {
         let Installation { kubernetes, settings } = &self.installation;
+        self.stop_controller().await?;
+        self.remove_finalizers().await?;
+
+        for namespace in kubernetes.list(&NAMESPACE, "", "").await? {
+            if settings.is_in_mesh(&namespace) {
+                access::tokens::delete_secrets(kubernetes, namespace.name()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Scales the controller to zero, and waits until none of its pods runs.
+    async fn stop_controller(&self) -> Result<(), Error> {
+        let Installation { kubernetes, settings } = &self.installation;
         kubernetes.merge_by_name(&DEPLOYMENT, &settings.own("controller"), json!({"spec": {"replicas": 0}})).await?;
+
         let labels = "app.kubernetes.io/name=weft,app.kubernetes.io/component=controller";
         let start = std::time::Instant::now();
-        while kubernetes
-            .list(&POD, &settings.namespace, labels)
-            .await?
-            .iter()
-            .any(|pod| pod.status["phase"] == "Running")
-        {
+        loop {
+            let pods = kubernetes.pods(&settings.namespace, labels).await?;
+            if pods.iter().all(|pod| pod.status.phase != PodPhase::Running) {
+                return Ok(());
+            }
             if start.elapsed() > STOP_MAX {
                 return Err(Error::Invalid(format!("the controller has not stopped within {STOP_MAX:?}")));
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
+    }
+
+    async fn remove_finalizers(&self) -> Result<(), Error> {
+        let kubernetes = self.installation.kubernetes;
         for resource in CUSTOM_KINDS.iter().map(|kind| kind.resource).chain([GATEWAY_CLASS]) {
             for object in unless(StatusCode::NOT_FOUND, kubernetes.list(&resource, "", "").await)?.unwrap_or_default() {
-                let own = if object.spec["controllerName"] == GATEWAY_CONTROLLER { CLASS_FINALIZER } else { FINALIZER };
-                let all = object.metadata.finalizers.clone().unwrap_or_default();
-                let others: Vec<_> = all.iter().filter(|name| *name != own).collect();
-                if others.len() < all.len() {
+                let class: GatewayClassSpec = lenient::decode(&object.spec);
+                let ours = if class.controller_name == GATEWAY_CONTROLLER { CLASS_FINALIZER } else { FINALIZER };
+
+                let finalizers = object.metadata.finalizers.as_deref().unwrap_or_default();
+                let others: Vec<_> = finalizers.iter().filter(|name| *name != ours).collect();
+                if others.len() < finalizers.len() {
                     kubernetes.merge(&resource, &object, json!({"metadata": {"finalizers": others}})).await?;
                 }
             }
-        }
-        for namespace in kubernetes.list(&NAMESPACE, "", "").await?.iter().filter(|it| settings.is_in_mesh(it)) {
-            access::tokens::delete_secrets(kubernetes, namespace.name()).await?;
         }
         Ok(())
     }

@@ -47,11 +47,14 @@ async fn answer(access: Arc<Access>, request: Request<Body>, has_key: bool) -> R
     response.unwrap_or_else(|error| Loopback::error(StatusCode::BAD_GATEWAY, with_causes(&*error)))
 }
 
+/// Sends a request to the servers through the API server's proxy, with the user's token if the client `has_key`. The names
+/// of Services are translated in both directions.
 async fn forward(access: &Arc<Access>, request: Request<Body>, has_key: bool) -> Result<Response<Body>, BoxError> {
     let (head, body) = request.into_parts();
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
     let has_names = target.starts_with("/v1/weft/");
     let target = if target.starts_with("/v1/") { with_own_names(target, &access.owner) } else { target.to_owned() };
+
     let mut outer = Request::builder().method(head.method).uri(format!("{}{target}", access.api));
     for (name, value) in &head.headers {
         if Loopback::relays(name) {
@@ -63,9 +66,10 @@ async fn forward(access: &Arc<Access>, request: Request<Body>, has_key: bool) ->
     }
     let body = Limited::new(body, Loopback::BODY_BYTES_MAX).collect().await?.to_bytes();
     let (mut head, body) = access.kubernetes.http().client.send(outer.body(body.to_vec().into())?).await?.into_parts();
+
     // The API server writes its own path into redirects and into the links of pages.
     if let Some((_, location)) =
-        head.headers.get(header::LOCATION).and_then(|it| it.to_str().ok()?.split_once(&access.api))
+        head.headers.get(header::LOCATION).and_then(|value| value.to_str().ok()?.split_once(&access.api))
     {
         head.headers.insert(header::LOCATION, HeaderValue::from_str(location)?);
     }
@@ -74,12 +78,18 @@ async fn forward(access: &Arc<Access>, request: Request<Body>, has_key: bool) ->
         let page = String::from_utf8_lossy(&body.collect().await?.to_bytes()).replace(&access.api, "");
         return Ok(Response::from_parts(head, page.into()));
     }
+
     if !has_names {
         return Ok(Response::from_parts(head, Body::new(body)));
     }
     head.headers.remove(header::CONTENT_LENGTH);
-    let access = Arc::clone(access);
+    Ok(Response::from_parts(head, body_with_dns_names(body, access.owner.clone())))
+}
+
+/// Translates the names in a streamed body. Only whole lines are passed on, because a piece may end within a name.
+fn body_with_dns_names(body: kube::client::Body, owner: String) -> Body {
     let mut unfinished = Vec::new();
+    // The final `None` flushes the last line.
     let pieces = body.into_data_stream().map(Some).chain(futures::stream::iter([None]));
     let lines = pieces.map(move |piece| {
         let is_last = piece.is_none();
@@ -88,9 +98,9 @@ async fn forward(access: &Arc<Access>, request: Request<Body>, has_key: bool) ->
         let end = end.map_or(0, |end| unfinished.len() + end);
         unfinished.extend_from_slice(&piece);
         let whole: Vec<_> = unfinished.drain(..end).collect();
-        Ok::<_, kube::Error>(Bytes::from(with_dns_names(&String::from_utf8_lossy(&whole), &access.owner)))
+        Ok::<_, kube::Error>(Bytes::from(with_dns_names(&String::from_utf8_lossy(&whole), &owner)))
     });
-    Ok(Response::from_parts(head, Body::from_stream(lines)))
+    Body::from_stream(lines)
 }
 
 /// Replaces each word of a text for which `replace` has another one.

@@ -105,8 +105,10 @@ impl Access {
     }
 
     fn with_management_token(kubernetes: &Kubernetes, settings: &Settings) -> Self {
-        let source =
-            settings.bootstrap_token.as_ref().map(|it| (Key::new(&settings.namespace, &it.name), it.key.clone()));
+        let source = settings
+            .bootstrap_token
+            .as_ref()
+            .map(|secret| (Key::new(&settings.namespace, &secret.name), secret.key.clone()));
         Self::new(kubernetes, api_path(settings), settings.owner(), source)
     }
 
@@ -128,7 +130,7 @@ impl Access {
             let segments = Vec::from_iter(api.split('/'));
             let is_name = |text: &str| {
                 text.starts_with(char::is_alphanumeric)
-                    && text.chars().all(|it| it.is_ascii_alphanumeric() || "-:".contains(it))
+                    && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-:".contains(letter))
             };
             if matches!(segments[..], ["", "api", "v1", "namespaces", of, "services", name, "proxy"] if is_name(of) && is_name(name))
             {
@@ -169,7 +171,8 @@ impl Access {
 }
 
 async fn of_mesh(kubernetes: &Kubernetes, settings: &Settings, namespace: &str) -> Result<Object, Error> {
-    let found = kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await?.filter(|it| settings.is_in_mesh(it));
+    let found =
+        kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await?.filter(|namespace| settings.is_in_mesh(namespace));
     found.ok_or_else(|| Error::Invalid(format!("the namespace {namespace} is not in the mesh")))
 }
 

@@ -2,20 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use weft_model::config_entry::Kind;
 use weft_model::names::namespace::{join, split};
 
 use super::Access;
-use crate::config::kinds::CUSTOM_KINDS;
+use crate::config::kinds::{CUSTOM_KINDS, IntentionsSpec};
 use crate::http::Error;
+use crate::kubernetes::api::{PodObject, PodPhase, Service, WorkloadObject};
 use crate::kubernetes::resource::{DAEMON_SET, DEPLOYMENT, NAMESPACE, POD, SERVICE, STATEFUL_SET};
-use crate::kubernetes::{Key, Object, items, selects};
+use crate::kubernetes::{Key, Object};
+use crate::lenient;
 use crate::names::{INJECTED_LABEL, NAMESPACE_KEY};
 use crate::openings::Opening;
 use crate::owners::Owners;
 use crate::pod::injection::lacks_proxy;
-use crate::pod::{NodeState, annotations, selection};
+use crate::pod::{NodeState, annotations};
 use crate::settings::Settings;
 
 impl Access {
@@ -33,6 +35,7 @@ impl Access {
             "po" | "pod" | "pods" => POD,
             _ => return Ok(None),
         };
+
         let key = Key::new(&self.namespace, name);
         let failed = |why: &str| Error::Invalid(format!("the {} {key} {why}", resource.kind));
         let object = self
@@ -40,19 +43,29 @@ impl Access {
             .get(&resource, &key)
             .await?
             .ok_or_else(|| failed("does not exist: choose its namespace with --namespace"))?;
-        let is_own = |pod: &&Object| match resource {
-            POD => pod.name() == name,
-            SERVICE => selection::selects(&object, pod.labels()),
-            _ => weft_codec::json::from_value(&object.spec["selector"]).is_ok_and(|it| selects(&it, pod.labels())),
-        };
-        let pods = self.kubernetes.list(&POD, &self.namespace, INJECTED_LABEL).await?;
-        let service = |pod: &Object| {
+
+        let mut pods = self.kubernetes.pods(&self.namespace, INJECTED_LABEL).await?;
+        match resource {
+            POD => pods.retain(|pod| pod.name() == name),
+            SERVICE => {
+                let service: Service = object.into_typed();
+                pods.retain(|pod| service.selects(pod.labels()));
+            }
+            _ => {
+                let workload: WorkloadObject = object.into_typed();
+                pods.retain(|pod| workload.spec.selector.selects(pod.labels()));
+            }
+        }
+
+        // The webhook has recorded the service of each pod in its annotations.
+        let service = |pod: &PodObject| {
             let name = pod.annotation(annotations::SERVICE)?;
             Some(format!("{}/{name}", pod.annotation(NAMESPACE_KEY).unwrap_or("default")))
         };
-        let names: BTreeSet<_> = pods.iter().filter(is_own).filter_map(service).collect();
+        let names: BTreeSet<_> = pods.iter().filter_map(service).collect();
         match Vec::from_iter(names).as_slice() {
             [one] => Ok(Some(one.clone())),
+            // Reports name the endpoints without a proxy by the DNS name of their Service.
             [] if resource == SERVICE => Ok(Some(format!("default/{name}.{}.svc", self.namespace))),
             [] => Err(failed("has no pod with a proxy: see \"weft k8s check\"")),
             several => Err(failed(&format!("has pods of several services: name one of {}", several.join(", ")))),
@@ -61,16 +74,17 @@ impl Access {
 
     /// The services of the namespace's pods, if proxies see all their connections.
     pub(super) async fn services(&self, settings: &Settings, namespace: &Object) -> Result<BTreeSet<String>, Error> {
-        let mut pods = self.kubernetes.list(&POD, &self.namespace, "").await?;
-        pods.retain(|pod| pod.status["phase"] == "Running" && !pod.is_being_deleted());
-        let service = |pod: &Object| {
+        let mut pods = self.kubernetes.pods(&self.namespace, "").await?;
+        pods.retain(|pod| pod.status.phase == PodPhase::Running && !pod.is_being_deleted());
+        let service = |pod: &PodObject| {
             Some(join(pod.annotation(NAMESPACE_KEY).unwrap_or_default(), pod.annotation(annotations::SERVICE)?))
         };
         let services = pods.iter().filter(|pod| pod.label(INJECTED_LABEL).is_some()).filter_map(service).collect();
-        let is_unseen = |pod: &&Object| {
+
+        let is_unseen = |pod: &&PodObject| {
             lacks_proxy(pod, namespace, settings) || NodeState::of(pod).is_some_and(|state| state < NodeState::Joined)
         };
-        match pods.iter().filter(is_unseen).map(Object::name).collect::<Vec<_>>().join(", ") {
+        match pods.iter().filter(is_unseen).map(PodObject::name).collect::<Vec<_>>().join(", ") {
             unseen if unseen.is_empty() => Ok(services),
             unseen => Err(Error::Invalid(format!(
                 "a trial would not see all connections of the pods {unseen}: see \"weft k8s check\""
@@ -96,25 +110,27 @@ impl Access {
         let kind = CUSTOM_KINDS.iter().find(|kind| kind.entry == Kind::ServiceIntentions);
         let kind = kind.ok_or_else(|| Error::Invalid("intentions are no resource".to_owned()))?;
         let all = self.kubernetes.list(&kind.resource, &self.namespace, "").await?;
-        let stored = all
-            .iter()
-            .find(|it| kind.entry(it, &self.mirror, &Owners::default()).is_ok_and(|entry| entry.name() == service));
+        let stored = all.iter().find(|resource| {
+            kind.entry(resource, &self.mirror, &Owners::default()).is_ok_and(|entry| entry.name() == service)
+        });
+
         let source = |caller: &String| match split(caller) {
             (namespace, name) if namespace == split(service).0 => json!({"name": name, "action": "allow"}),
             (namespace, name) => json!({"name": name, "namespace": namespace, "action": "allow"}),
         };
-        let sources: Value = stored
-            .iter()
-            .flat_map(|it| items(&it.spec["sources"]))
-            .cloned()
-            .chain(callers.iter().map(source))
-            .collect();
+        let mut sources = match stored {
+            Some(stored) => lenient::decode::<IntentionsSpec>(&stored.spec).sources,
+            None => Vec::new(),
+        };
+        sources.extend(callers.iter().map(source));
+
         let name = split(service).1;
         let resource = &kind.resource;
         let written = match stored {
             Some(stored) => self.kubernetes.merge(resource, stored, json!({"spec": {"sources": sources}})).await?,
             None => {
-                let field = if all.iter().any(|it| it.name() == name) { "generateName" } else { "name" };
+                // A resource for another service may have the name already.
+                let field = if all.iter().any(|resource| resource.name() == name) { "generateName" } else { "name" };
                 let spec = json!({"destination": {"name": name}, "sources": sources});
                 self.kubernetes
                     .create(resource, &self.namespace, json!({"metadata": {field: name}, "spec": spec}))

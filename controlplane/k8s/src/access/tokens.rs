@@ -18,9 +18,10 @@ use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::http::{Error, unless};
 use crate::kubernetes::resource::{NAMESPACE, SECRET};
-use crate::kubernetes::{Key, Kubernetes, Object, text};
+use crate::kubernetes::{Key, Kubernetes, Object};
 use crate::owners::mirroring::mirror;
 use crate::report::Problem;
+use crate::servers::AclPolicy;
 use crate::settings::Settings;
 
 /// Somebody who has lost the right to read a Secret keeps its access for at most the lifetime.
@@ -43,31 +44,38 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
             continue;
         }
         retries.succeeded();
-        if timeout(PAUSE, cluster.wait_for(|now| now.differs(&seen, [&NAMESPACE]))).await.is_ok_and(|it| it.is_err()) {
+        if timeout(PAUSE, cluster.wait_for(|now| now.differs(&seen, [&NAMESPACE])))
+            .await
+            .is_ok_and(|changed| changed.is_err())
+        {
             return;
         }
     }
 }
 
+/// Revokes the access of the namespaces that should have none, and writes the policies and tokens that are missing or due.
 /// `written` has the time at which each namespace has got its tokens, by its UID.
 async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<String, Instant>) -> Result<(), Error> {
     let Context { settings, servers, kubernetes, reporter, .. } = context;
-    let is_wanted = |it: &&std::sync::Arc<Object>| {
+    let is_wanted = |namespace: &&std::sync::Arc<Object>| {
         settings.get(&KUBECONFIG_ACCESS)
-            && settings.is_in_mesh(it)
-            && !it.is_being_deleted()
-            && (it.name() == settings.namespace || mirror(settings, it) != DEFAULT)
+            && settings.is_in_mesh(namespace)
+            && !namespace.is_being_deleted()
+            && (namespace.name() == settings.namespace || mirror(settings, namespace) != DEFAULT)
     };
-    let wanted: Vec<_> = cluster.all(&NAMESPACE).filter(is_wanted).collect();
-    let names: BTreeSet<_> = wanted.iter().map(|it| it.name()).collect();
+    let wanted: Vec<_> = cluster.namespaces.values().filter(is_wanted).collect();
+    let names: BTreeSet<_> = wanted.iter().map(|namespace| namespace.name()).collect();
+
     let prefix = format!("{}_view-", settings.owner());
-    let listed = servers.get::<Vec<Value>>("/v1/acl/policies").await?;
-    let policies = listed.iter().filter_map(|it| Some((text(&it["Name"]).strip_prefix(&prefix)?, text(&it["ID"]))));
-    let policies: BTreeMap<_, _> = policies.collect();
+    let listed: Vec<AclPolicy> = servers.get_lenient("/v1/acl/policies").await?;
+    // The IDs of the stored policies, by namespace.
+    let policies: BTreeMap<_, _> =
+        listed.iter().filter_map(|policy| Some((policy.name.strip_prefix(&prefix)?, &policy.id))).collect();
     for (namespace, id) in policies.iter().filter(|(namespace, _)| !names.contains(*namespace)) {
         delete_secrets(kubernetes, namespace).await?;
         servers.delete(&format!("/v1/acl/policy/{id}")).await?;
     }
+
     written.retain(|_, at| at.elapsed() < RENEWAL);
     let mut problems = Vec::new();
     for namespace in wanted {
@@ -75,6 +83,7 @@ async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<Stri
         if id.is_some() && written.contains_key(namespace.uid()) {
             continue;
         }
+
         let name = format!("{prefix}{}", namespace.name());
         let policy = json!({"Name": name, "Rules": rules(settings, namespace.name())});
         servers
@@ -83,9 +92,13 @@ async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<Stri
         // A quota or a webhook of one namespace must not stop the others.
         match write_secrets(context, namespace.name(), &name).await {
             Err(error) if error.is_refusal() => problems.push(Problem::of(NAMESPACE, namespace, error)),
-            outcome => drop(written.insert(namespace.uid().to_owned(), outcome.map(|()| Instant::now())?)),
+            Err(error) => return Err(error),
+            Ok(()) => {
+                written.insert(namespace.uid().to_owned(), Instant::now());
+            }
         }
     }
+
     reporter.set("namespaces with tokens for users", names.len(), problems);
     Ok(())
 }
@@ -112,12 +125,12 @@ async fn write_secrets(context: &Context, namespace: &str, policy: &str) -> Resu
             "Description": format!("the Secret {namespace}/{name} of the Kubernetes cluster {}", settings.cluster),
             "Policies": [{"Name": policy}], "TemplatedPolicies": templates, "Local": true, "ExpirationTTL": LIFETIME,
         });
-        let token: Value = servers.put("/v1/acl/token", &token).await?;
+        let token = servers.create_token(&token).await?;
         let data: Value =
-            KEYS.into_iter().zip([text(&token["SecretID"]), &api_path(settings), &settings.owner()]).collect();
+            KEYS.into_iter().zip([token.secret_id.as_str(), &api_path(settings), &settings.owner()]).collect();
         let secret = json!({"metadata": {"labels": {"app.kubernetes.io/name": "weft"}}, "stringData": data});
         if let Err(error) = kubernetes.apply(&SECRET, &Key::new(namespace, name), secret).await {
-            servers.delete_token(text(&token["AccessorID"])).await?;
+            servers.delete_token(&token.accessor_id).await?;
             return Err(error);
         }
     }
@@ -126,8 +139,9 @@ async fn write_secrets(context: &Context, namespace: &str, policy: &str) -> Resu
 
 pub(crate) async fn delete_secrets(kubernetes: &Kubernetes, namespace: &str) -> Result<(), Error> {
     for name in SECRETS {
-        let mut secret = Object::default();
-        (secret.metadata.namespace, secret.metadata.name) = (Some(namespace.to_owned()), Some(name.to_owned()));
+        let mut secret: Object = Object::default();
+        secret.metadata.namespace = Some(namespace.to_owned());
+        secret.metadata.name = Some(name.to_owned());
         unless(StatusCode::FORBIDDEN, kubernetes.delete(&SECRET, &secret).await)?;
     }
     Ok(())

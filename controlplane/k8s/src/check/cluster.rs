@@ -5,11 +5,13 @@ use serde_json::{Value, json};
 
 use super::Lines;
 use crate::http::{Error, unless};
+use crate::kubernetes::Kubernetes;
+use crate::kubernetes::api::ServerVersion;
 use crate::kubernetes::resource::{
     CLUSTER_ROLE, DEFINITION, GATEWAY_CLASS, MUTATING_WEBHOOKS, NAMESPACE, OWN_ACCESS_REVIEW, STATEFUL_SET,
     STORAGE_CLASS,
 };
-use crate::kubernetes::{Kubernetes, text};
+use crate::lenient;
 
 /// The oldest minor version of Kubernetes 1 with native sidecars and the `sleep` hook, as in `Chart.yaml`.
 const MINOR_MIN: u32 = 30;
@@ -20,9 +22,10 @@ pub(super) async fn check_api(kubernetes: &Kubernetes, lines: &mut Lines) -> boo
     let remedy = format!("check the current context of your kubeconfig file, whose server is {}", kubernetes.url());
     lines.require("the API server answers", version.as_ref().map(|_| Vec::new()).map_err(Clone::clone), &remedy);
     let Ok(version) = version else { return false };
-    let is_supported =
-        text(&version["minor"]).trim_end_matches('+').parse::<u32>().is_ok_and(|minor| minor >= MINOR_MIN);
-    let details = (!is_supported).then(|| format!("the cluster has the version {}", text(&version["gitVersion"])));
+
+    let version: ServerVersion = lenient::decode(&version);
+    let is_supported = version.minor.trim_end_matches('+').parse::<u32>().is_ok_and(|minor| minor >= MINOR_MIN);
+    let details = (!is_supported).then(|| format!("the cluster has the version {}", version.git_version));
     lines.require(
         "the version is supported",
         Ok(details.into_iter().collect()),
@@ -67,7 +70,7 @@ async fn missing_rights(kubernetes: &Kubernetes) -> Result<Vec<String>, Error> {
     let mut missing = Vec::new();
     for resource in [NAMESPACE, CLUSTER_ROLE, DEFINITION, MUTATING_WEBHOOKS, STATEFUL_SET] {
         let review = json!({"spec": {"resourceAttributes": {"verb": "create", "group": resource.group, "resource": resource.plural}}});
-        if kubernetes.create(&OWN_ACCESS_REVIEW, "", review).await?.status["allowed"] != true {
+        if !kubernetes.is_allowed(&OWN_ACCESS_REVIEW, review).await? {
             missing.push(format!("you may not create {}", resource.plural));
         }
     }

@@ -1,11 +1,14 @@
 //! The checks of the CNI plugin, and of the settings that it and the proxies need from Cilium.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
 
 use super::{Installation, Lines};
+use crate::kubernetes::api::WorkloadStatus;
 use crate::kubernetes::resource::{CONFIG_MAP, DAEMON_SET};
-use crate::kubernetes::{Key, Object, text};
+use crate::kubernetes::{Key, Object};
+use crate::lenient;
 
+/// Checks Cilium's settings if the cluster has Cilium, and the plugin's agents if the installation has the plugin.
 pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     let Installation { kubernetes, settings } = installation;
     // A user who may not read these settings cannot change them either.
@@ -18,11 +21,12 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
             "set these values in Cilium's chart, and restart its agents",
         );
     }
+
     let Some(namespace) = &settings.inject.cni_namespace else { return };
     let key = Key { namespace: namespace.clone(), ..settings.own("cni") };
     let details = kubernetes.read::<Object>(&DAEMON_SET.path_of(&key)).await.map(|agents| {
-        let [ready, wanted] =
-            ["numberReady", "desiredNumberScheduled"].map(|field| agents.status[field].as_u64().unwrap_or_default());
+        let WorkloadStatus { number_ready: ready, desired_number_scheduled: wanted, .. } =
+            lenient::decode(&agents.status);
         Vec::from_iter((ready < wanted.max(1)).then(|| format!("{ready} of {wanted} pods are ready")))
     });
     let remedy = format!(
@@ -32,8 +36,8 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     lines.require("its agent runs on each node", details, &remedy);
 }
 
-fn of_cilium(config: &Value, has_plugin: bool) -> Vec<String> {
-    let is_on = |key: &str| matches!(text(&config[key]), "true" | "strict");
+fn of_cilium(config: &BTreeMap<String, String>, has_plugin: bool) -> Vec<String> {
+    let is_on = |key: &str| config.get(key).is_some_and(|value| value == "true" || value == "strict");
     let balances_sockets =
         (is_on("kube-proxy-replacement") || is_on("bpf-lb-sock")) && !is_on("bpf-lb-sock-hostns-only");
     let findings = [
@@ -53,8 +57,11 @@ mod tests {
     #[test]
     fn cilium_needs_two_settings() {
         let mut config = json!({"kube-proxy-replacement": "true", "cni-exclusive": "true"});
-        assert_eq!([true, false].map(|has_plugin| super::of_cilium(&config, has_plugin).len()), [2, 1]);
+        assert_eq!(
+            [true, false].map(|has_plugin| super::of_cilium(&crate::lenient::decode(&config), has_plugin).len()),
+            [2, 1]
+        );
         config["bpf-lb-sock-hostns-only"] = json!("true");
-        assert!(super::of_cilium(&config, false).is_empty());
+        assert!(super::of_cilium(&crate::lenient::decode(&config), false).is_empty());
     }
 }

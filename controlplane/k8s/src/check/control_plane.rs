@@ -11,33 +11,64 @@ use super::{Installation, Lines};
 use crate::bootstrap::{CERTIFICATE, CONTROLLER_CA, expiry};
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::http::Error;
-use crate::kubernetes::lease::{self, holder};
-use crate::kubernetes::resource::{ACCESS_REVIEW, DEPLOYMENT, LEASE, POD, SECRET, STATEFUL_SET};
+use crate::kubernetes::api::{ApiResourceList, LeaseSpec, WorkloadObject};
+use crate::kubernetes::resource::{ACCESS_REVIEW, DEPLOYMENT, LEASE, SECRET, STATEFUL_SET};
 use crate::kubernetes::rights::{Right, Scope, When, rights};
-use crate::kubernetes::{Key, Resource, items, text};
+use crate::kubernetes::{Key, Resource, lease};
+use crate::lenient;
+use crate::report::Report;
 
 const EXPIRY_WARNING: Duration = Duration::from_secs(60 * 24 * 60 * 60);
 
 pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     let settings = &installation.settings;
+    lines.section = "Controller";
+    let has_leader = check_controller(installation, lines).await;
+
+    lines.section = "Servers";
+    if settings.servers.replicas > 0 {
+        let describe = describe_command(&settings.namespace, "server");
+        let remedy = format!("{describe}; with fewer nodes than servers, set server.affinity=null");
+        lines.require("their pods are ready", installation.unready(&STATEFUL_SET, "server").await, &remedy);
+    }
+    // Without a leader, the report is old.
+    if has_leader {
+        check_report(installation, lines).await;
+    }
+}
+
+fn describe_command(namespace: &str, component: &str) -> String {
+    format!("kubectl -n {namespace} describe pods -l app.kubernetes.io/component={component}")
+}
+
+fn logs_command(namespace: &str, component: &str) -> String {
+    format!("kubectl -n {namespace} logs -l app.kubernetes.io/component={component}")
+}
+
+/// Checks the controller's pods, rights, webhooks and certificates. Returns whether one of its pods is the leader.
+async fn check_controller(installation: &Installation<'_>, lines: &mut Lines) -> bool {
+    let settings = &installation.settings;
     let namespace = &settings.namespace;
     let name = &settings.name;
     let upgrade = "upgrade the installation with the chart of the image's version";
-    let describe =
-        |component: &str| format!("kubectl -n {namespace} describe pods -l app.kubernetes.io/component={component}");
-    let logs = format!("kubectl -n {namespace} logs -l app.kubernetes.io/component=controller");
-    lines.section = "Controller";
+
+    // If the controller is scaled to zero or has no ready pod, that is the cause of the other failures too.
     let pods = installation.read(&DEPLOYMENT, "controller").await.map(|deployment| super::replicas(&deployment));
     let unless_stopped = |remedy: String| match pods {
         Ok((_, 0)) => format!("kubectl -n {namespace} scale deployment {name}-controller --replicas 2"),
-        Ok((0, _)) => describe("controller"),
+        Ok((0, _)) => describe_command(namespace, "controller"),
         Ok(_) | Err(_) => remedy,
     };
-    let remedy = unless_stopped(describe("controller"));
+
+    let remedy = unless_stopped(describe_command(namespace, "controller"));
     lines.require("its pods are ready", installation.unready(&DEPLOYMENT, "controller").await, &remedy);
     lines.require("its service account has its rights", installation.missing_rights().await, upgrade);
-    let has_leader =
-        lines.require("one of its pods leads", installation.without_leader().await, &unless_stopped(logs.clone()));
+    let has_leader = lines.require(
+        "one of its pods leads",
+        installation.without_leader().await,
+        &unless_stopped(logs_command(namespace, "controller")),
+    );
+
     if settings.inject.enabled
         && lines.require(
             "weft's kinds of resources are installed",
@@ -50,42 +81,39 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         ));
         lines.require("the API server reaches its webhooks", installation.webhook_fault().await, &remedy);
     }
+
     let remedy = "replace the Secret, or delete it if the controller has made it, and then restart the controller and all pods with a proxy";
     lines.advise("its certificate authorities are valid for at least 60 days", installation.expiring().await, remedy);
-    lines.section = "Servers";
-    if settings.servers.replicas > 0 {
-        let remedy = format!("{}; with fewer nodes than servers, set server.affinity=null", describe("server"));
-        lines.require("their pods are ready", installation.unready(&STATEFUL_SET, "server").await, &remedy);
+    has_leader
+}
+
+/// Why the servers have no leader; `None` if they have one.
+fn why_no_raft_leader(report: &Report) -> Option<String> {
+    if !report.raft_leader.is_empty() {
+        return None;
     }
-    // Without a leader, the report is old.
-    if !has_leader {
-        return;
-    }
+    let failure = report.failures.get("servers").cloned();
+    Some(failure.unwrap_or_else(|| "a majority of the servers is not running".to_owned()))
+}
+
+/// Checks what the controller reports about the servers, its own loops and its version.
+async fn check_report(installation: &Installation<'_>, lines: &mut Lines) {
+    let settings = &installation.settings;
     let report = installation
         .report()
         .await
         .and_then(|report| report.ok_or_else(|| Error::Invalid("the controller has not reported yet".to_owned())));
-    let details = report.clone().map(|report| {
-        report
-            .raft_leader
-            .is_empty()
-            .then(|| {
-                report
-                    .failures
-                    .get("servers")
-                    .cloned()
-                    .unwrap_or_else(|| "a majority of the servers is not running".to_owned())
-            })
-            .into_iter()
-            .collect()
-    });
+
+    let details = report.clone().map(|report| Vec::from_iter(why_no_raft_leader(&report)));
     let remedy = match settings.servers.replicas {
         0 => "check externalServers and global.tls.caCert, and that the servers accept connections from the pods"
             .to_owned(),
-        _ => format!("kubectl -n {namespace} logs -l app.kubernetes.io/component=server"),
+        _ => logs_command(&settings.namespace, "server"),
     };
     lines.require("they have a leader", details, &remedy);
     let Ok(report) = report else { return };
+
+    let logs = logs_command(&settings.namespace, "controller");
     let failures =
         report.failures.iter().filter(|(part, _)| *part != "servers").map(|(part, why)| format!("{part}: {why}"));
     let waiting =
@@ -95,6 +123,7 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         Ok(failures.chain(waiting).collect()),
         &format!("follow the message, or read: {logs}"),
     );
+
     let own = env!("CARGO_PKG_VERSION");
     let other = (report.version != own)
         .then(|| format!("the controller has the version {}, and this command {own}", report.version));
@@ -107,25 +136,24 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
 
 impl Installation<'_> {
     async fn unready(&self, resource: &Resource, component: &str) -> Result<Vec<String>, Error> {
-        let object = self.read(resource, component).await?;
-        let (ready, wanted) = super::replicas(&object);
-        let count = |field: &str| object.status[field].as_u64().unwrap_or_default();
+        let workload: WorkloadObject = self.read(resource, component).await?.into_typed();
+        let wanted = workload.spec.replicas.unwrap_or_default();
+        let ready = workload.status.ready_replicas;
+        let updated = workload.status.updated_replicas;
         // During an upgrade, the pods that are ready can be the old ones.
-        let is_current = object.status["observedGeneration"].as_i64() == object.metadata.generation
-            && [count("replicas"), count("updatedReplicas")] == [wanted; 2];
+        let is_current = workload.status.observed_generation == workload.metadata.generation
+            && workload.status.replicas == wanted
+            && updated == wanted;
         if ready >= wanted && wanted > 0 && is_current {
             return Ok(Vec::new());
         }
+
         let labels = format!("app.kubernetes.io/name=weft,app.kubernetes.io/component={component}");
-        let pods = self.kubernetes.list(&POD, &self.settings.namespace, &labels).await?;
+        let pods = self.kubernetes.pods(&self.settings.namespace, &labels).await?;
         let reasons =
             pods.iter().filter_map(|pod| Some(format!("{}: {}", pod.name(), super::data_plane::why_unready(pod)?)));
-        Ok(std::iter::once(format!(
-            "{ready} of {wanted} pods are ready, and {} have the current settings",
-            count("updatedReplicas")
-        ))
-        .chain(reasons)
-        .collect())
+        let summary = format!("{ready} of {wanted} pods are ready, and {updated} have the current settings");
+        Ok(std::iter::once(summary).chain(reasons).collect())
     }
 
     async fn missing_rights(&self) -> Result<Vec<String>, Error> {
@@ -157,20 +185,19 @@ impl Installation<'_> {
             "verb": verb, "group": right.group, "resource": resource, "subresource": subresource, "namespace": object.namespace, "name": object.name,
         });
         let user = format!("system:serviceaccount:{}:{}-controller", settings.namespace, settings.name);
-        let review = self
-            .kubernetes
-            .create(&ACCESS_REVIEW, "", json!({"spec": {"user": user, "resourceAttributes": attributes}}))
-            .await?;
-        Ok((review.status["allowed"] != true).then(|| format!("it may not {verb} {}", right.resource)))
+        let review = json!({"spec": {"user": user, "resourceAttributes": attributes}});
+        let is_allowed = self.kubernetes.is_allowed(&ACCESS_REVIEW, review).await?;
+        Ok((!is_allowed).then(|| format!("it may not {verb} {}", right.resource)))
     }
 
     async fn without_leader(&self) -> Result<Vec<String>, Error> {
         let lease = self.kubernetes.get(&LEASE, &self.settings.own("controller")).await?.unwrap_or_default();
-        let renewed = text(&lease.spec["renewTime"]).parse::<Timestamp>().ok().filter(|_| !holder(&lease).is_empty());
+        let LeaseSpec { holder_identity: holder, renew_time } = lenient::decode(&lease.spec);
+        let renewed = if holder.is_empty() { None } else { renew_time.parse::<Timestamp>().ok() };
         Ok(match renewed {
             // The clock of this machine may differ from that of the pod.
             Some(renewed) if renewed + 2 * lease::DURATION > Timestamp::now() => Vec::new(),
-            Some(renewed) => vec![format!("{} has not renewed the Lease since {renewed:.0}", holder(&lease))],
+            Some(renewed) => vec![format!("{holder} has not renewed the Lease since {renewed:.0}")],
             None => vec!["no pod holds the Lease".to_owned()],
         })
     }
@@ -180,9 +207,9 @@ impl Installation<'_> {
         let served =
             crate::http::unless(http::StatusCode::NOT_FOUND, self.kubernetes.read::<serde_json::Value>(&path).await)?
                 .unwrap_or_default();
-        let missing = CUSTOM_KINDS
-            .iter()
-            .filter(|kind| items(&served["resources"]).iter().all(|it| it["name"] != kind.resource.plural));
+        let ApiResourceList { resources } = lenient::decode(&served);
+        let missing =
+            CUSTOM_KINDS.iter().filter(|kind| resources.iter().all(|served| served.name != kind.resource.plural));
         Ok(missing.map(|kind| format!("{} is missing", kind.resource.kind)).collect())
     }
 

@@ -14,6 +14,7 @@ use http::StatusCode;
 
 use crate::http::Error;
 use crate::installation::Installation;
+use crate::kubernetes::api::WorkloadObject;
 use crate::kubernetes::resource::{DEPLOYMENT, STATEFUL_SET};
 use crate::kubernetes::{Kubernetes, Object};
 
@@ -115,6 +116,7 @@ pub async fn status(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<
         0 => format!("external, {}", settings.servers.hosts.join(", ")),
         _ => pods(replicas(&installation.read(&STATEFUL_SET, "server").await?)),
     };
+
     let mut rows = vec![
         ("Installation", format!("{}/{}", settings.namespace, settings.name)),
         ("Image", settings.image.clone()),
@@ -127,6 +129,7 @@ pub async fn status(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<
         ("Servers", servers),
         ("Controllers", pods(replicas(&installation.read(&DEPLOYMENT, "controller").await?))),
     ];
+
     let report = installation.report().await?.unwrap_or_default();
     let or_none = |text: &str| if text.is_empty() { "none" } else { text }.to_owned();
     rows.extend([
@@ -140,7 +143,8 @@ pub async fn status(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<
 
 /// The numbers of the ready and of the wanted pods of a Deployment or a StatefulSet.
 fn replicas(object: &Object) -> (u64, u64) {
-    (object.status["readyReplicas"].as_u64().unwrap_or_default(), object.spec["replicas"].as_u64().unwrap_or_default())
+    let workload: WorkloadObject = object.to_typed();
+    (workload.status.ready_replicas, workload.spec.replicas.unwrap_or_default())
 }
 
 fn capitalized(text: &str) -> String {

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::cni::proxies::rules::PROBE_SOURCES;
-use crate::kubernetes::{Labels, Object, items, selects, text};
+use crate::kubernetes::api::{NetworkPeer, NetworkPolicy, NetworkRule, PodObject, PolicyType, Selector, Service};
+use crate::kubernetes::{Labels, Object};
+use crate::lenient::{self, WithJson};
 use crate::names::{INJECT_LABEL, ON_NODE};
 use crate::pod::ports::{Port, Ports};
-use crate::pod::selection;
 use crate::pod::{Workload, probes};
 use crate::settings::Settings;
 
@@ -25,127 +26,231 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn of(namespace: &Object, pod: &Object, services: &[Object]) -> Option<Self> {
+    pub(super) fn of(namespace: &Object, pod: &PodObject, services: &[Service]) -> Option<Self> {
         let workload = Workload::read(pod).ok()?;
-        let services: Vec<_> = services.iter().filter(|service| selection::selects(service, pod.labels())).collect();
+        let services: Vec<_> = services.iter().filter(|service| service.selects(pod.labels())).collect();
         let mut ports = Ports::of(&workload, &workload.account, &services).all;
         ports.retain(|port| !workload.is_excluded(port.number) && workload.gateway.is_none());
-        let merged =
-            workload.merged_metrics.map(|it| Port { name: String::new(), number: it.port, public: it.listener_port });
+        let merged = workload.merged_metrics.map(|probe| Port {
+            name: String::new(),
+            number: probe.port,
+            public: probe.listener_port,
+        });
         ports.extend(merged);
         let is_on_node = namespace.label(INJECT_LABEL) == Some(ON_NODE);
         let probed = if is_on_node { probes::ports(&pod.spec) } else { BTreeSet::new() };
         Some(Self { namespace: namespace.clone(), labels: pod.labels().clone(), ports, probed })
     }
 
-    fn is_peer(&self, policy: &Object, peers: &Value) -> bool {
-        let fits =
-            |selector: &Value, labels| weft_codec::json::from_value(selector).is_ok_and(|it| selects(&it, labels));
-        let is_it = |peer: &Value| {
-            let is_there = if peer["namespaceSelector"].is_null() {
-                self.namespace.name() == policy.namespace()
-            } else {
-                fits(&peer["namespaceSelector"], self.namespace.labels())
+    /// Whether the `from` or the `to` of a policy's rule includes the pod.
+    fn is_peer(&self, policy: &NetworkPolicy, peers: &[NetworkPeer]) -> bool {
+        let includes_pod = |peer: &NetworkPeer| {
+            let is_in_namespace = match &peer.namespace_selector {
+                Some(selector) => selector.selects(self.namespace.labels()),
+                None => self.namespace.name() == policy.namespace(),
             };
-            peer["ipBlock"].is_null()
-                && is_there
-                && (peer["podSelector"].is_null() || fits(&peer["podSelector"], &self.labels))
+            peer.ip_block.is_none() && is_in_namespace && self.has_labels(peer.pod_selector.as_ref())
         };
-        items(peers).is_empty() || items(peers).iter().any(is_it)
+        peers.is_empty() || peers.iter().any(includes_pod)
     }
 
-    fn is_subject(&self, policy: &Object, kind: &str) -> bool {
-        items(&policy.spec["policyTypes"]).contains(&json!(kind))
-            && self.is_peer(policy, &json!([{"podSelector": policy.spec["podSelector"]}]))
+    fn has_labels(&self, selector: Option<&Selector>) -> bool {
+        selector.is_none_or(|selector| selector.selects(&self.labels))
     }
 
-    fn rules<'a>(&'a self, policies: &'a [Object], kind: &'a str) -> impl Iterator<Item = (&'a Object, &'a Value)> {
-        let own = policies.iter().filter(move |policy| self.is_subject(policy, kind));
-        own.flat_map(move |policy| items(&policy.spec[kind.to_lowercase()]).iter().map(move |rule| (policy, rule)))
+    /// Whether a policy restricts the pod's connections in a direction.
+    fn is_subject(&self, policy: &NetworkPolicy, direction: Direction) -> bool {
+        policy.spec.policy_types.contains(&direction.policy_type())
+            && self.namespace.name() == policy.namespace()
+            && self.has_labels(policy.spec.pod_selector.as_ref())
+    }
+
+    /// The rules that apply to the pod in a direction, each with its policy.
+    fn rules<'a>(
+        &'a self,
+        policies: &'a [NetworkPolicy],
+        direction: Direction,
+    ) -> impl Iterator<Item = (&'a NetworkPolicy, &'a NetworkRule)> {
+        let applying = policies.iter().filter(move |policy| self.is_subject(policy, direction));
+        applying.flat_map(move |policy| direction.rules(policy).into_iter().flatten().map(move |rule| (policy, rule)))
     }
 }
 
-fn allows(rule: &Value, number: u16, name: &str) -> bool {
-    let has = |it: &Value| {
-        let first = it["port"].as_u64();
-        matches!(text(&it["protocol"]), "" | "TCP")
-            && (it["port"].is_null()
-                || it["port"] == name
-                || first
-                    .is_some_and(|first| (first..=it["endPort"].as_u64().unwrap_or(first)).contains(&number.into())))
-    };
-    items(&rule["ports"]).is_empty() || items(&rule["ports"]).iter().any(has)
+/// The direction of a connection, seen from the pods that a policy selects.
+#[derive(Clone, Copy)]
+enum Direction {
+    Ingress,
+    Egress,
+}
+
+impl Direction {
+    const fn policy_type(self) -> PolicyType {
+        match self {
+            Self::Ingress => PolicyType::Ingress,
+            Self::Egress => PolicyType::Egress,
+        }
+    }
+
+    /// The JSON pointer to a policy's rules.
+    const fn path(self) -> &'static str {
+        match self {
+            Self::Ingress => "/spec/ingress",
+            Self::Egress => "/spec/egress",
+        }
+    }
+
+    fn rules(self, policy: &NetworkPolicy) -> Option<&[NetworkRule]> {
+        match self {
+            Self::Ingress => policy.spec.ingress.as_deref(),
+            Self::Egress => policy.spec.egress.as_deref(),
+        }
+    }
+
+    fn peers(self, rule: &NetworkRule) -> &[NetworkPeer] {
+        match self {
+            Self::Ingress => &rule.from,
+            Self::Egress => &rule.to,
+        }
+    }
 }
 
 /// A command for each policy that would refuse connections of proxies. `own` is the namespace of weft.
-pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], policies: &[Object]) -> Vec<String> {
-    let add = |path: String, value: Value| json!({"op": "add", "path": path, "value": value});
-    let block = |source: std::net::IpAddr| json!({"ipBlock": {"cidr": format!("{source}/{}", if source.is_ipv4() { 32 } else { 128 })}});
-    let probes = json!(PROBE_SOURCES.map(block));
-    let of_policy = |policy: &Object| {
-        let mut operations = Vec::new();
-        for (kind, peers) in [("Ingress", "from"), ("Egress", "to")] {
-            let field = kind.to_lowercase();
-            let subjects = Vec::from_iter(members.iter().filter(|it| it.is_subject(policy, kind)));
-            for (position, rule) in
-                items(&policy.spec[&field]).iter().enumerate().filter(|(_, rule)| rule[peers] != probes)
-            {
-                let called = members.iter().filter(|it| match kind {
-                    "Ingress" => it.is_subject(policy, kind),
-                    _ => it.is_peer(policy, &rule[peers]),
-                });
-                let wanted = called.flat_map(|it| &it.ports).filter(|port| allows(rule, port.number, &port.name));
-                let wanted: BTreeSet<_> = wanted.map(|port| port.public).collect();
-                let is_missing = |public: &u16| {
-                    subjects.iter().any(|it| {
-                        !it.rules(policies, kind)
-                            .any(|(_, other)| other[peers] == rule[peers] && allows(other, *public, ""))
-                    })
-                };
-                let path = format!("/spec/{field}/{position}/ports/-");
-                operations
-                    .extend(wanted.into_iter().filter(is_missing).map(|port| add(path.clone(), json!({"port": port}))));
-            }
+pub(super) fn patches(
+    settings: &Settings,
+    own: &Object,
+    members: &[Member],
+    policies: &[NetworkPolicy],
+) -> Vec<String> {
+    let probe_peers = probe_peers();
+    let mut commands = Vec::new();
+    for policy in policies {
+        let review = PolicyReview { policy, policies, members, probe_peers: &probe_peers };
+        let mut operations = review.proxy_ports(Direction::Ingress);
+        operations.extend(review.proxy_ports(Direction::Egress));
+        operations.extend(review.probe_rule());
+        operations.extend(review.control_plane_rule(settings, own));
+        if operations.is_empty() {
+            continue;
         }
-        // A new rule goes into the first policy of a pod.
-        let subjects = |kind| {
-            members.iter().filter(move |it| policies.iter().find(|other| it.is_subject(other, kind)) == Some(policy))
-        };
-        let add_rule = |field: &str, rule: Value| {
-            if policy.spec[field].is_null() {
-                add(format!("/spec/{field}"), json!([rule]))
-            } else {
-                add(format!("/spec/{field}/-"), rule)
-            }
-        };
-        let admits = |it: &Member, port| {
-            it.rules(policies, "Ingress")
-                .any(|(_, rule)| (items(&rule["from"]).is_empty() || rule["from"] == probes) && allows(rule, port, ""))
-        };
-        let probed: BTreeSet<_> =
-            subjects("Ingress").flat_map(|it| it.probed.iter().filter(move |port| !admits(it, **port))).collect();
-        let ports: Vec<_> = probed.into_iter().map(|port| json!({"port": port})).collect();
-        operations.extend((!ports.is_empty()).then(|| add_rule("ingress", json!({"from": probes, "ports": ports}))));
-        if subjects("Egress").any(|it| !reaches_control_plane(settings, own, it, policies)) {
-            let ports = [settings.servers.http_port, settings.servers.grpc_port, CONTROLLER_PORT]
-                .map(|port| json!({"port": port}));
-            let mut rule = json!({"ports": ports});
-            if settings.servers.replicas > 0 {
-                rule["to"] =
-                    json!([{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": own.name()}}}]);
-            }
-            operations.push(add_rule("egress", rule));
-        }
+
         let namespace = policy.namespace();
         let name = policy.name();
-        (!operations.is_empty()).then(|| {
-            format!("kubectl -n {namespace} patch networkpolicy {name} --type json -p '{}'", json!(operations))
-        })
-    };
-    policies.iter().filter_map(of_policy).collect()
+        let patch = Value::from(operations);
+        commands.push(format!("kubectl -n {namespace} patch networkpolicy {name} --type json -p '{patch}'"));
+    }
+    commands
 }
 
-fn reaches_control_plane(settings: &Settings, own: &Object, member: &Member, policies: &[Object]) -> bool {
+/// The peers from which the kubelet probes a pod with a node proxy.
+fn probe_peers() -> WithJson<Vec<NetworkPeer>> {
+    let blocks = PROBE_SOURCES.map(|source| {
+        let bits = if source.is_ipv4() { 32 } else { 128 };
+        json!({"ipBlock": {"cidr": format!("{source}/{bits}")}})
+    });
+    lenient::decode(&json!(blocks))
+}
+
+/// Finds what one policy lacks, as operations of a JSON patch.
+struct PolicyReview<'a> {
+    policy: &'a NetworkPolicy,
+    /// All policies, because a connection needs only one of them to allow it.
+    policies: &'a [NetworkPolicy],
+    members: &'a [Member],
+    probe_peers: &'a WithJson<Vec<NetworkPeer>>,
+}
+
+impl PolicyReview<'_> {
+    /// Adds the proxy's port to each rule that allows only the application's port behind it.
+    fn proxy_ports(&self, direction: Direction) -> Vec<Value> {
+        let subjects: Vec<_> = self.members.iter().filter(|member| member.is_subject(self.policy, direction)).collect();
+        let mut operations = Vec::new();
+        for (position, rule) in direction.rules(self.policy).into_iter().flatten().enumerate() {
+            // Probes bypass the proxy.
+            let peers = direction.peers(rule);
+            if peers == self.probe_peers.as_slice() {
+                continue;
+            }
+
+            let called = match direction {
+                Direction::Ingress => subjects.clone(),
+                Direction::Egress => self.members.iter().filter(|member| member.is_peer(self.policy, peers)).collect(),
+            };
+            let allowed =
+                called.iter().flat_map(|member| &member.ports).filter(|port| rule.allows(port.number, &port.name));
+            let proxy_ports: BTreeSet<_> = allowed.map(|port| port.public).collect();
+
+            for port in proxy_ports {
+                let is_open = subjects.iter().all(|subject| {
+                    subject
+                        .rules(self.policies, direction)
+                        .any(|(_, other)| direction.peers(other) == peers && other.allows(port, ""))
+                });
+                if !is_open {
+                    operations.push(add(&format!("{}/{position}/ports/-", direction.path()), &json!({"port": port})));
+                }
+            }
+        }
+        operations
+    }
+
+    /// Adds a rule for the probed ports that no policy opens to the kubelet.
+    fn probe_rule(&self) -> Option<Value> {
+        let admits_probes = |rule: &NetworkRule| rule.from.is_empty() || rule.from == self.probe_peers.as_slice();
+        let mut closed = BTreeSet::new();
+        for member in self.first_subjects(Direction::Ingress) {
+            for &port in &member.probed {
+                let mut rules = member.rules(self.policies, Direction::Ingress);
+                if !rules.any(|(_, rule)| admits_probes(rule) && rule.allows(port, "")) {
+                    closed.insert(port);
+                }
+            }
+        }
+        if closed.is_empty() {
+            return None;
+        }
+
+        let ports: Vec<_> = closed.into_iter().map(|port| json!({"port": port})).collect();
+        Some(self.add_rule(Direction::Ingress, &json!({"from": self.probe_peers.json, "ports": ports})))
+    }
+
+    /// Adds a rule for the servers and the controller, if a pod cannot reach them.
+    fn control_plane_rule(&self, settings: &Settings, own: &Object) -> Option<Value> {
+        if self
+            .first_subjects(Direction::Egress)
+            .all(|member| reaches_control_plane(settings, own, member, self.policies))
+        {
+            return None;
+        }
+
+        let ports =
+            [settings.servers.http_port, settings.servers.grpc_port, CONTROLLER_PORT].map(|port| json!({"port": port}));
+        let mut rule = json!({"ports": ports});
+        if settings.servers.replicas > 0 {
+            rule["to"] = json!([{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": own.name()}}}]);
+        }
+        Some(self.add_rule(Direction::Egress, &rule))
+    }
+
+    /// The pods whose first policy is this one. A new rule for a pod goes only into that policy.
+    fn first_subjects(&self, direction: Direction) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(move |member| {
+            self.policies.iter().find(|policy| member.is_subject(policy, direction)) == Some(self.policy)
+        })
+    }
+
+    fn add_rule(&self, direction: Direction, rule: &Value) -> Value {
+        match direction.rules(self.policy) {
+            Some(_) => add(&format!("{}/-", direction.path()), rule),
+            None => add(direction.path(), &json!([rule])),
+        }
+    }
+}
+
+fn add(path: &str, value: &Value) -> Value {
+    json!({"op": "add", "path": path, "value": value})
+}
+
+fn reaches_control_plane(settings: &Settings, own: &Object, member: &Member, policies: &[NetworkPolicy]) -> bool {
     let needed = [
         ("server", settings.servers.http_port),
         ("server", settings.servers.grpc_port),
@@ -157,8 +262,8 @@ fn reaches_control_plane(settings: &Settings, own: &Object, member: &Member, pol
         let called = Member { namespace: own.clone(), labels, ports: Vec::new(), probed: BTreeSet::new() };
         let is_external = component == "server" && settings.servers.replicas == 0;
         member
-            .rules(policies, "Egress")
-            .any(|(policy, rule)| allows(rule, port, "") && (is_external || called.is_peer(policy, &rule["to"])))
+            .rules(policies, Direction::Egress)
+            .any(|(policy, rule)| rule.allows(port, "") && (is_external || called.is_peer(policy, &rule.to)))
     })
 }
 
@@ -172,14 +277,14 @@ mod tests {
         let namespace =
             |name| object(&format!("metadata: {{name: {name}, labels: {{kubernetes.io/metadata.name: {name}}}}}"));
         let member = |name| {
-            let pod = serde_json::from_value(pod("shop", name, name, &json!({"app": name}))).unwrap();
-            Member::of(&namespace("shop"), &pod, &[]).unwrap()
+            let pod: Object = serde_json::from_value(pod("shop", name, name, &json!({"app": name}))).unwrap();
+            Member::of(&namespace("shop"), &pod.into_typed(), &[]).unwrap()
         };
         let patches = |spec: &str| {
             let policy = object(&format!(
                 "{{metadata: {{namespace: shop, name: p}}, spec: {{podSelector: {{matchLabels: {{app: api}}}}, {spec}}}}}"
             ));
-            patches(&settings(), &namespace("weft"), &[member("api"), member("db")], &[policy]).concat()
+            patches(&settings(), &namespace("weft"), &[member("api"), member("db")], &[policy.to_typed()]).concat()
         };
         let to_weft = "{to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: weft}}}]}";
         for (spec, wanted) in [
@@ -207,10 +312,10 @@ mod tests {
         let probed = [Member { probed: [8080].into(), ..member("api") }];
         let mut policy =
             object("{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Ingress]}}");
-        let found = super::patches(&settings(), &namespace("weft"), &probed, &[policy.clone()]).concat();
+        let found = super::patches(&settings(), &namespace("weft"), &probed, &[policy.to_typed()]).concat();
         let operations: Value = serde_json::from_str(found.split('\'').nth(1).unwrap()).unwrap();
         policy.spec["ingress"] = operations[0]["value"].clone();
         assert_eq!(policy.spec["ingress"][0]["from"][0]["ipBlock"]["cidr"], "169.254.119.102/32");
-        assert_eq!(super::patches(&settings(), &namespace("weft"), &probed, &[policy]), [""; 0]);
+        assert_eq!(super::patches(&settings(), &namespace("weft"), &probed, &[policy.to_typed()]), [""; 0]);
     }
 }

@@ -2,68 +2,122 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use weft_model::names::namespace::split;
 
 use super::{Installation, Lines};
 use crate::access::Access;
-use crate::kubernetes::resource::POD;
-use crate::kubernetes::{Object, items, text};
+use crate::kubernetes::Object;
+use crate::kubernetes::api::{IpEntry, PodObject};
+use crate::lenient;
 use crate::openings::{allows_by_default, is_permissive};
 use crate::owners::mirroring::mirror;
 
+/// The response of `/v1/weft/prove`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Proofs {
+    proofs: Vec<Proof>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Proof {
+    invariant: String,
+    assertion: String,
+    reason: String,
+}
+
+/// The response of `/v1/weft/plain-callers`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct PlainCallers {
+    callers: Vec<PlainCaller>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct PlainCaller {
+    address: String,
+    to: String,
+}
+
+/// The response of `/v1/weft/edges`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Edges {
+    edges: Vec<Edge>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Edge {
+    from: String,
+    to: String,
+    allowed_by: String,
+}
+
+/// Warns about each namespace that is still open, and lists the recent calls that closing it would break.
 pub(super) async fn check(installation: &Installation<'_>, namespaces: &[Object], lines: &mut Lines) {
     let Installation { kubernetes, settings } = installation;
-    let plain: Vec<_> = namespaces.iter().filter(|it| is_permissive(settings, it)).collect();
-    let allowing: Vec<_> = namespaces.iter().filter(|it| allows_by_default(settings, it)).collect();
+    let permissive: Vec<_> = namespaces.iter().filter(|namespace| is_permissive(settings, namespace)).collect();
+    let allowing: Vec<_> = namespaces.iter().filter(|namespace| allows_by_default(settings, namespace)).collect();
+
     // Without access to the servers, the lines name only the namespaces.
-    let access = if plain.is_empty() && allowing.is_empty() { None } else { Access::to_all(installation).await.ok() };
-    let read = async |path| match &access {
-        Some(access) => access.get(path).await.unwrap_or_default(),
-        None => Value::Null,
-    };
-    // The servers refuse no registration for an invariant, so a namespace that accepts plain text can break one.
-    if !plain.is_empty() {
-        let proofs = read("/v1/weft/prove").await;
-        let open = items(&proofs["Proofs"]).iter().filter(|proof| text(&proof["Reason"]).ends_with("permissive)"));
-        let open =
-            open.map(|it| format!("{}: {}: {}", text(&it["Invariant"]), text(&it["Assertion"]), text(&it["Reason"])));
-        if !items(&proofs["Proofs"]).is_empty() {
-            lines.require(
-                "no plain text gets around an invariant",
-                Ok(open.collect()),
-                "weft k8s require-mtls NAMESPACE",
-            );
-        }
+    let access =
+        if permissive.is_empty() && allowing.is_empty() { None } else { Access::to_all(installation).await.ok() };
+    let access = access.as_ref();
+    if !permissive.is_empty() {
+        check_invariants(access, lines).await;
     }
-    let callers = read("/v1/weft/plain-callers?window=5m").await;
-    let edges = read("/v1/weft/edges").await;
-    let has_callers = !items(&callers["Callers"]).is_empty();
-    let pods = if has_callers { kubernetes.list(&POD, "", "").await.unwrap_or_default() } else { Vec::new() };
-    let caller = |row: &Value| {
-        let is_host = |pod: &&Object| items(&pod.status["hostIPs"]).iter().any(|it| it["ip"] == row["Address"]);
-        let node = pods.iter().find(is_host).map(|pod| format!("the node {}", text(&pod.spec["nodeName"])));
-        let has_address = |pod: &&Object| {
-            pod.spec["hostNetwork"] != true && items(&pod.status["podIPs"]).iter().any(|it| it["ip"] == row["Address"])
-        };
-        let from = pods
-            .iter()
-            .find(has_address)
-            .map(|pod| format!("the pod {}", pod.key()))
-            .or(node)
-            .unwrap_or_else(|| text(&row["Address"]).to_owned());
-        format!("{from} → {}", text(&row["To"]))
-    };
-    let is_to = |row: &&Value, namespace: &Object| split(text(&row["To"])).0 == mirror(settings, namespace);
-    let details =
-        plain.iter().map(|it| listed(it, items(&callers["Callers"]).iter().filter(|row| is_to(row, it)).map(caller)));
+    let PlainCallers { callers } = read(access, "/v1/weft/plain-callers?window=5m").await;
+    let Edges { edges } = read(access, "/v1/weft/edges").await;
+    let pods = if callers.is_empty() { Vec::new() } else { kubernetes.pods("", "").await.unwrap_or_default() };
+
+    let is_in = |service: &str, namespace: &Object| split(service).0 == mirror(settings, namespace);
+    let details = permissive.iter().map(|namespace| {
+        let incoming = callers.iter().filter(|caller| is_in(&caller.to, namespace));
+        listed(namespace, incoming.map(|caller| format!("{} → {}", describe(&caller.address, &pods), caller.to)))
+    });
     lines.advise("all namespaces require mutual TLS", Ok(details.collect()), "weft k8s require-mtls NAMESPACE");
+
     let details = allowing.iter().map(|namespace| {
-        let own = items(&edges["Edges"]).iter().filter(|row| is_to(row, namespace));
-        let own = own.filter(|row| row["AllowedBy"] == crate::openings::default_rule(text(&row["To"])));
-        listed(namespace, own.map(|row| format!("{} → {}", text(&row["From"]), text(&row["To"]))))
+        let incoming = edges.iter().filter(|edge| is_in(&edge.to, namespace));
+        let by_default = incoming.filter(|edge| edge.allowed_by == crate::openings::default_rule(&edge.to));
+        listed(namespace, by_default.map(|edge| format!("{} → {}", edge.from, edge.to)))
     });
     lines.advise("all calls need an intention", Ok(details.collect()), "weft k8s default-deny NAMESPACE");
+}
+
+/// Reads a report of the servers. It is empty if they cannot be asked.
+async fn read<T: DeserializeOwned + Default>(access: Option<&Access>, path: &str) -> T {
+    let Some(access) = access else { return T::default() };
+    lenient::decode(&access.get(path).await.unwrap_or_default())
+}
+
+/// The servers refuse no registration for an invariant, so a namespace that accepts plain text can break one.
+async fn check_invariants(access: Option<&Access>, lines: &mut Lines) {
+    let Proofs { proofs } = read(access, "/v1/weft/prove").await;
+    if proofs.is_empty() {
+        return;
+    }
+
+    let broken = proofs.iter().filter(|proof| proof.reason.ends_with("permissive)"));
+    let details = broken.map(|proof| format!("{}: {}: {}", proof.invariant, proof.assertion, proof.reason)).collect();
+    lines.require("no plain text gets around an invariant", Ok(details), "weft k8s require-mtls NAMESPACE");
+}
+
+/// Names the pod or the node that has an address, if one does.
+fn describe(address: &str, pods: &[PodObject]) -> String {
+    let has_address = |entries: &[IpEntry]| entries.iter().any(|entry| entry.ip == address);
+    if let Some(pod) = pods.iter().find(|pod| !pod.spec.host_network && has_address(&pod.status.pod_ips)) {
+        return format!("the pod {}", pod.key());
+    }
+    if let Some(pod) = pods.iter().find(|pod| has_address(&pod.status.host_ips)) {
+        return format!("the node {}", pod.spec.node_name);
+    }
+    address.to_owned()
 }
 
 /// A namespace with its first calls of the last five minutes.
