@@ -17,9 +17,10 @@ use tokio::time::{sleep, timeout};
 
 use super::plugin::{NewPod, TIMEOUT};
 use super::{Proxies, SOCKET, WAIT_COMMAND, wait};
+use crate::kubernetes::api::PodObject;
 use crate::kubernetes::resource::POD;
 use crate::kubernetes::watch::{Table, Watch};
-use crate::kubernetes::{Key, Kubernetes, Object, items, text};
+use crate::kubernetes::{Key, Kubernetes};
 use crate::names::INJECTED_LABEL;
 use crate::pod::REDIRECT_CONTAINER;
 use crate::report::{Reporter, Retries};
@@ -63,19 +64,17 @@ struct Pod {
 type Pods = watch::Receiver<Table<Option<Arc<Pod>>>>;
 
 impl Pod {
-    fn read(pod: &Object) -> Option<Self> {
-        let [container, status] = [&pod.spec["initContainers"], &pod.status["initContainerStatuses"]]
-            .map(|list| items(list).iter().find(|container| container["name"] == REDIRECT_CONTAINER));
-        let arguments: Vec<_> = items(&container?["args"]).iter().map(text).collect();
+    fn read(pod: &PodObject) -> Option<Self> {
+        let arguments = &pod.spec.init_container(REDIRECT_CONTAINER)?.args;
+        let (command, flags) = arguments.split_at_checked(WAIT_COMMAND.len())?;
         // Without flags, the container waits for a proxy of the node.
-        let flags = arguments
-            .strip_prefix(&WAIT_COMMAND)
-            .filter(|flags| !flags.is_empty())?
-            .iter()
-            .map(|flag| (*flag).to_owned())
-            .collect();
-        let is_waiting = status.is_some_and(|status| status["state"]["running"].is_object());
-        (pod.spec["hostNetwork"] != true).then(|| Self { key: pod.key(), uid: pod.uid().to_owned(), flags, is_waiting })
+        if command != WAIT_COMMAND || flags.is_empty() || pod.spec.host_network {
+            return None;
+        }
+
+        let status = pod.status.init_container_statuses.iter().find(|status| status.name == REDIRECT_CONTAINER);
+        let is_waiting = status.is_some_and(|status| status.state.running.is_some());
+        Some(Self { key: pod.key(), uid: pod.uid().to_owned(), flags: flags.to_vec(), is_waiting })
     }
 }
 
@@ -102,7 +101,8 @@ impl Agent {
         self.copy_files()?;
         let listener = UnixListener::bind(self.own_dir().join(SOCKET))?;
         let (sender, pods) = watch::channel(Table::new());
-        let watch = Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod).map(Arc::new) };
+        let watch =
+            Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod.into_typed()).map(Arc::new) };
         let fields = format!("spec.nodeName={}", self.node);
         let publish = |table| drop(sender.send_replace(table));
         let proxies = async {

@@ -34,6 +34,7 @@ impl Agent {
         let loader = libraries.iter().find(|(_, name)| name.starts_with("ld-"));
         let command =
             loader.map_or_else(|| "./weft".to_owned(), |(_, name)| format!("./{name} --library-path . ./weft"));
+
         replace(&self.bin_dir.join(&self.name), &script(&command), Permissions::from_mode(0o755))?;
         // After a power failure, no configuration may name a script that is lost.
         File::open(&self.bin_dir)?.sync_all()?;
@@ -41,6 +42,7 @@ impl Agent {
         for (path, name) in libraries.into_iter().chain([("/proc/self/exe", "weft")]) {
             fs::copy(path, dir.join(name)).and_then(|_| File::open(dir.join(name))?.sync_all())?;
         }
+
         let words: Vec<_> = command.split(' ').collect();
         let tried = Command::new(dir.join(words[0])).args(&words[1..]).arg("--help").current_dir(&dir).output()?;
         if !tried.status.success() {
@@ -70,6 +72,7 @@ impl Agent {
         if !self.is_required() {
             absent(fs::remove_file(self.own_config()))?;
         }
+
         let missing = || io::Error::other("there is no network configuration: check connectInject.cni.cniNetDir");
         let path = self.config_files()?.pop_first().ok_or_else(missing)?;
         let content = fs::read_to_string(&path)?;
@@ -79,14 +82,21 @@ impl Agent {
             let why = format!("the directory of plugins lacks {:?}: check connectInject.cni.cniBinDir", config.first());
             return Err(io::Error::other(why));
         }
+
         let changed = config.with(&self.name);
-        changed.iter().try_for_each(|content| rewrite(&path, content))?;
-        let copy = self.own_config();
-        let content = changed.as_ref().unwrap_or(&content);
-        if !self.is_required() {
-            return Ok(());
+        if let Some(changed) = &changed {
+            rewrite(&path, changed)?;
         }
-        if copy > path {
+        if self.is_required() {
+            self.write_config_copy(&path, changed.as_ref().unwrap_or(&content))?;
+        }
+        Ok(())
+    }
+
+    /// Writes the copy of the configuration at `path`. It works only if its name sorts before that of the original.
+    fn write_config_copy(&self, path: &Path, content: &str) -> io::Result<()> {
+        let copy = self.own_config();
+        if copy.as_path() > path {
             let why = format!(
                 "running pods cannot join, because {} sorts before {}: recreate them",
                 path.display(),
@@ -94,6 +104,7 @@ impl Agent {
             );
             return absent(fs::remove_file(copy)).and(Err(io::Error::other(why)));
         }
+
         if fs::read_to_string(&copy).is_ok_and(|stored| stored == *content) {
             return Ok(());
         }
@@ -114,8 +125,10 @@ impl Agent {
 
     /// The files of other products. Runtimes use the first file of the directory.
     fn config_files(&self) -> io::Result<BTreeSet<PathBuf>> {
-        let is_config =
-            |path: &PathBuf| path.extension().is_some_and(|it| it == "conflist" || it == "conf" || it == "json");
+        let is_config = |path: &PathBuf| {
+            path.extension()
+                .is_some_and(|extension| extension == "conflist" || extension == "conf" || extension == "json")
+        };
         let paths = fs::read_dir(&self.net_dir)?.flatten().map(|entry| entry.path());
         Ok(paths.filter(|path| is_config(path) && *path != self.own_config()).collect())
     }

@@ -6,13 +6,22 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::VERSIONS;
-use crate::kubernetes::text;
+use crate::lenient;
 
 /// A list of plugins that is not empty.
 pub(super) struct NetworkConfig<'a> {
     content: &'a str,
-    /// The type of each plugin, and the position after its object.
-    plugins: Vec<(String, usize)>,
+    plugins: Vec<Plugin>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Plugin {
+    #[serde(rename = "type")]
+    name: String,
+    /// The position in the file after the plugin's object.
+    #[serde(skip)]
+    end: usize,
 }
 
 impl<'a> NetworkConfig<'a> {
@@ -24,35 +33,39 @@ impl<'a> NetworkConfig<'a> {
             #[serde(borrow, default)]
             plugins: Vec<&'a RawValue>,
         }
+
         let list: List<'_> = serde_json::from_str(content).map_err(|error| error.to_string())?;
         if list.plugins.is_empty() || !VERSIONS.contains(&list.cni_version.as_str()) {
             return Err(format!("expected a list of plugins with one of the versions {}", VERSIONS.join(", ")));
         }
+
         let plugins = list.plugins.iter().map(|plugin| plugin.get()).map(|plugin| {
             let fields: Value = serde_json::from_str(plugin).unwrap_or_default();
-            (text(&fields["type"]).to_owned(), plugin.as_ptr().addr() - content.as_ptr().addr() + plugin.len())
+            // The text of a raw value is a slice of the file's content.
+            let start = plugin.as_ptr().addr() - content.as_ptr().addr();
+            Plugin { end: start + plugin.len(), ..lenient::decode(&fields) }
         });
         Ok(Self { content, plugins: plugins.collect() })
     }
 
     /// The type of the plugin that creates the network.
     pub(super) fn first(&self) -> &str {
-        &self.plugins[0].0
+        &self.plugins[0].name
     }
 
     /// The content with a plugin at the end; `None` if it has the plugin.
     pub(super) fn with(&self, name: &str) -> Option<String> {
-        let (before, after) = self.content.split_at(self.plugins.last()?.1);
+        let (before, after) = self.content.split_at(self.plugins.last()?.end);
         self.plugins
             .iter()
-            .all(|plugin| plugin.0 != name)
+            .all(|plugin| plugin.name != name)
             .then(|| format!("{before}, {}{after}", json!({"type": name})))
     }
 
     /// The content without a chained plugin; `None` if it lacks the plugin.
     pub(super) fn without(&self, name: &str) -> Option<String> {
-        let pair = self.plugins.windows(2).find(|pair| pair[1].0 == name)?;
-        Some([&self.content[..pair[0].1], &self.content[pair[1].1..]].concat())
+        let pair = self.plugins.windows(2).find(|pair| pair[1].name == name)?;
+        Some([&self.content[..pair[0].end], &self.content[pair[1].end..]].concat())
     }
 }
 

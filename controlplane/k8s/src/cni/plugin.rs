@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
 use super::{SOCKET, VERSIONS};
+use crate::lenient;
 
 /// The longest time by which an agent that hangs delays a pod.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,6 +29,14 @@ pub struct Invocation<'a> {
     pub is_required: bool,
 }
 
+/// The fields of the network configuration that the plugin passes on unchanged.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PluginConfig {
+    cni_version: Value,
+    prev_result: Map<String, Value>,
+}
+
 /// The message of the plugin to the agent, which closes the connection when it is done.
 #[derive(Serialize, Deserialize)]
 pub(super) struct NewPod {
@@ -44,7 +53,7 @@ pub(super) struct NewPod {
 /// # Errors
 /// The agent has not protected a pod that requires it.
 pub async fn plugin(invocation: &Invocation<'_>) -> io::Result<Option<Value>> {
-    let version = &invocation.config["cniVersion"];
+    let PluginConfig { cni_version: version, prev_result: mut result } = lenient::decode(invocation.config);
     Ok(match invocation.command {
         "VERSION" => Some(json!({"cniVersion": version, "supportedVersions": VERSIONS})),
         "ADD" => {
@@ -53,8 +62,7 @@ pub async fn plugin(invocation: &Invocation<'_>) -> io::Result<Option<Value>> {
             if invocation.is_required && !answer?? {
                 return Err(io::Error::other("the agent has not protected the pod"));
             }
-            let mut result = invocation.config["prevResult"].as_object().cloned().unwrap_or_default();
-            result.entry("cniVersion").or_insert_with(|| version.clone());
+            result.entry("cniVersion").or_insert(version);
             Some(result.into())
         }
         _ => None,
@@ -63,7 +71,8 @@ pub async fn plugin(invocation: &Invocation<'_>) -> io::Result<Option<Value>> {
 
 /// Returns whether the agent has closed the network of the pod until its proxy runs.
 async fn tell_agent(invocation: &Invocation<'_>) -> io::Result<bool> {
-    let argument = |key: &str| invocation.arguments.split(';').find_map(|it| it.strip_prefix(key)).map(str::to_owned);
+    let argument =
+        |key: &str| invocation.arguments.split(';').find_map(|pair| pair.strip_prefix(key)).map(str::to_owned);
     let Some((namespace, name)) = argument("K8S_POD_NAMESPACE=").zip(argument("K8S_POD_NAME=")) else {
         return Ok(false);
     };

@@ -22,14 +22,18 @@ pub(super) async fn merged(probe: &Probe, pod: IpAddr) -> Response<Body> {
     let read = async |port: u16, path: &str| -> Result<_, Failure> {
         let url = Url::parse(&format!("http://{}{path}", SocketAddr::new(pod, port)))?;
         let (head, body) = tokio::time::timeout(TIMEOUT, get(probe, &url, None, BYTES_MAX)).await??.into_parts();
-        let body = body.filter(|_| head.status.is_success());
-        body.ok_or_else(|| format!("{path} has the status {}, or more than {BYTES_MAX} bytes", head.status).into())
+        match body {
+            Some(body) if head.status.is_success() => Ok(body),
+            _ => Err(format!("{path} has the status {}, or more than {BYTES_MAX} bytes", head.status).into()),
+        }
     };
+
     let _turn = SCRAPES.acquire().await;
     let (status, body) = match tokio::join!(read(probe.port, &probe.path), read(ADMIN_PORT, "/stats/prometheus")) {
         (Ok(own), of_proxy) => (StatusCode::OK, joined(&own, &of_proxy.unwrap_or_default())),
         (Err(why), _) => (StatusCode::SERVICE_UNAVAILABLE, format!("no metrics of the application: {why}\n").into()),
     };
+
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4"));

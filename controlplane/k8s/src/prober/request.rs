@@ -41,17 +41,21 @@ async fn follow(probe: &Probe, url: String, user_agent: Option<&HeaderValue>) ->
     for _ in 0..REQUESTS_MAX {
         let response = get(probe, &url, user_agent, BODY_BYTES_MAX).await?;
         let status = response.status();
-        let location =
-            response.headers().get(header::LOCATION).filter(|_| matches!(status.as_u16(), 301..=303 | 307 | 308));
-        let next = location.map(|location| url.join(&String::from_utf8_lossy(location.as_bytes()))).transpose()?;
-        match next.filter(|next| next.host() == url.host()) {
-            Some(next) => url = next,
-            None => return Ok(if status.is_redirection() { StatusCode::OK } else { status }),
+        if matches!(status.as_u16(), 301..=303 | 307 | 308)
+            && let Some(location) = response.headers().get(header::LOCATION)
+        {
+            let next = url.join(&String::from_utf8_lossy(location.as_bytes()))?;
+            if next.host() == url.host() {
+                url = next;
+                continue;
+            }
         }
+        return Ok(if status.is_redirection() { StatusCode::OK } else { status });
     }
     Err("too many redirects".into())
 }
 
+/// Sends one request to the URL's port on the loopback address, with the headers that the kubelet would send.
 /// The response has no body if that is longer than `limit`, or may be incomplete.
 pub(super) async fn get(
     probe: &Probe,
@@ -62,8 +66,11 @@ pub(super) async fn get(
     let port = url.port_or_known_default().unwrap_or_default();
     let mut config = kube::Config::new(format!("{}://127.0.0.1:{port}", url.scheme()).parse()?);
     // The kubelet verifies no certificate either.
-    (config.accept_invalid_certs, config.root_cert) = (true, Some(Vec::new()));
-    (config.default_retry, config.read_timeout) = (false, None);
+    config.accept_invalid_certs = true;
+    config.root_cert = Some(Vec::new());
+    config.default_retry = false;
+    config.read_timeout = None;
+
     let mut request =
         Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(kube::client::Body::empty())?;
     let headers = request.headers_mut();
@@ -75,13 +82,17 @@ pub(super) async fn get(
     for (name, default) in [(header::ACCEPT, Some(&HeaderValue::from_static("*/*"))), (header::USER_AGENT, user_agent)]
     {
         // An empty value turns the default off.
-        if default.is_some_and(|default| headers.entry(&name).or_insert_with(|| default.clone()).is_empty()) {
+        if let Some(default) = default
+            && headers.entry(&name).or_insert_with(|| default.clone()).is_empty()
+        {
             headers.remove(name);
         }
     }
+
     let (head, body) = Http::new(config)?.client.send(request).await?.into_parts();
     // Many servers end a body without a length by closing the connection without an alert of TLS.
-    let has_end = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].iter().any(|it| head.headers.contains_key(it));
+    let has_end =
+        [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].iter().any(|name| head.headers.contains_key(name));
     // A hook may send its head at once, and end its body when its work is done.
     match Limited::new(body, limit).collect().await {
         Err(error) if has_end && !error.is::<http_body_util::LengthLimitError>() => Err(error),

@@ -31,9 +31,9 @@ use super::agent::in_network;
 use crate::http::{Error, Http, Request};
 use crate::kubernetes::resource::{MUTATING_WEBHOOKS, POD};
 use crate::kubernetes::watch::Watch;
-use crate::kubernetes::{Key, Kubernetes, Object, text};
+use crate::kubernetes::{Key, Kubernetes, Object};
 use crate::report::{Reporter, Retries};
-use crate::webhook::node::{self, Question, Wish};
+use crate::webhook::node::{self, AgentRequest, Question};
 use pod::{Pod, PodProxy};
 
 /// The running pods of the node that have asked for a proxy, by UID.
@@ -91,7 +91,8 @@ impl Proxies {
             Node { settings: self, controller, required_dir, own_config, writing: tokio::sync::Mutex::default() };
 
         let (sender, pods) = watch::channel(Pods::new());
-        let watch = Watch { resource: POD, labels: "weft.internal/injected=node", read: |pod| Pod::read(&pod) };
+        let watch =
+            Watch { resource: POD, labels: "weft.internal/injected=node", read: |pod| Pod::read(&pod.into_typed()) };
         let watching = watch.run_with_fields(fields, kubernetes.clone(), Reporter::default(), |table| {
             let running = table.values().filter_map(|pod| Option::as_ref(pod));
             sender.send_replace(running.map(|pod| (pod.uid.clone(), Arc::clone(pod))).collect());
@@ -106,7 +107,8 @@ impl Proxies {
     /// Builds a client for the controller, which trusts the CA in the installation's webhook configuration.
     async fn find_controller(&self, kubernetes: &Kubernetes) -> Result<Http, Error> {
         let webhooks: Object = kubernetes.read(&MUTATING_WEBHOOKS.path_of(&Key::new("", &self.installation))).await?;
-        let bundle = STANDARD.decode(text(&webhooks.webhooks[0]["clientConfig"]["caBundle"])).unwrap_or_default();
+        let encoded = webhooks.webhooks.first().map_or("", |webhook| &webhook.client_config.ca_bundle);
+        let bundle = STANDARD.decode(encoded).unwrap_or_default();
         Http::of(&self.controller, Some(&String::from_utf8_lossy(&bundle)), None)
     }
 
@@ -149,11 +151,11 @@ impl Node<'_> {
     }
 
     /// Sends the controller a request about a pod.
-    async fn ask<T: DeserializeOwned>(&self, pod: &Pod, wish: Wish) -> io::Result<T> {
+    async fn ask<T: DeserializeOwned>(&self, pod: &Pod, request: AgentRequest) -> io::Result<T> {
         // The kubelet renews the token in the file.
         let bearer_token = fs::read_to_string(&self.settings.bearer_token_file)?.trim().into();
         let Key { namespace, name } = pod.key.clone();
-        let body = json!(Question { bearer_token, namespace, name, uid: pod.uid.clone(), wish }).to_string();
+        let body = json!(Question { bearer_token, namespace, name, uid: pod.uid.clone(), request }).to_string();
         self.controller.send(Request::new(&Method::POST, node::PATH, body.as_bytes())).await.map_err(io::Error::other)
     }
 }

@@ -20,10 +20,11 @@ use super::directory::{PodDirectory, Record};
 use super::{Node, Pods, process, rules};
 use crate::cni::agent::in_network;
 use crate::cni::installation::absent;
-use crate::kubernetes::{Key, Object, items, text};
+use crate::kubernetes::Key;
+use crate::kubernetes::api::PodObject;
 use crate::pod::{ADMIN_PORT, NodeProxy, NodeState, REDIRECT_CONTAINER};
 use crate::report::{Reporter, Retries};
-use crate::webhook::node::Wish;
+use crate::webhook::node::AgentRequest;
 
 const POLICY: Policy = Policy { restart_pause: Duration::from_secs(1), hot_restart: true, max_generations: Some(5) };
 /// A replaced process keeps its connections for practically ever, unless there are too many generations.
@@ -58,20 +59,20 @@ pub(super) struct Pod {
 }
 
 impl Pod {
-    pub(super) fn read(pod: &Object) -> Option<Arc<Self>> {
-        let statuses =
-            items(&pod.status["containerStatuses"]).iter().chain(items(&pod.status["initContainerStatuses"]));
-        let ids = statuses
-            .filter(|it| it["state"]["running"].is_object())
-            .filter_map(|it| text(&it["containerID"]).split_once("://"));
-        let runs = matches!(text(&pod.status["phase"]), "Pending" | "Running") && pod.spec["hostNetwork"] != true;
+    pub(super) fn read(pod: &PodObject) -> Option<Arc<Self>> {
+        if !pod.status.is_pending_or_running() || pod.spec.host_network {
+            return None;
+        }
+
+        let running = pod.status.containers().filter(|status| status.state.running.is_some());
+        let ids = running.filter_map(|status| status.container_id.split_once("://"));
         Some(Arc::new(Self {
             key: pod.key(),
             uid: pod.uid().to_owned(),
-            state: NodeState::of(pod).filter(|_| runs)?,
-            addresses: items(&pod.status["podIPs"]).iter().filter_map(|it| text(&it["ip"]).parse().ok()).collect(),
+            state: NodeState::of(pod)?,
+            addresses: pod.status.pod_ips.iter().filter_map(|entry| entry.ip.parse().ok()).collect(),
             containers: ids.map(|(_, id)| id.to_owned()).filter(|id| id.len() >= 32).collect(),
-            waits: items(&pod.spec["initContainers"]).iter().any(|it| it["name"] == REDIRECT_CONTAINER),
+            waits: pod.spec.init_container(REDIRECT_CONTAINER).is_some(),
         }))
     }
 }
@@ -227,7 +228,7 @@ impl<'a> PodProxy<'a> {
         let state = if older.is_empty() { NodeState::Joined } else { NodeState::OlderConnections };
         let is_leaving = pod.state > NodeState::Joined;
         if state != pod.state && !is_leaving {
-            self.node.ask::<IgnoredAny>(pod, Wish::Reached(state)).await?;
+            self.node.ask::<IgnoredAny>(pod, AgentRequest::Reached(state)).await?;
         }
         Ok(())
     }
@@ -250,7 +251,7 @@ impl<'a> PodProxy<'a> {
         let settings = self.node.settings;
         self.dir.create(self.user)?;
         if !self.dir.has_credentials() {
-            let credentials = self.node.ask(pod, Wish::Login).await?;
+            let credentials = self.node.ask(pod, AgentRequest::Login).await?;
             self.dir.save_credentials(&credentials, self.user)?;
         }
 
@@ -258,7 +259,7 @@ impl<'a> PodProxy<'a> {
         // they are outdated, a hot restart follows.
         let (proxy, revision) = match &self.record.proxy {
             Some(recorded) if step == Step::Start => (recorded.clone(), self.record.revision.clone()),
-            _ => (self.node.ask(pod, Wish::Proxy).await?, settings.revision.clone()),
+            _ => (self.node.ask(pod, AgentRequest::Proxy).await?, settings.revision.clone()),
         };
 
         let network_inode = network.metadata()?.ino();
@@ -373,7 +374,7 @@ impl<'a> PodProxy<'a> {
         }
 
         self.remove().await?;
-        self.node.ask::<IgnoredAny>(pod, Wish::Reached(NodeState::Left)).await?;
+        self.node.ask::<IgnoredAny>(pod, AgentRequest::Reached(NodeState::Left)).await?;
         Ok(())
     }
 
