@@ -72,12 +72,14 @@ fn reference(schema: &str) -> Value {
     json!({"$ref": format!("#/components/schemas/{schema}")})
 }
 
+/// Builds the OpenAPI `responses` object of a route, sorted by status code.
 fn responses(route: &Route) -> Value {
     let mut responses = Map::new();
     responses.insert("200".into(), success(route));
     for status in route.statuses {
         responses.insert(status.to_string(), other(route, *status));
     }
+
     if route.needs_acls() {
         responses.insert("401".into(), text("ACLs are disabled."));
     }
@@ -90,6 +92,7 @@ fn responses(route: &Route) -> Value {
         responses.insert("202".into(), json!({"description": description, "content": content}));
         responses.insert("429".into(), text("With `enforced`: too many requests are waiting; nothing was written."));
     }
+
     responses.insert("400".into(), text("The request is malformed; the response body gives the reason."));
     responses.insert(
         "405".into(),
@@ -100,6 +103,7 @@ fn responses(route: &Route) -> Value {
         responses.insert("413".into(), text("The request body is too large; the response body gives the limit."));
     }
     responses.insert("500".into(), text("The request was refused or failed; the response body gives the reason."));
+
     responses.sort_keys();
     Value::Object(responses)
 }

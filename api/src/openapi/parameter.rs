@@ -74,6 +74,7 @@ fn options(route: &Route) -> Vec<Param> {
     options
 }
 
+/// Builds the OpenAPI description of a query parameter.
 fn query_parameter(param: &Param) -> Value {
     let (required, schema) = match param.form {
         Form::Text => (false, json!({"type": "string", "pattern": TEXT})),
@@ -94,6 +95,7 @@ fn query_parameter(param: &Param) -> Value {
         Form::Uuid => (false, json!({"type": "string", "format": "uuid"})),
         Form::Duration => (false, json!({"type": "string", "pattern": DURATION})),
     };
+
     let mut parameter =
         json!({"name": param.name, "in": "query", "description": param.about, "required": required, "schema": schema});
     if param.form == Form::Flag || param.form == Form::Bool {
