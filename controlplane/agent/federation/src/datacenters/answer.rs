@@ -80,6 +80,7 @@ impl Datacenters {
         } else {
             return self.answer_rest(inside.rest, request, remote).await;
         };
+
         answer.map_or_else(|why| text(StatusCode::CONFLICT, &why), Response::new)
     }
 
@@ -104,6 +105,7 @@ impl Datacenters {
         self.registry().own()
     }
 
+    /// Dispatches an internal message from the datacenter `caller` to the handler for its path.
     async fn answer_message(
         &self,
         request: Request<Body>,
@@ -114,6 +116,7 @@ impl Datacenters {
         let token =
             Secret::from(request.headers().get(TOKEN).and_then(|token| token.to_str().ok()).unwrap_or_default());
         let body = bytes(request, MESSAGE_MAX).await?;
+
         let answer = match path.as_str() {
             PRIMARY_FEED => return self.send_primary(caller.clone(), Message::decode(&body)?).await,
             INSTANCE_FEED => return self.send_instances(caller.clone(), Message::decode(&body)?),

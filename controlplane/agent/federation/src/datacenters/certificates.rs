@@ -34,19 +34,21 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 const LATE_ROOT_MAX: Duration = Duration::from_secs(30);
 
 impl Datacenters {
-    /// On the leader: keeps the CA in line with the place of this datacenter. Runs forever.
+    /// On the leader: keeps the CA consistent with this datacenter's role as a primary or secondary. Runs forever.
     pub(super) async fn keep_certificates(&self) {
         let store = &self.registry().store;
         let raft = &self.registry().raft;
         let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication, Topic::Datacenters]));
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         let mut clock = ClockJumps::subscribe();
+
         loop {
             let state = store.current();
             let Some(place) = state.place() else {
                 changes.changed().await;
                 continue;
             };
+
             let view = StateView::new(&state);
             let leads = raft.leads();
             let outcome = match (view.ca(), view.primary_roots()) {
@@ -55,6 +57,7 @@ impl Datacenters {
                 (Some(ca), _) if !place.is_secondary() => self.replace_root_of_former_primary(&ca).await,
                 _ => Ok(()),
             };
+
             let pause = match (&outcome, leads) {
                 (Err(_), _) => backoff.pause(),
                 (Ok(()), true) => {
@@ -64,6 +67,7 @@ impl Datacenters {
                 (Ok(()), false) => LEADER_CHECK,
             };
             self.report("certificate authority", outcome.map_err(|error| format!("{error:#}")));
+
             tokio::select! {
             () = clock.sleep(pause) => {}
             _ = changes.changed() => {}

@@ -58,6 +58,7 @@ impl Datacenters {
         let raft = &self.registry().raft;
         let mut changes = store.subscribe(BTreeSet::new());
         let mut tasks: BTreeMap<Stream, AbortOnDropHandle<()>> = BTreeMap::new();
+
         loop {
             let state = store.current();
             let leads = raft.leads();
@@ -67,7 +68,9 @@ impl Datacenters {
                 let wanted = if leads { self.streams(&view) } else { BTreeSet::new() };
                 (view.federation().is_some(), wanted, view.reads().topics, begun.elapsed())
             };
-            let (is_federated, wanted, topics, took) = Queue::Duties.run(plan).await;
+            let (is_federated, wanted, topics, planning_time) = Queue::Duties.run(plan).await;
+
+            // Dropping the task of a stream closes the stream.
             for (stream, _) in tasks.extract_if(.., |stream, _| !wanted.contains(stream)) {
                 self.report(&stream.subject(), Ok(()));
             }
@@ -75,17 +78,20 @@ impl Datacenters {
                 let task = || AbortOnDropHandle::new(weft_tasks::spawn(self.clone().follow(stream.clone())));
                 tasks.entry(stream.clone()).or_insert_with(task);
             }
+
             changes.watch(topics.clone());
             // Planning reads all proxies, so it gets at most a tenth of a core.
-            sleep(took * 9).await;
+            sleep(planning_time * 9).await;
             let current = store.current();
             if topics.iter().any(|topic| current.touched_at(topic) > state.index()) {
                 continue;
             }
+
             if !is_federated {
                 changes.changed().await;
                 continue;
             }
+            // Wait until the state or the leadership changes.
             while timeout(LEADER_CHECK, changes.changed()).await.is_err() && raft.leads() == leads {}
         }
     }

@@ -96,11 +96,13 @@ pub(super) fn judge(
 ) -> Result<Option<Federation>, String> {
     let here = &own.datacenter.name;
     let there = &other.datacenter.name;
-    let ours = &own.datacenter.primary;
-    let theirs = &other.datacenter.primary;
+    let our_primary = &own.datacenter.primary;
+    let their_primary = &other.datacenter.primary;
+
     if here == there {
         return Err(format!("{there} is the name of this datacenter, and each datacenter needs its own"));
     }
+
     let is_rebuilt = |former: &OtherDatacenter| {
         let is_member = place.is_some() && former.is_member();
         other.datacenter.succeeds(former) && (!is_member || own.trust_domain == other.trust_domain)
@@ -111,6 +113,7 @@ pub(super) fn judge(
              give the new one another name, or remove the old one with `weft datacenter forget {there}` in {here}"
         ));
     }
+
     let skew = own.at.since(other.at).max(other.at.since(own.at));
     if former.is_none() && skew > SKEW_MAX {
         return Err(format!(
@@ -119,16 +122,18 @@ pub(super) fn judge(
             GoDuration(SKEW_MAX)
         ));
     }
-    let adopted = Federation { own: here.clone(), primary: theirs.clone(), epoch: other.epoch, successor: None };
-    if theirs.is_empty() || (ours.is_empty() && theirs != here) {
+
+    let adopted = Federation { own: here.clone(), primary: their_primary.clone(), epoch: other.epoch, successor: None };
+    if their_primary.is_empty() || (our_primary.is_empty() && their_primary != here) {
         return Ok(None);
     }
-    let is_same_primary = ours.is_empty() || ours == theirs;
+
+    let is_same_primary = our_primary.is_empty() || our_primary == their_primary;
     // Only the primary admits a member. Its secondaries learn of that from its rows.
-    let is_admitted = former.is_some_and(OtherDatacenter::is_member) || there == ours;
-    if is_same_primary && !is_admitted && theirs != here {
+    let is_admitted = former.is_some_and(OtherDatacenter::is_member) || there == our_primary;
+    if is_same_primary && !is_admitted && their_primary != here {
         return Err(format!(
-            "datacenter {there} has not joined {theirs} yet: it must reach the servers of the primary first"
+            "datacenter {there} has not joined {their_primary} yet: it must reach the servers of the primary first"
         ));
     }
     if is_same_primary && !is_admitted && !may_lead {
@@ -137,27 +142,32 @@ pub(super) fn judge(
              token`, or set primary_datacenter = \"{here}\" on the servers of {here}"
         ));
     }
-    let is_copied = |secondary: &Introduction, primary: &Datacenter| secondary.has_copy && primary == theirs;
+
+    let is_copied = |secondary: &Introduction, primary: &Datacenter| secondary.has_copy && primary == their_primary;
     if is_same_primary && own.trust_domain != other.trust_domain && (is_copied(own, there) || is_copied(other, here)) {
         return Err(format!(
-            "the primary datacenter {theirs} has another trust domain than before, and would replace the data of its \
-             secondaries: restore a snapshot of the federation in {theirs}"
+            "the primary datacenter {their_primary} has another trust domain than before, and would replace the data of its \
+             secondaries: restore a snapshot of the federation in {their_primary}"
         ));
     }
     if is_same_primary {
         return Ok(place.is_none_or(|place| place.epoch < other.epoch).then_some(adopted));
     }
+
+    // The two name different primaries. Within one federation, the higher epoch wins.
     let is_same_federation = is_admitted && !own.trust_domain.is_empty() && own.trust_domain == other.trust_domain;
     match is_same_federation {
         true if own.epoch > other.epoch => Ok(None),
         // The snapshot of a rebuilt datacenter can be older than its promotion.
-        true if own.epoch < other.epoch && (theirs != here || own.datacenter.rebuilt.is_some()) => Ok(Some(adopted)),
+        true if own.epoch < other.epoch && (their_primary != here || own.datacenter.rebuilt.is_some()) => {
+            Ok(Some(adopted))
+        }
         true => Err(format!(
-            "datacenters {ours} and {theirs} were both promoted: run `weft datacenter promote --force` in the one that \
+            "datacenters {our_primary} and {their_primary} were both promoted: run `weft datacenter promote --force` in the one that \
              stays the primary"
         )),
         false => Err(format!(
-            "datacenter {here} has the primary {ours}, but {there} has {theirs}: a federation has one primary, so set \
+            "datacenter {here} has the primary {our_primary}, but {there} has {their_primary}: a federation has one primary, so set \
              the same primary_datacenter in both"
         )),
     }

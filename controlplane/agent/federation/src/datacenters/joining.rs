@@ -59,29 +59,34 @@ impl Datacenters {
         tokio::join!(join_all(meeting), self.keep_primary());
     }
 
-    /// Meets the datacenter at these addresses, and again whenever its servers cannot be reached at the addresses that it
-    /// has told.
+    /// Exchanges introductions with the datacenter at these addresses. Repeats that whenever its servers cannot be
+    /// reached at the addresses that it has advertised.
     async fn keep_meeting(&self, subject: String, addresses: BTreeSet<String>, name: Option<&Datacenter>) {
         let servers = match self.unmet(addresses.clone(), name) {
             Ok(servers) => servers,
             Err(why) => return self.report(&subject, Err(why)),
         };
-        let mut met = None;
+
+        let mut met_datacenter = None;
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             let Ok(own) = self.registry().own() else {
                 sleep(LEADER_CHECK).await;
                 continue;
             };
+
             // All datacenters may have the same list, which then names this one too.
             let members = self.registry().raft.cluster_state().members.into_iter().map(|member| member.server.address);
             let mut own = own.datacenter.servers.into_iter().map(|server| server.address).chain(members);
             let is_own = own.any(|address| addresses.contains(&address));
-            let is_connected =
-                met.as_ref().and_then(|name| self.link(name)).is_some_and(|link| link.servers.is_connected());
+            let is_connected = met_datacenter
+                .as_ref()
+                .and_then(|name| self.link(name))
+                .is_some_and(|link| link.servers.is_connected());
+
             let mut outcome = Ok(());
             if !is_own && !is_connected {
-                outcome = self.meet(&servers).await.map(|name| met = Some(name));
+                outcome = self.meet(&servers).await.map(|name| met_datacenter = Some(name));
             }
             self.report(&subject, outcome);
             sleep(backoff.pause()).await;

@@ -116,10 +116,12 @@ impl weft_host::Datacenters for Datacenters {
 }
 
 impl Datacenters {
+    /// Checks that this datacenter can issue a join token for a new secondary with this name.
     fn check_invitation(&self, secondary: &Datacenter) -> Result<(), String> {
         let registry = self.registry();
         let state = registry.store.current();
-        let own = registry.name();
+        let own_name = registry.name();
+
         if !registry.tls.is_lasting {
             return Err(
                 "this server has no join secret, so other datacenters could not verify it after a restart: run \
@@ -127,8 +129,9 @@ impl Datacenters {
                     .to_owned(),
             );
         }
-        if secondary == own {
-            return Err(format!("{own} is the name of this datacenter, and each datacenter needs its own"));
+
+        if secondary == own_name {
+            return Err(format!("{own_name} is the name of this datacenter, and each datacenter needs its own"));
         }
         if registry.others().contains_key(secondary) {
             return Err(format!(
@@ -136,6 +139,7 @@ impl Datacenters {
                  forget {secondary}`"
             ));
         }
+
         if state.place().is_none()
             && let Some(primary) = registry.configured_primary()
         {

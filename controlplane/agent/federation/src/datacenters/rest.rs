@@ -28,21 +28,26 @@ const BODY_MAX: Duration = Duration::from_secs(30);
 const COPY_MAX: Duration = Duration::from_secs(2);
 
 impl Datacenters {
+    /// Forwards an HTTP request to the datacenter `name`, within the concurrency limit for its kind of request.
     pub(super) async fn forward(self, name: Datacenter, request: Request<Body>) -> Response<Body> {
         let Some(link) = self.link(&name) else {
             return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
         };
-        let waits = |pair: &str| matches!(pair.split('=').next(), Some("index" | "wait" | "enforced" | "cut"));
-        let blocks = request.uri().query().is_some_and(|query| query.split('&').any(waits));
+
+        let is_blocking_parameter =
+            |pair: &str| matches!(pair.split('=').next(), Some("index" | "wait" | "enforced" | "cut"));
+        let is_blocking = request.uri().query().is_some_and(|query| query.split('&').any(is_blocking_parameter));
+
         // The request has not been authorized, so a body that never arrives must not take the place of other requests.
         let (mut head, mut body) = request.into_parts();
-        let is_upload = body.size_hint().upper().is_none_or(|most| most > KEPT_MAX);
+        let is_upload = body.size_hint().upper().is_none_or(|size| size > KEPT_MAX);
         if !is_upload {
             let Ok(Ok(read)) = timeout(BODY_MAX, body.collect()).await else {
                 return text(StatusCode::REQUEST_TIMEOUT, "The request body did not arrive in time");
             };
             body = Body::from(read.to_bytes());
         }
+
         // The default token of an agent is for its federation: another datacenter would refuse it, and must not learn it.
         if self.registry().is_member(&name) {
             add_default_token(&mut head, &self.0.parts.acl)
@@ -50,9 +55,10 @@ impl Datacenters {
             remove_default_token(&mut head)
         }
         let request = Request::from_parts(head, body);
+
         let limit = if is_upload {
             &link.uploads
-        } else if blocks {
+        } else if is_blocking {
             &link.blocking
         } else {
             &link.requests
@@ -63,7 +69,9 @@ impl Datacenters {
                 &format!("Too many requests are waiting for datacenter {name}"),
             );
         };
+
         let mut response = link.forwarder.pass_on(request).await;
+        // Wait for replication, so that the client can read its own write in this datacenter.
         let index = response.headers_mut().remove(PRIMARY_INDEX);
         if let Some(index) = index.and_then(|index| index.to_str().ok()?.parse().ok()) {
             let is_copied = if self.is_copied(&name, index, COPY_MAX).await { "true" } else { "false" };

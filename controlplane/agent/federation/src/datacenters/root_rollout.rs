@@ -67,14 +67,17 @@ impl Datacenters {
             ca.roots.iter().any(|root| root.id == root_id)
                 || revocations_id(ca.revoked.keys()).is_some_and(|id| id == root_id)
         };
+
         let copied = async {
             loop {
                 let state = store.current();
                 let ca = StateView::new(&state).ca();
-                let copy = StateView::new(&state).primary_roots();
+                let primary_ca = StateView::new(&state).primary_roots();
                 // A secondary that waits for its first intermediate has no proxy with a certificate of the federation.
-                let is_new = |copy: &CaState| ca.as_ref().is_none_or(|ca| ca.value.trust_domain != copy.trust_domain);
-                if copy.is_some_and(|copy| has_root(&copy) && is_new(&copy)) {
+                let is_new = |primary_ca: &CaState| {
+                    ca.as_ref().is_none_or(|ca| ca.value.trust_domain != primary_ca.trust_domain)
+                };
+                if primary_ca.is_some_and(|primary_ca| has_root(&primary_ca) && is_new(&primary_ca)) {
                     return None;
                 }
                 if let Some(ca) = ca.filter(|ca| has_root(&ca.value)) {
@@ -83,6 +86,7 @@ impl Datacenters {
                 changes.changed().await;
             }
         };
+
         match timeout(COPY_MAX, copied).await {
             Ok(Some(index)) => self.0.parts.rollouts.of_change(Change::at(index), PROXIES_MAX).await.open.is_empty(),
             Ok(None) => true,
@@ -104,17 +108,20 @@ impl Datacenters {
         let registry = self.registry();
         let begun = now();
         let deadline = Instant::now() + PEERS_MAX;
+
         let mut peerings = StateView::new(&registry.store.current()).peerings();
         peerings.retain(|row| row.value.peer().is_some());
         if peerings.is_empty() {
             return Vec::new();
         }
+
         // A peer with an older version of weft acknowledges no roots. Its stream has brought it the root if it still works.
         let trusts = |stream: &StreamStatus| match &stream.trusted_roots {
             Some(roots) => roots.contains(root_id),
             None if root_id.starts_with(REVOCATIONS_ID) => false,
             None => stream.working > 0 && stream.last_heartbeat > Some(begun.plus(PEERS_MAX / 4)),
         };
+
         loop {
             let mut streams = weft_host::peering_streams(&AllServers::new(&registry.raft)).await;
             let open = peerings.iter().filter_map(|row| {
@@ -124,6 +131,7 @@ impl Datacenters {
                 (!trusts(&stream)).then_some(OpenCluster { datacenter, peer, connected: stream.working > 0 })
             });
             let open: Vec<_> = open.collect();
+
             if open.iter().all(|peer| !peer.connected) || Instant::now() >= deadline {
                 return open;
             }

@@ -62,20 +62,23 @@ impl Datacenters {
         let feed = Feed::Primary(secondary.clone());
         let state = registry.store.current();
         let is_awaited = state.awaited().any(|awaited| *awaited == feed);
+
         let ca = StateView::new(&state).ca().filter(|ca| ca.value.trust_domain == theirs.trust_domain);
         if let Some(ca) = ca.filter(|ca| is_awaited || succession::lacks_root_key(&ca.value))
-            && let Some(mut next) = succession::with_later_roots(&ca.value, &theirs.roots, now())
+            && let Some(mut updated_ca) = succession::with_later_roots(&ca.value, &theirs.roots, now())
         {
             tracing::warn!(%secondary, "a secondary has a later CA root than this primary: the root stays trusted");
             // The active root was replaced once, perhaps because its key was exposed.
-            if rotation::replaces_itself(&next) && rotation::staged(&next).is_none() {
-                next = self.with_staged_root(Arc::new(next.clone())).await.unwrap_or(next);
+            if rotation::replaces_itself(&updated_ca) && rotation::staged(&updated_ca).is_none() {
+                updated_ca = self.with_staged_root(Arc::new(updated_ca.clone())).await.unwrap_or(updated_ca);
             }
-            self.write_ca(ca.modify_index, next).await?;
+            self.write_ca(ca.modify_index, updated_ca).await?;
         }
+
         if !is_awaited {
             return Ok(());
         }
+
         let is_new = |other: &OtherDatacenter| {
             other.name != *registry.name()
                 && !state.has_forgotten(&other.cluster)
@@ -85,6 +88,7 @@ impl Datacenters {
             tracing::warn!(%secondary, datacenter = %member.name, "a secondary knows a datacenter that the snapshot lacks");
             registry.propose(FederationOp::Add(member)).await.map_err(anyhow::Error::msg)?;
         }
+
         registry.propose(FederationOp::CaughtUp(feed)).await.map_err(anyhow::Error::msg)
     }
 

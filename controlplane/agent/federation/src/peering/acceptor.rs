@@ -106,15 +106,18 @@ impl Peerings {
         }
     }
 
+    /// Authenticates and answers a request of a dialing peer: to redeem a token, open a stream, or end the peering.
     async fn answer_or_refuse(&self, request: Request<Body>, remote: IpAddr) -> Result<Body, Refusal> {
         if !self.is_enabled {
             return Err("peering is disabled in the configuration of the other cluster".to_owned().into());
         }
+
         let (head, body) = request.into_parts();
         let (id, secret) = read_credential(&head.headers).ok_or_else(|| "the request has no secret".to_owned())?;
         // A server that lags behind must neither accept a secret that was replaced, nor call a new peering deleted.
         self.registry.raft.read_index().await.map_err(|error| error.to_string())?;
         let state = self.registry.store.current();
+
         match head.uri.path() {
             path if path == EXCHANGE.name => {
                 let peering = state.check_peering_token(id, &secret).map_err(String::from)?;

@@ -80,6 +80,7 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     cluster.trust_domain.parse::<TrustDomain>().map_err(|error| fault("trust domain", error.to_string()))?;
     Datacenter::parse(cluster.datacenter.as_str()).map_err(|why| fault("datacenter", why.to_string()))?;
     peering::check_name(&cluster.name_for_us).map_err(|why| fault("name for this cluster", why.to_string()))?;
+
     if !(1..=ROOTS_MAX).contains(&cluster.roots.len()) {
         return Err(fault("trust bundle", format!("expected 1 to {ROOTS_MAX} roots, found {}", cluster.roots.len())));
     }
@@ -95,18 +96,21 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     if cluster.routes.values().map(String::len).sum::<usize>() > ROUTES_BYTES_MAX {
         return Err(fault("list of routes", format!("it has more than {ROUTES_BYTES_MAX} bytes")));
     }
-    let mut subjects = 0;
+
+    let mut subject_bytes = 0;
     for root in &cluster.roots {
         if root.len() > ROOT_SIZE_MAX {
             return Err(fault("root certificate", format!("it has more than {ROOT_SIZE_MAX} bytes")));
         }
         let parsed = CertificateInfo::from_pem(root).map_err(|why| fault("root certificate", why.to_string()))?;
-        let is_alone = root.starts_with("-----BEGIN CERTIFICATE-----") && root.matches("-----").count() == 4;
-        if !is_alone || !parsed.is_ca {
+        let is_single_certificate =
+            root.starts_with("-----BEGIN CERTIFICATE-----") && root.matches("-----").count() == 4;
+        if !is_single_certificate || !parsed.is_ca {
             return Err(fault("root certificate", "expected one CA certificate in PEM".to_owned()));
         }
-        subjects += parsed.subject.len();
-        if subjects > SUBJECTS_MAX {
+
+        subject_bytes += parsed.subject.len();
+        if subject_bytes > SUBJECTS_MAX {
             return Err(fault(
                 "trust bundle",
                 format!("the subjects of its roots have more than {SUBJECTS_MAX} bytes"),
@@ -114,6 +118,7 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
         }
         RootCertStore::empty().add(parsed.der.into()).map_err(|error| fault("root certificate", error.to_string()))?;
     }
+
     if cluster.addresses.len() > ADDRESSES_MAX {
         return Err(fault("list of addresses", format!("it has more than {ADDRESSES_MAX}")));
     }

@@ -180,12 +180,15 @@ impl Peerings {
     async fn open_stream(&self, peering: &Peering) -> Result<bool, String> {
         let session = Session::of(peering);
         let (dialed, credential) = self.redial(peering).await?;
+
         let request = Request::post(format!("https://server{STREAM}")).header(TOKEN, credential.reveal());
         let request = request.header(REBUILT, self.registry.store.current().rebuilt_at().unwrap_or_default().0);
         let request = request.body(self.send(&session)).map_err(|error| error.to_string())?;
+
         let response = timeout(ANSWER_MAX, dialed.connection.send(request)).await;
         let response = response.map_err(|_| format!("no answer within {ANSWER_MAX:?}"))?;
         let response = response.map_err(|error| error.to_string())?;
+
         match response.status() {
             StatusCode::OK => Ok(self.receive(&session, Body::new(response.into_body()), dialed.connection.ip).await),
             StatusCode::GONE => {

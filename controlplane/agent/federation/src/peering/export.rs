@@ -48,6 +48,7 @@ impl PeerExport {
 impl Export for PeerExport {
     const PAUSE: Duration = InstanceExport::<Exported>::PAUSE;
 
+    /// Computes the changes that the peer has not received yet: this cluster's description and its exported instances.
     fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
         let view = StateView::new(state);
         let name = &self.session.name;
@@ -56,22 +57,27 @@ impl Export for PeerExport {
         if state.is_catching_up(weft_host::now()) && state.awaited().any(|feed| matches!(feed, Feed::Primary(_))) {
             return Err("the datacenter was rebuilt, and waits for the CA roots of its federation".to_owned());
         }
+
         let mut cluster = if self.session.is_acceptor() {
             self.peerings.describe_acceptor(&view, name)?
         } else {
             self.peerings.describe(&view, name)?
         };
+
         let published = view.peering(name).map(|peering| peering.value.routes.clone()).unwrap_or_default();
         cluster.routes = published.into_iter().map(|(service, published)| (service, published.routes)).collect();
         cluster.routes.retain(|service, routes| !routes.is_empty() && cluster.services.contains_key(service));
-        let mut size = 0;
+        // The peer would refuse a description whose routes exceed the limit.
+        let mut routes_bytes = 0;
         cluster.routes.retain(|_, routes| {
-            size += routes.len();
-            size <= super::description::ROUTES_BYTES_MAX
+            routes_bytes += routes.len();
+            routes_bytes <= super::description::ROUTES_BYTES_MAX
         });
+
         cluster.revoked = view.ca().iter().flat_map(|ca| ca.value.revoked.keys().cloned()).collect();
         cluster.trusted_roots = Some(self.trusted.ids.borrow_and_update().clone());
         let cluster = Arc::new(cluster);
+
         let Update { mut changes, mut topics, .. } = self.instances.update(state)?;
         if self.sent.as_ref() != Some(&cluster) {
             changes.insert(0, Change::Set(Row::Peer(Arc::clone(&cluster))));
@@ -80,6 +86,7 @@ impl Export for PeerExport {
         if !changes.is_empty() {
             self.changed_at = state.index();
         }
+
         topics.extend(view.reads().topics);
         Ok(Update { changes, index: self.changed_at, topics })
     }

@@ -81,6 +81,7 @@ impl Peerings {
         let mut changes = store.subscribe(BTreeSet::new());
         let mut publisher = Publisher::default();
         let mut read_at = 0;
+
         loop {
             let state = store.current();
             let leads = raft.leads();
@@ -89,6 +90,7 @@ impl Peerings {
             let (stored, wanted) = if has_peers && leads { self.routes(&view) } else { Default::default() };
             let topics = view.reads().topics;
             changes.watch(topics.clone());
+
             let (writes, waits) = publisher.plan(&stored, &wanted, Instant::now());
             let is_idle = writes.is_empty() && !waits;
             for ((id, service), routes) in writes {
@@ -97,6 +99,7 @@ impl Peerings {
                     sleep(LEADER_CHECK).await;
                 }
             }
+
             if waits {
                 let indexes = topics.iter().map(|topic| state.touched_at(topic)).filter(|index| *index > read_at);
                 if let Some((since, index)) = indexes.clone().min().zip(indexes.max()) {
@@ -105,17 +108,20 @@ impl Peerings {
                 sleep(WARMING).await;
                 publisher.prepared = wanted;
             }
+
             read_at = state.index();
             drop(state);
             let is_newer = |topic: &Topic| store.current().touched_at(topic) > read_at;
             if !is_idle || topics.iter().any(is_newer) {
                 continue;
             }
+
             if !has_peers {
                 changes.changed().await;
                 continue;
             }
             let is_due = || raft.leads() != leads || publisher.closing.values().any(|end| *end <= Instant::now());
+            // Wait until the state or the leadership changes, or a closing route is due.
             while timeout(LEADER_CHECK, changes.changed()).await.is_err() && !is_due() {}
         }
     }

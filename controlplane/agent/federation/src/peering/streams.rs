@@ -178,6 +178,7 @@ impl Peerings {
         let feed = Feed::Instances(Origin::Peer(session.name.clone()));
         let working = Working { streams: &self.streams, session, has_begun: AtomicBool::new(false) };
         let body = self.streams.timed(session.id, body, |status| status.last_receive = Some(now()));
+
         // The next stream brings the routes that the cluster could not store at a lower feature level.
         let stores_routes = || store.current().level() >= PEER_ROUTES;
         let stored_routes = stores_routes();
@@ -187,10 +188,12 @@ impl Peerings {
                 changes.changed().await;
             }
         };
+
         let guard = AddressGuard::new(&session.name, &self.allowed_networks, server);
         let admission =
             PeerAdmission { store: &self.registry.store, quota: Quota::default(), guard: &guard, working: &working };
         let copying = replication::receive(store, feed, body, admission, || working.caught_up());
+
         tokio::select! {
             // Nothing of a former peer may be stored under a name that another one has got.
             biased;

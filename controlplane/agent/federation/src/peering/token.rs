@@ -72,21 +72,27 @@ impl PeeringToken {
         let encoded: Encoded = bytes.and_then(|bytes| weft_codec::json::from_slice(&bytes).ok()).ok_or(
             "failed to decode token: expected the whole output of `weft peering generate-token`, which is JSON in base64",
         )?;
+
         let roots = encoded.ca.filter(|roots| !roots.is_empty()).ok_or("peering token CA value is invalid")?;
         if roots.iter().any(|root| root.starts_with("-----BEGIN")) {
             return Err(
                 "peering token CA value is invalid: the token comes from Consul, and weft peers only with weft".into(),
             );
         }
+
         let manual = encoded.manual_server_addresses.filter(|addresses| !addresses.is_empty());
         let is_manual = manual.is_some();
         let addresses = manual.or(encoded.server_addresses).filter(|addresses| !addresses.is_empty());
         let addresses = addresses.ok_or("peering token server addresses value is empty")?;
         addresses.iter().try_for_each(|address| check_address(address))?;
-        let name = Some(encoded.server_name).filter(|name| !name.is_empty());
-        let name = name.ok_or("peering token server name value is empty")?;
+
+        let name = encoded.server_name;
+        if name.is_empty() {
+            return Err("peering token server name value is empty".to_owned());
+        }
         let parts = weft_names::server_name::parse_peering(&name);
         let (datacenter, trust_domain) = parts.ok_or("peering token server name value is invalid")?;
+
         if encoded.peer_id.is_empty() {
             return Err("peering token peer ID value is empty".to_owned());
         }

@@ -49,14 +49,16 @@ impl<S: Selection> Export for InstanceExport<S> {
     /// The pause bounds what a flapping instance costs the receiver.
     const PAUSE: Duration = Duration::from_millis(50);
 
+    /// Computes the changes to the selected instances since the last update. Only lists that may have changed are read.
     fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
         let view = StateView::new(state);
         let listings = self.selection.listings(&view)?;
         let mut topics = view.reads().topics;
-        let mut former = std::mem::take(&mut self.sent);
+
+        let mut previously_sent = std::mem::take(&mut self.sent);
         let mut changes = Vec::new();
         for listing in listings {
-            let mut list = former.remove(&listing).unwrap_or_default();
+            let mut list = previously_sent.remove(&listing).unwrap_or_default();
             if list.topics.is_empty() || list.topics.iter().any(|topic| state.touched_at(topic) > self.read_at) {
                 let view = StateView::new(state);
                 let instances = self.selection.instances(&view, &listing).into_iter();
@@ -67,7 +69,10 @@ impl<S: Selection> Export for InstanceExport<S> {
             topics.extend(list.topics.iter().cloned());
             self.sent.insert(listing, list);
         }
-        changes.extend(former.into_values().flat_map(|list| reconcile(list.rows, [])));
+
+        // The remaining lists are no longer selected, so their rows are removed.
+        changes.extend(previously_sent.into_values().flat_map(|list| reconcile(list.rows, [])));
+
         self.read_at = state.index();
         if !changes.is_empty() {
             self.changed_at = self.read_at;

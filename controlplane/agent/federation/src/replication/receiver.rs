@@ -45,6 +45,7 @@ pub(crate) async fn receive(
     why
 }
 
+/// Writes the updates of a replication stream to the Raft log, until the stream fails.
 async fn copy(
     store: &Store,
     feed: &Feed,
@@ -62,12 +63,15 @@ async fn copy(
                     *other = other.at_level(store.current().level()).into();
                 }
             }
+
             let state = store.current();
             let cursor = state.cursor(feed);
+            // The first update has all rows. Only its difference from the stored copy is written.
             if written_at.is_none() {
                 let rows = changes.into_iter().filter_map(Change::into_row);
                 changes = reconcile(state.copies(feed), rows);
             }
+
             let mut after = written_at.unwrap_or(cursor.written_at);
             // Clients wait for the cursor of the primary's feed only.
             let moves_cursor = matches!(feed, Feed::Primary(_)) && cursor.source_index != index;
@@ -77,6 +81,7 @@ async fn copy(
                     (after, _) = store.propose(op.into()).await.map_err(|error| error.to_string())?;
                 }
             }
+
             if matches!(feed, Feed::Instances(_)) && state.awaited().any(|awaited| awaited == feed) {
                 store.propose(FederationOp::CaughtUp(feed.clone()).into()).await.map_err(|error| error.to_string())?;
             }
@@ -89,30 +94,33 @@ async fn copy(
 /// The next changes with the source's index; `None` after a beat. With `merges`, updates that have arrived meanwhile
 /// become one, so that a receiver with a slower disk than its source keeps up.
 async fn next_update(frames: &mut FrameReader, merges: bool) -> Result<Option<(Vec<Change>, u64)>, String> {
-    let mut all = Vec::new();
+    let mut merged = Vec::new();
     let mut size = 0;
-    let mut complete = None;
+    let mut complete_at = None;
+
     loop {
-        let (frame, length) = match complete {
-            Some(index) if !merges => return Ok(Some((all, index))),
+        let (frame, length) = match complete_at {
+            Some(index) if !merges => return Ok(Some((merged, index))),
             Some(index) => match frames.next().now_or_never() {
                 Some(next) => next?,
-                None => return Ok(Some((all, index))),
+                None => return Ok(Some((merged, index))),
             },
             None => {
                 timeout(SILENCE_MAX, frames.next()).await.map_err(|_| format!("no frame within {SILENCE_MAX:?}"))??
             }
         };
+
         size += length;
         if size > UPDATE_MAX {
             return Err(format!("an update has more than {UPDATE_MAX} bytes"));
         }
+
         match frame {
             Frame::Changes { changes, index } => {
-                all.extend(changes);
-                complete = index;
+                merged.extend(changes);
+                complete_at = index;
             }
-            Frame::Beat if merges && all.is_empty() && complete.is_none() => return Ok(None),
+            Frame::Beat if merges && merged.is_empty() && complete_at.is_none() => return Ok(None),
             Frame::Beat => {}
             Frame::End(why) => return Err(why),
         }

@@ -85,12 +85,14 @@ struct Sender<E> {
 const SHUTTING_DOWN: &str = "the server is shutting down";
 
 impl<E: Export> Sender<E> {
+    /// Waits for the next frame to send: changes, or a heartbeat if the stream has been idle.
     async fn next(&mut self) -> Result<Frame, String> {
         loop {
             if let Some(frame) = self.frames.pop_front() {
                 self.next_beat = Instant::now() + BEAT;
                 return Ok(frame);
             }
+
             if self.index.is_none() {
                 // The receiver may have a newer copy than this server's state, from another server.
                 catch_up(&self.raft).await?;
@@ -106,6 +108,7 @@ impl<E: Export> Sender<E> {
                     () = self.store.waits_ended() => return Err(SHUTTING_DOWN.to_owned()),
                 }
             }
+
             if Instant::now() < self.next_update {
                 sleep_until(self.next_update).await;
             }
