@@ -43,12 +43,14 @@ pub(super) fn settings(draft: DnsDraft, datacenter: &Datacenter, node: &NodeName
     if draft.alt_domain.as_ref() == Some(&domain) {
         faults.say(format!("alt_domain: {domain} is already the value of domain: set another one"));
     }
+
     let default = Settings::new(domain, datacenter.as_str().to_owned());
     let staleness = match (draft.allow_stale, draft.max_stale) {
         (Some(false), _) => Staleness::Refused,
-        (_, Some(most)) => Staleness::Allowed(most),
+        (_, Some(max_age)) => Staleness::Allowed(max_age),
         (_, None) => default.staleness,
     };
+
     Settings {
         alt_domain: draft.alt_domain,
         node: node.clone(),

@@ -34,6 +34,7 @@ impl FederationConfig {
     }
 }
 
+/// Resolves the federation settings of the datacenter `own`. The configuration or a join token names the primary.
 pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults) -> FederationConfig {
     let [retry_join_wan, primary_gateways] =
         [(join::WAN, &mut draft.retry_join_wan), (join::GATEWAYS, &mut draft.primary_gateways)].map(
@@ -42,6 +43,7 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
                 join::servers(key, std::mem::take(written), &mut draft.notes, faults)
             },
         );
+
     // The state of a server that has run before, or the snapshot that it waits for, knows its primary, so the used token may be gone.
     let has_state =
         draft.await_restore == Some(true) || draft.data_dir.as_ref().is_some_and(|dir| dir.join("raft").exists());
@@ -52,23 +54,28 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
             .map_err(|fault| faults.say(format!("primary_token_file: {}: {fault}", file.display())))
             .ok()
     });
+
     let names = [("primary_datacenter", &draft.primary_datacenter), ("acl_datacenter", &draft.acl_datacenter)];
     let named = names.into_iter().find_map(|(key, name)| Some((key, name.as_deref().filter(|name| !name.is_empty())?)));
     let mut primary = token.as_ref().map(|token| token.primary.clone());
     if let Some((key, name)) = named {
         match (Datacenter::parse(name), &primary) {
-            (Ok(name), Some(of_token)) if name != *of_token => {
-                faults.say(format!("{key}: \"{name}\": the join token comes from {of_token}: remove one of the two"));
+            (Ok(name), Some(token_primary)) if name != *token_primary => {
+                faults.say(format!(
+                    "{key}: \"{name}\": the join token comes from {token_primary}: remove one of the two"
+                ));
             }
             (Ok(name), _) => primary = Some(name),
             (Err(fault), _) => faults.say(format!("{key}: {fault}")),
         }
     }
+
     if !primary_gateways.is_empty() && primary.as_ref().map_or(!has_state, |primary| primary == own) {
         faults.say(
             "primary_gateways: only a secondary datacenter needs them: set primary_datacenter, or remove this key",
         );
     }
+
     FederationConfig {
         primary,
         retry_join_wan,

@@ -52,30 +52,34 @@ pub struct Http {
     pub ui: Option<Ui>,
 }
 
+/// Resolves the settings of the HTTP API. A limit of zero stands for the default.
 pub(super) fn settings(draft: HttpDraft, dev: bool, faults: &mut Faults) -> Http {
-    let usual = RequestLimits::default();
-    let value_max_bytes = draft.value_max.filter(|most| *most > 0).unwrap_or(usual.value_max_bytes);
+    let defaults = RequestLimits::default();
+    let value_max_bytes = draft.value_max.filter(|bytes| *bytes > 0).unwrap_or(defaults.value_max_bytes);
     if value_max_bytes > VALUE_MAX {
         faults.say(format!("limits.kv_max_value_size: {value_max_bytes} is too large: at most {VALUE_MAX} bytes"));
     }
-    let transaction = draft.transaction_max.filter(|most| *most > 0);
+
+    let transaction = draft.transaction_max.filter(|bytes| *bytes > 0);
     // By default a KV transaction has room for a value of the largest size, in base64 and with the surrounding JSON.
-    let least = usual.transaction_max_bytes.max(value_max_bytes.saturating_mul(2));
-    let transaction_max_bytes = transaction.unwrap_or(least).max(value_max_bytes);
+    let default_transaction_max = defaults.transaction_max_bytes.max(value_max_bytes.saturating_mul(2));
+    let transaction_max_bytes = transaction.unwrap_or(default_transaction_max).max(value_max_bytes);
     if transaction_max_bytes > 2 * VALUE_MAX {
         faults.say(format!(
             "limits.txn_max_req_len: {transaction_max_bytes} is too large: at most {} bytes",
             2 * VALUE_MAX
         ));
     }
-    let session_ttl_min = above_zero(draft.session_ttl_min).unwrap_or(usual.session_ttl_min);
+
+    let session_ttl_min = above_zero(draft.session_ttl_min).unwrap_or(defaults.session_ttl_min);
     if session_ttl_min > Session::TTL_MAX {
         faults.say("session_ttl_min is too long: the longest session TTL is 24h");
     }
+
     Http {
         limits: RequestLimits {
-            wait_default: above_zero(draft.wait_default).unwrap_or(usual.wait_default),
-            wait_max: above_zero(draft.wait_max).unwrap_or(usual.wait_max),
+            wait_default: above_zero(draft.wait_default).unwrap_or(defaults.wait_default),
+            wait_max: above_zero(draft.wait_max).unwrap_or(defaults.wait_max),
             discovery_max_stale: above_zero(draft.discovery_max_stale),
             session_ttl_min,
             value_max_bytes,
@@ -83,7 +87,7 @@ pub(super) fn settings(draft: HttpDraft, dev: bool, faults: &mut Faults) -> Http
         },
         front: HttpConfig { blocked: draft.blocked, writers: draft.writers, headers: draft.headers },
         reveals_certificate_keys: draft.reveals_certificate_keys,
-        head_max_bytes: draft.head_max.filter(|most| *most > 0),
+        head_max_bytes: draft.head_max.filter(|bytes| *bytes > 0),
         socket: draft.socket.map(|path| Socket { path, owner: draft.owner }),
         ui: ui::settings(draft.ui, dev, faults),
     }

@@ -24,13 +24,15 @@ pub(super) const GATEWAYS: JoinKey = JoinKey { name: "primary_gateways", gossip_
 pub(super) fn servers(key: JoinKey, written: Vec<String>, notes: &mut Vec<String>, faults: &mut Faults) -> Vec<String> {
     let JoinKey { name, gossip_port } = key;
     let (clouds, written): (Vec<_>, Vec<_>) = written.into_iter().partition(|text| text.contains("provider="));
+
     let mut servers = Vec::new();
     for text in &written {
         match addresses(text) {
-            Ok(found) => servers.extend(found),
+            Ok(resolved) => servers.extend(resolved),
             Err(fault) => faults.say(format!("{name}: {fault}")),
         }
     }
+
     for cloud in clouds {
         // The message names only the provider of a cloud auto-join entry: its other words may hold credentials.
         let provider = cloud.split_whitespace().find(|word| word.starts_with("provider=")).unwrap_or("provider=");
@@ -41,16 +43,17 @@ pub(super) fn servers(key: JoinKey, written: Vec<String>, notes: &mut Vec<String
             notes.push(format!("{why}: only the servers listed by address are joined"));
         }
     }
-    let gossip = format!(":{gossip_port}");
+
+    let gossip_suffix = format!(":{gossip_port}");
     for address in servers.clone() {
-        if let Some(host) = address.strip_suffix(&gossip) {
-            let meant = format!("{host}:{SERVER_PORT}");
+        if let Some(host) = address.strip_suffix(&gossip_suffix) {
+            let with_server_port = format!("{host}:{SERVER_PORT}");
             notes.push(format!(
-                "{name}: {address}: {gossip_port} is Consul's gossip port, and weft has no gossip: {meant} is \
+                "{name}: {address}: {gossip_port} is Consul's gossip port, and weft has no gossip: {with_server_port} is \
                                  tried as well (ports.server, {SERVER_PORT} by default)"
             ));
-            if !servers.contains(&meant) {
-                servers.push(meant);
+            if !servers.contains(&with_server_port) {
+                servers.push(with_server_port);
             }
         }
     }

@@ -363,22 +363,31 @@ pub(super) fn apply(source: &ConfigSource, draft: &mut Draft, faults: &mut Fault
     apply_block(source, "", &source.values, draft, faults);
 }
 
-fn apply_block(source: &ConfigSource, above: &str, block: &Map<String, Value>, draft: &mut Draft, faults: &mut Faults) {
+/// Reads the keys of a configuration block into `draft`, recursively. `parent_path` is empty at the top level.
+fn apply_block(
+    source: &ConfigSource,
+    parent_path: &str,
+    block: &Map<String, Value>,
+    draft: &mut Draft,
+    faults: &mut Faults,
+) {
     for (written, value) in block {
         // Configuration keys are case-insensitive, as in Consul.
-        let key = &if is_key(above, written) { written.clone() } else { written.to_ascii_lowercase() };
-        let path = if above.is_empty() { key.clone() } else { format!("{above}.{key}") };
+        let key = &if is_key(parent_path, written) { written.clone() } else { written.to_ascii_lowercase() };
+        let path = if parent_path.is_empty() { key.clone() } else { format!("{parent_path}.{key}") };
         if value.is_null() || (is_unset(&path, value) && !draft.written.has(&path)) {
             continue;
         }
-        if let Some(again) = source.origin.repeated_block(&path, value)
-            && is_key(above, key)
+
+        if let Some(second_place) = source.origin.repeated_block(&path, value)
+            && is_key(parent_path, key)
             && !is_list_of_blocks(&path)
         {
-            let fault = format!("is set twice, here and at {again}: merge the two blocks");
+            let fault = format!("is set twice, here and at {second_place}: merge the two blocks");
             faults.say(source.origin.fault(&path, &fault));
             continue;
         }
+
         if let Some(support) = unsupported_keys::support(&path, value) {
             match support {
                 KeySupport::Accepted => {}
@@ -403,7 +412,7 @@ fn apply_block(source: &ConfigSource, above: &str, block: &Map<String, Value>, d
                 Err(fault) => faults.say(source.origin.fault(&path, &fault)),
             }
         } else {
-            faults.say(source.origin.fault(&path, &unknown(above, written)));
+            faults.say(source.origin.fault(&path, &unknown(parent_path, written)));
         }
     }
 }

@@ -79,21 +79,24 @@ pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -
         }
         return None;
     }
+
     let file = draft.data_dir.as_ref().map(|dir| dir.join(CREDENTIALS_FILE)).filter(|file| file.exists());
     let saved = file.and_then(|file| {
         Credentials::read(&file).map_err(|fault| faults.say(format!("{}: {fault}", file.display()))).ok()?
     });
+
     let token = token(draft, source, saved.is_some(), faults);
-    let of_token = token.as_ref().map(|token| &token.membership);
-    let membership = saved.as_ref().map(|saved| &saved.membership).or(of_token)?;
+    let token_membership = token.as_ref().map(|token| &token.membership);
+    let membership = saved.as_ref().map(|saved| &saved.membership).or(token_membership)?;
     let Membership { datacenter, node, servers, .. } = membership;
-    if let Some(other) = of_token.filter(|other| (&other.node, &other.datacenter) != (node, datacenter)) {
+    if let Some(other) = token_membership.filter(|other| (&other.node, &other.datacenter) != (node, datacenter)) {
         faults.say(format!(
             "join_token_file: the token is for {} in {}, but the data directory belongs to {node} in {datacenter}: \
              remove the token, or use an empty --data-dir",
             other.node, other.datacenter
         ));
     }
+
     for (key, setting, wanted) in
         [("node_name", &mut draft.node_name, node.as_str()), ("datacenter", &mut draft.datacenter, datacenter.as_str())]
     {
@@ -101,11 +104,13 @@ pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -
             faults.say(format!("{key}: {other:?}: the join token is for {wanted:?}: remove this setting"));
         }
     }
+
     if draft.acl_enabled.replace(true) == Some(false) {
         faults.say("acl.enabled: an agent that joins with a token needs ACLs: remove this setting");
     }
     draft.acl_default_policy.get_or_insert(DefaultPolicy::Deny);
     draft.retry_join.extend(servers.iter().cloned());
+
     let data_dir = draft.data_dir.clone()?;
     let dir = draft.service_token_dir.clone().unwrap_or_else(|| default_token_dir(&data_dir));
     Some(MachineConfig { token, saved, data_dir, service_token_dir: std::path::absolute(&dir).unwrap_or(dir) })

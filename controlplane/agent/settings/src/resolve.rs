@@ -194,6 +194,7 @@ fn validate_role(draft: &mut Draft, dev: bool, faults: &mut Faults) {
     if dev {
         return;
     }
+
     if draft.server == Some(true) {
         // An explicit bootstrap_expect = 0 says that the wait is intended.
         if draft.bootstrap_expect.is_none() && expected(draft).is_none() && draft.retry_join.is_empty() {
@@ -214,11 +215,12 @@ fn validate_role(draft: &mut Draft, dev: bool, faults: &mut Faults) {
             draft.notes.push(CLIENT_ALONE.to_owned());
         }
     }
+
     match &draft.data_dir {
         None if draft.has_unread_file => {}
         None => faults.say(NO_DATA_DIR),
         Some(dir) => match std::fs::metadata(dir) {
-            Ok(found) if !found.is_dir() => {
+            Ok(attributes) if !attributes.is_dir() => {
                 faults.say(format!("data_dir {:?} is not a directory: set --data-dir to a directory", dir.display()));
             }
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -268,6 +270,7 @@ fn expected(draft: &Draft) -> Option<i64> {
     draft.bootstrap_expect.filter(|expect| *expect != 0).or((draft.bootstrap == Some(true)).then_some(1))
 }
 
+/// Resolves and validates the settings for Raft and for cluster membership.
 fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
     let is_client = !dev && draft.server != Some(true);
     let expected = expected(draft).unwrap_or(i64::from(dev));
@@ -276,18 +279,21 @@ fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
         faults.say(format!("bootstrap_expect = {expected}: expected 1 to {SERVERS_MAX} servers"));
     }
     let expect = expect.unwrap_or(1);
+
     if draft.read_replica == Some(true) && expect > 0 {
         faults.say("read_replica: a non-voting server cannot bootstrap a cluster: remove --bootstrap-expect");
     }
     if dev && expect > 1 {
         faults.say("--dev runs a single server: remove --bootstrap-expect");
     }
+
     // `raft_multiplier = 0` stands for the default, as in Consul's documentation.
     let multiplier = draft.raft_multiplier.filter(|multiplier| *multiplier != 0).unwrap_or(1);
     let raft_multiplier = u32::try_from(multiplier).ok().filter(|multiplier| (1..=10).contains(multiplier));
     if raft_multiplier.is_none() {
         faults.say(format!("performance.raft_multiplier = {multiplier}: expected 1 to 10"));
     }
+
     let snapshot_after = u64::try_from(draft.raft_snapshot_threshold.unwrap_or(0)).unwrap_or(0);
     ClusterConfig {
         expect,
@@ -341,12 +347,14 @@ pub(super) fn default_advertise_addr(bind: IpAddr) -> Option<IpAddr> {
     socket.local_addr().ok().map(|local| local.ip()).filter(|ip| !ip.is_unspecified())
 }
 
+/// Resolves the addresses and ports of the listeners. Returns `None`, with a fault, if the server port is disabled.
 fn listen(draft: &Draft, faults: &mut Faults) -> Option<Listen> {
     let client = draft.client.clone().unwrap_or_else(|| vec![LOOPBACK]);
-    let at = |configured: &Option<Vec<IpAddr>>, port| Endpoint {
+    let endpoint = |configured: &Option<Vec<IpAddr>>, port| Endpoint {
         addresses: configured.clone().unwrap_or_else(|| client.clone()),
         port,
     };
+
     let Ports { http, https, grpc, grpc_tls, dns, server, sidecar_min, sidecar_max } = &draft.ports;
     let (first, last) = match (sidecar_min.unwrap_or(21000), sidecar_max.unwrap_or(21255)) {
         // If an end of the port range for sidecars is 0, they get no ports automatically.
@@ -356,6 +364,7 @@ fn listen(draft: &Draft, faults: &mut Faults) -> Option<Listen> {
     if first > last && (first, last) != NO_PORTS {
         faults.say(format!("ports: sidecar_min_port {first} is greater than sidecar_max_port {last}"));
     }
+
     let server_port = match server.unwrap_or(Port::At(SERVER_PORT)) {
         Port::At(port) => port,
         Port::Off => {
@@ -363,18 +372,22 @@ fn listen(draft: &Draft, faults: &mut Faults) -> Option<Listen> {
             return None;
         }
     };
+
     // Consul's servers open grpc_tls by default since 1.14; here only if there is a certificate.
     let has_grpc_certificate = tls::has_certificate(&draft.grpc_tls, &draft.tls);
     Some(Listen {
-        http: at(&draft.http_address, if draft.http_is_socket { Port::Off } else { http.unwrap_or(Port::At(8500)) }),
-        https: at(&draft.https_address, https.unwrap_or(Port::Off)),
+        http: endpoint(
+            &draft.http_address,
+            if draft.http_is_socket { Port::Off } else { http.unwrap_or(Port::At(8500)) },
+        ),
+        https: endpoint(&draft.https_address, https.unwrap_or(Port::Off)),
         http_connections_per_client: draft.http_connections_per_client.unwrap_or(200),
-        grpc: at(&draft.grpc_address, grpc.unwrap_or(Port::At(8502))),
-        grpc_tls: at(
+        grpc: endpoint(&draft.grpc_address, grpc.unwrap_or(Port::At(8502))),
+        grpc_tls: endpoint(
             &draft.grpc_tls_address,
             grpc_tls.unwrap_or(if has_grpc_certificate { Port::At(8503) } else { Port::Off }),
         ),
-        dns: at(&draft.dns_address, dns.unwrap_or(Port::At(8600))),
+        dns: endpoint(&draft.dns_address, dns.unwrap_or(Port::At(8600))),
         server_port,
         sidecar_ports: (first, last),
     })

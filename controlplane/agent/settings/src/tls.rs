@@ -80,13 +80,20 @@ pub(super) fn close_ports_without_certificate(draft: &mut Draft) {
 }
 
 /// The TLS settings of the listener `name`; `None` if it is off.
-pub(super) fn port(name: &str, own: &TlsDraft, draft: &Draft, port: Port, faults: &mut Faults) -> Option<TlsSettings> {
+pub(super) fn port(
+    name: &str,
+    listener: &TlsDraft,
+    draft: &Draft,
+    port: Port,
+    faults: &mut Faults,
+) -> Option<TlsSettings> {
     if port == Port::Off {
         return None;
     }
-    let general = &draft.tls;
-    let cert = pick(&own.cert, &general.cert);
-    let key = pick(&own.key, &general.key);
+
+    let defaults = &draft.tls;
+    let cert = pick(&listener.cert, &defaults.cert);
+    let key = pick(&listener.key, &defaults.key);
     for (file, given) in [("cert_file", &cert), ("key_file", &key)] {
         if given.is_none() {
             faults.say(format!(
@@ -95,8 +102,9 @@ pub(super) fn port(name: &str, own: &TlsDraft, draft: &Draft, port: Port, faults
             ));
         }
     }
-    let clients_of = if verifies_clients(own, general) {
-        let ca = authorities(own).or_else(|| authorities(general));
+
+    let clients_of = if verifies_clients(listener, defaults) {
+        let ca = authorities(listener).or_else(|| authorities(defaults));
         if ca.is_none() {
             faults.say(format!("tls.{}: verify_incoming needs ca_file or ca_path", block(name)));
         }
@@ -104,8 +112,9 @@ pub(super) fn port(name: &str, own: &TlsDraft, draft: &Draft, port: Port, faults
     } else {
         None
     };
-    let min_version = own.min_version.or(general.min_version).unwrap_or_default();
-    let suites = own.suites.clone().or_else(|| general.suites.clone());
+
+    let min_version = listener.min_version.or(defaults.min_version).unwrap_or_default();
+    let suites = listener.suites.clone().or_else(|| defaults.suites.clone());
     Some(TlsSettings { cert: cert?, key: key?, clients_of, min_version, suites })
 }
 
@@ -130,16 +139,17 @@ fn block(name: &str) -> &str {
 
 /// The certificate files for traffic between agents; `None`: the join secret is used.
 pub(super) fn agents(draft: &mut Draft, faults: &mut Faults) -> Option<CertificateFiles> {
-    let own = &draft.internal_tls;
-    let general = &draft.tls;
-    let ca = authorities(own).or_else(|| authorities(general));
-    let cert = pick(&own.cert, &general.cert);
-    let key = pick(&own.key, &general.key);
+    let internal = &draft.internal_tls;
+    let defaults = &draft.tls;
+    let ca = authorities(internal).or_else(|| authorities(defaults));
+    let cert = pick(&internal.cert, &defaults.cert);
+    let key = pick(&internal.key, &defaults.key);
+
     match (ca, cert, key) {
         (Some(ca), Some(cert), Some(key)) => Some(CertificateFiles { ca, cert, key }),
         (None, None, None) => None,
         // This CA only verifies the clients of other listeners, so agents authenticate each other with the join secret.
-        (Some(_), None, None) if authorities(own).is_none() && others_have_their_own(draft) => None,
+        (Some(_), None, None) if authorities(internal).is_none() && others_have_their_own(draft) => None,
         // With `auto_encrypt`, the agent computes its certificate from the join secret, and verifies servers with this CA.
         (Some(_), None, None) if draft.auto_encrypt && draft.sets_join_secret() => None,
         // A certificate without its key, or a key alone, is an error. A complete pair or a CA alone may be for the

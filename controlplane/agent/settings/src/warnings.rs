@@ -139,37 +139,42 @@ fn missing_acl_settings(config: &Config) -> Vec<&'static str> {
     if !acl.enabled || acl.default_policy != DefaultPolicy::Deny || config.machine.is_some() {
         return Vec::new();
     }
+
     // Tokens set over the API count as well: they are saved in the data directory.
-    let kept = match &config.data_dir {
+    let saved = match &config.data_dir {
         Some(dir) if acl.token_persistence => saved_tokens::kinds(dir),
         Some(_) | None => Default::default(),
     };
-    let has =
-        |kind| [kind, AgentToken::Default].iter().any(|kind| acl.tokens.contains_key(kind) || kept.contains(kind));
-    let is_bare = |service: &weft_model::registration::ServiceDefinition| service.token.is_empty();
-    let rows = [
+    let has_token =
+        |kind| [kind, AgentToken::Default].iter().any(|kind| acl.tokens.contains_key(kind) || saved.contains(kind));
+    let lacks_token = |service: &weft_model::registration::ServiceDefinition| service.token.is_empty();
+
+    let warnings = [
         (
             config.server && !config.written.has("default_intention_policy"),
             "in a new cluster, acl.default_policy = \"deny\" also denies traffic between services without a matching \
              intention: set default_intention_policy = \"allow\" to allow it",
         ),
         (
-            !config.server && !has(AgentToken::Agent),
+            !config.server && !has_token(AgentToken::Agent),
             "acl.tokens.agent is not set, so this node registers itself with the anonymous token: set a token with a \
              node identity, here or with `weft acl set-agent-token agent`",
         ),
         (
-            !config.server && !has(AgentToken::Registration) && config.definitions.services.iter().any(is_bare),
+            !config.server
+                && !has_token(AgentToken::Registration)
+                && config.definitions.services.iter().any(lacks_token),
             "acl.tokens.config_file_service_registration is not set, so services in the files without a token are \
              registered with the agent token or the anonymous token: that token needs service:write for them",
         ),
         (
-            !has(AgentToken::Dns),
+            !has_token(AgentToken::Dns),
             "acl.tokens.dns is not set, so DNS answers only what the anonymous token may read: set a token with the \
              templated policy builtin/dns, here or with `weft acl set-agent-token dns`",
         ),
     ];
-    rows.into_iter().filter(|(holds, _)| *holds).map(|(_, words)| words).collect()
+
+    warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning).collect()
 }
 
 /// Consul's warning about a node name that is not a valid DNS label.

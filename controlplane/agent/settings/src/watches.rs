@@ -75,23 +75,26 @@ pub(super) fn read(value: &Value) -> Result<Vec<Watch>, String> {
     items.into_iter().enumerate().map(watch).collect()
 }
 
+/// Parses one entry of `watches` into the API query to watch and the handler to call.
 fn one(item: &Value) -> Result<Watch, String> {
     let fields = read::map(item)?;
     known(&fields, KEYS)?;
-    let given = |name: &str| fields.get(name).map(read::text).transpose();
-    let needed = |name: &str, what: &str| {
-        given(name)?.filter(|text| !text.is_empty()).ok_or_else(|| format!("Must specify a single {what} to watch"))
+
+    let optional = |name: &str| fields.get(name).map(read::text).transpose();
+    let required = |name: &str, what: &str| {
+        optional(name)?.filter(|text| !text.is_empty()).ok_or_else(|| format!("Must specify a single {what} to watch"))
     };
+
     let mut params: Vec<(&'static str, String)> = Vec::new();
     let mut single = false;
-    let path = match needed("type", "type")?.as_str() {
+    let path = match required("type", "type")?.as_str() {
         "key" => {
             single = true;
-            format!("/v1/kv/{}", encode(&needed("key", "key")?, PATH))
+            format!("/v1/kv/{}", encode(&required("key", "key")?, PATH))
         }
         "keyprefix" => {
             params.push(("recurse", String::new()));
-            format!("/v1/kv/{}", encode(&needed("prefix", "prefix")?, PATH))
+            format!("/v1/kv/{}", encode(&required("prefix", "prefix")?, PATH))
         }
         "services" => "/v1/catalog/services".to_owned(),
         "nodes" => "/v1/catalog/nodes".to_owned(),
@@ -101,9 +104,9 @@ fn one(item: &Value) -> Result<Watch, String> {
             if fields.get("passingonly").map(read::boolean).transpose()? == Some(true) {
                 params.push(("passing", "1".to_owned()));
             }
-            format!("/v1/health/service/{}", encode(&needed("service", "service")?, SEGMENT))
+            format!("/v1/health/service/{}", encode(&required("service", "service")?, SEGMENT))
         }
-        "checks" => match (given("service")?, given("state")?) {
+        "checks" => match (optional("service")?, optional("state")?) {
             (Some(_), Some(_)) => return Err("Cannot specify service and state".to_owned()),
             (Some(service), None) => format!("/v1/health/checks/{}", encode(&service, SEGMENT)),
             (None, state) => {
@@ -111,7 +114,7 @@ fn one(item: &Value) -> Result<Watch, String> {
             }
         },
         "event" => {
-            params.extend(given("name")?.map(|name| ("name", encode(&name, SEGMENT))));
+            params.extend(optional("name")?.map(|name| ("name", encode(&name, SEGMENT))));
             "/v1/event/list".to_owned()
         }
         kind @ ("connect_roots" | "connect_leaf" | "agent_service") => {
@@ -119,11 +122,13 @@ fn one(item: &Value) -> Result<Watch, String> {
         }
         other => return Err(format!("Unsupported watch type: {other}")),
     };
-    params.extend(given("namespace")?.map(|name| ("ns", encode(&name, SEGMENT))));
-    params.extend(given("datacenter")?.map(|name| ("dc", encode(&name, SEGMENT))));
+
+    params.extend(optional("namespace")?.map(|name| ("ns", encode(&name, SEGMENT))));
+    params.extend(optional("datacenter")?.map(|name| ("dc", encode(&name, SEGMENT))));
     if fields.get("stale").map(read::boolean).transpose()? == Some(true) {
         params.push(("stale", String::new()));
     }
+
     let token = fields.get("token").map(read::secret).transpose()?.unwrap_or_default();
     Ok(Watch { query: Query { path, params, single, token }, handler: handler(&fields)? })
 }

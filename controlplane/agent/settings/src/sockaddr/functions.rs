@@ -138,21 +138,24 @@ fn source(command: &Command, all: &[Interface]) -> Result<Value, String> {
     }
 }
 
+/// Applies one command of a go-sockaddr pipeline to the addresses from the previous command.
 fn stage(command: &Command, interfaces: Vec<Interface>) -> Result<Value, String> {
     let arguments: Vec<&str> = command.arguments.iter().map(String::as_str).collect();
-    let count = |text: &str| text.parse::<i64>().map_err(|_| format!("{text:?} is not a whole number"));
+    let parse_integer = |text: &str| text.parse::<i64>().map_err(|_| format!("{text:?} is not a whole number"));
+
     Ok(match (command.name.as_str(), &arguments[..]) {
         ("include", [by, what]) => Value::Addresses(select(&interfaces, by, what, true)?),
         ("exclude", [by, what]) => Value::Addresses(select(&interfaces, by, what, false)?),
         ("sort", [by]) => Value::Addresses(sorted(interfaces, by)?),
         ("unique", [by]) => Value::Addresses(unique(interfaces, by)?),
-        ("limit", [most]) => {
-            let most = usize::try_from(count(most)?).map_err(|_| format!("limit {most} is negative"))?;
-            Value::Addresses(interfaces.into_iter().take(most).collect())
+        ("limit", [limit]) => {
+            let limit = usize::try_from(parse_integer(limit)?).map_err(|_| format!("limit {limit} is negative"))?;
+            Value::Addresses(interfaces.into_iter().take(limit).collect())
         }
         ("offset", [from]) => {
-            let from = count(from)?;
+            let from = parse_integer(from)?;
             let skipped = usize::try_from(from.unsigned_abs()).unwrap_or(usize::MAX);
+            // A negative offset counts from the end.
             let skipped = if from < 0 { interfaces.len().saturating_sub(skipped) } else { skipped };
             Value::Addresses(interfaces.into_iter().skip(skipped).collect())
         }
@@ -209,10 +212,11 @@ fn named(interfaces: &[Interface], name: &str) -> Result<Vec<Interface>, String>
 }
 
 /// The addresses that match a selector of a go-sockaddr template, or with `wanted` false those that do not.
-fn select(interfaces: &[Interface], by: &str, what: &str, wanted: bool) -> Result<Vec<Interface>, String> {
-    let pattern = || Regex::new(what).map_err(|_| format!("{what:?} is not a regular expression"));
-    let words = || what.split('|').map(str::trim);
-    let matches: Selector = match by.to_ascii_lowercase().as_str() {
+fn select(interfaces: &[Interface], attribute: &str, argument: &str, wanted: bool) -> Result<Vec<Interface>, String> {
+    let pattern = || Regex::new(argument).map_err(|_| format!("{argument:?} is not a regular expression"));
+    let alternatives = || argument.split('|').map(str::trim);
+
+    let matches: Selector = match attribute.to_ascii_lowercase().as_str() {
         "address" => {
             let pattern = pattern()?;
             Box::new(move |interface| pattern.is_match(&interface.address.to_string()))
@@ -221,29 +225,30 @@ fn select(interfaces: &[Interface], by: &str, what: &str, wanted: bool) -> Resul
             let pattern = pattern()?;
             Box::new(move |interface| pattern.is_match(&interface.name))
         }
-        "flag" | "flags" => flags(what)?,
+        "flag" | "flags" => flags(argument)?,
         "network" => {
             let network = |text: &str| Network::parse(text).ok_or_else(|| format!("{text:?} is not a network"));
-            let networks = words().map(network).collect::<Result<Vec<_>, _>>()?;
+            let networks = alternatives().map(network).collect::<Result<Vec<_>, _>>()?;
             Box::new(move |interface| networks.iter().any(|network| network.contains(interface.address)))
         }
         "rfc" | "rfcs" => {
-            let networks: Vec<&str> = words().map(rfc).collect::<Result<Vec<_>, _>>()?.concat();
+            let networks: Vec<&str> = alternatives().map(rfc).collect::<Result<Vec<_>, _>>()?.concat();
             Box::new(move |interface| is_in(interface, &networks))
         }
         "size" => {
-            let bits: u8 = what.parse().map_err(|_| format!("{what:?} is not a prefix length"))?;
+            let bits: u8 = argument.parse().map_err(|_| format!("{argument:?} is not a prefix length"))?;
             Box::new(move |interface| interface.bits == bits)
         }
         "type" => {
-            let kinds: Vec<String> = words().map(str::to_ascii_lowercase).collect();
+            let kinds: Vec<String> = alternatives().map(str::to_ascii_lowercase).collect();
             if let Some(other) = kinds.iter().find(|kind| !["ip", "ipv4", "ipv6", "unix"].contains(&kind.as_str())) {
                 return Err(format!("{other:?} is none of ip, ipv4, ipv6"));
             }
             Box::new(move |interface| kinds.iter().any(|kind| kind == "ip" || *kind == kind_of(interface)))
         }
-        _ => return Err(format!("{by:?} is none of address, flags, name, network, rfc, size, type")),
+        _ => return Err(format!("{attribute:?} is none of address, flags, name, network, rfc, size, type")),
     };
+
     Ok(kept(interfaces, |interface| matches(interface) == wanted))
 }
 
@@ -253,38 +258,40 @@ fn kind_of(interface: &Interface) -> &'static str {
 
 /// As in go-sockaddr, several flags match if the interface has all named interface flags, or the address has any of the
 /// named address flags.
-fn flags(what: &str) -> Result<Selector, String> {
-    let mut of_interface = Flags::default();
-    let mut of_address: Vec<fn(&Interface) -> bool> = Vec::new();
+fn flags(names: &str) -> Result<Selector, String> {
+    let mut interface_flags = Flags::default();
+    let mut address_tests: Vec<fn(&Interface) -> bool> = Vec::new();
     let mut wants_down = false;
-    for name in what.split('|').map(|name| name.trim().to_ascii_lowercase()) {
+
+    for name in names.split('|').map(|name| name.trim().to_ascii_lowercase()) {
         match name.as_str() {
             "down" => wants_down = true,
-            "forwardable" => of_address.push(is_forwarded),
-            "global unicast" => of_address.push(|interface| {
+            "forwardable" => address_tests.push(is_forwarded),
+            "global unicast" => address_tests.push(|interface| {
                 let ip = interface.address;
                 !(ip.is_loopback()
                     || ip.is_multicast()
                     || ip.is_unspecified()
                     || is_in(interface, &["169.254.0.0/16", "fe80::/10"]))
             }),
-            "link-local unicast" => of_address.push(|interface| is_in(interface, &["169.254.0.0/16", "fe80::/10"])),
-            "unspecified" => of_address.push(|interface| interface.address.is_unspecified()),
+            "link-local unicast" => address_tests.push(|interface| is_in(interface, &["169.254.0.0/16", "fe80::/10"])),
+            "unspecified" => address_tests.push(|interface| interface.address.is_unspecified()),
             name => match Flags::named(name) {
-                Some(flag) => of_interface = of_interface.with(flag),
+                Some(flag) => interface_flags = interface_flags.with(flag),
                 None => return Err(format!("{name:?} is not an interface or address flag")),
             },
         }
     }
+
     Ok(Box::new(move |interface| {
-        (of_interface != Flags::default() && interface.flags.has(of_interface))
+        (interface_flags != Flags::default() && interface.flags.has(interface_flags))
             || (wants_down && !interface.flags.has(Flags::UP))
-            || of_address.iter().any(|holds| holds(interface))
+            || address_tests.iter().any(|holds| holds(interface))
     }))
 }
 
 /// Sorts addresses by comma-separated attributes; a minus reverses the order of one.
-fn sorted(mut interfaces: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String> {
+fn sorted(mut interfaces: Vec<Interface>, clauses: &str) -> Result<Vec<Interface>, String> {
     type Compare = fn(&Interface, &Interface) -> Ordering;
     let order = |clause: &str| {
         let clause = clause.trim().to_ascii_lowercase();
@@ -307,7 +314,8 @@ fn sorted(mut interfaces: Vec<Interface>, by: &str) -> Result<Vec<Interface>, St
         };
         Ok((compare, is_reversed))
     };
-    let orders = by.split(',').map(order).collect::<Result<Vec<_>, _>>()?;
+
+    let orders = clauses.split(',').map(order).collect::<Result<Vec<_>, _>>()?;
     interfaces.sort_by(|a, b| {
         let compared = orders.iter().map(|(compare, is_reversed)| {
             let order = compare(a, b);

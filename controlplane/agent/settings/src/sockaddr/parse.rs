@@ -33,6 +33,7 @@ pub(super) fn pieces(text: &str) -> Result<Vec<Piece>, String> {
 fn pipeline(text: &str) -> Result<(Vec<Command>, &str), String> {
     let mut commands = vec![Vec::new()];
     let mut rest = text.trim_start();
+
     let after = loop {
         if let Some(after) = rest.strip_prefix("}}") {
             break after;
@@ -40,6 +41,7 @@ fn pipeline(text: &str) -> Result<(Vec<Command>, &str), String> {
         if let Some(after) = rest.strip_prefix("-}}") {
             break after.trim_start();
         }
+
         let Some(first) = rest.chars().next() else { return Err("a template is not closed by }}".to_owned()) };
         rest = match first {
             '|' => {
@@ -54,8 +56,9 @@ fn pipeline(text: &str) -> Result<(Vec<Command>, &str), String> {
                 after
             }
             _ => {
-                let ends = |(at, c): &(usize, char)| c.is_whitespace() || *c == '|' || rest[*at..].starts_with("}}");
-                let (word, after) = rest.split_at(rest.char_indices().find(ends).map_or(rest.len(), |(at, _)| at));
+                let ends_word =
+                    |(at, c): &(usize, char)| c.is_whitespace() || *c == '|' || rest[*at..].starts_with("}}");
+                let (word, after) = rest.split_at(rest.char_indices().find(ends_word).map_or(rest.len(), |(at, _)| at));
                 if let Some(words) = commands.last_mut() {
                     words.push(word.to_owned());
                 }
@@ -64,6 +67,7 @@ fn pipeline(text: &str) -> Result<(Vec<Command>, &str), String> {
         }
         .trim_start();
     };
+
     let command = |words: Vec<String>| {
         let mut words = words.into_iter();
         let name = words.next().ok_or("a pipeline has an empty part: expected a function name")?;
