@@ -98,13 +98,14 @@ fn failed() -> io::Error {
 /// # Errors
 /// The input is damaged, truncated, or encrypted with another key.
 pub fn open(mut input: impl Read, mut out: impl Write, keys: &[SealKey], bound: &[u8]) -> Result<(), Damage> {
-    let cut = |_| Damage::Seal("the encrypted state is truncated");
+    let truncated = |_| Damage::Seal("the encrypted state is truncated");
     let mut head = [0; MAGIC.len() + SALT];
-    input.read_exact(&mut head).map_err(cut)?;
+    input.read_exact(&mut head).map_err(truncated)?;
     let (magic, salt) = head.split_at(MAGIC.len());
     if magic != MAGIC {
         return Err(Damage::Seal("unknown encryption format; use a newer version of weft"));
     }
+
     if keys.is_empty() {
         return Err(Damage::Seal(
             "this cluster has no join secret; configure the join secret of the cluster that saved it",
@@ -112,19 +113,22 @@ pub fn open(mut input: impl Read, mut out: impl Write, keys: &[SealKey], bound: 
     }
     let keys: Option<Vec<_>> = keys.iter().map(|key| key.of_archive(salt)).collect();
     let mut keys = keys.ok_or(Damage::Seal("deriving the decryption key failed"))?;
-    let mut frame = 0;
-    let mut this = read_frame(&mut input)?;
+
+    let mut frame_number = 0;
+    let mut current = read_frame(&mut input)?;
     loop {
-        let next = if this.len() == FRAME + TAG { read_frame(&mut input)? } else { Vec::new() };
-        let last = next.is_empty();
+        // Read one frame ahead, because the nonce depends on whether a frame is the last one.
+        let next = if current.len() == FRAME + TAG { read_frame(&mut input)? } else { Vec::new() };
+        let is_last = next.is_empty();
         let wrong = Damage::Seal("it is damaged, or it was saved by a cluster with another join secret");
-        let opened = open_frame(&mut keys, || nonce(frame, last), bound, &this);
+        let opened = open_frame(&mut keys, || nonce(frame_number, is_last), bound, &current);
         out.write_all(&opened.ok_or(wrong)?).map_err(Damage::Spool)?;
-        if last {
+
+        if is_last {
             return out.flush().map_err(Damage::Spool);
         }
-        frame += 1;
-        this = next;
+        frame_number += 1;
+        current = next;
     }
 }
 

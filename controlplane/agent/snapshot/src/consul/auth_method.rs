@@ -59,26 +59,32 @@ impl Import<'_> {
         })
     }
 
+    /// Imports a binding rule, together with rules for the defaults of its namespace.
+    /// Refuses a rule that could grant a login other rights than it did in Consul.
     fn add_rule(&mut self, record: &Packed, method: &AuthMethod, known: &Links) -> Result<(), String> {
-        let (own, mut fields) = document::in_namespace(record)?;
+        let (rule_namespace, mut fields) = document::in_namespace(record)?;
         fields.remove("BindVars");
         let bind_vars = Some(record.get("BindVars").text("Name")).filter(|name| !name.is_empty());
         let rule = BindingRule { auth_method: method.name.clone(), bind_vars, ..document::decode(fields)? };
-        let rule = within(own, rule)?;
+        let rule = within(rule_namespace, rule)?;
+
         for linked in known.by_id.values().filter(|linked| may_bind(&rule, &linked.name)) {
             let Linked { name, namespace, is_lost } = linked;
             // The names of Kubernetes have no underscore, so they cannot add the prefix of a namespace.
-            let is_out_of_reach = own == DEFAULT && method.kind == "kubernetes" && !rule.bind_name.contains('_');
-            if namespace == own && *is_lost {
+            let is_out_of_reach =
+                rule_namespace == DEFAULT && method.kind == "kubernetes" && !rule.bind_name.contains('_');
+            if namespace == rule_namespace && *is_lost {
                 return Err(format!("may bind {name:?}, which is lost"));
-            } else if namespace != own && !is_lost && !is_out_of_reach {
+            } else if namespace != rule_namespace && !is_lost && !is_out_of_reach {
                 return Err(format!("may bind {name:?}, which is outside its namespace"));
             }
         }
+
         if let Some(access) = self.target.access {
             binding::check(&rule, &access.variables(method)).map_err(|error| error.to_string())?;
         }
-        let defaults = self.default_rules(&rule, own, known)?;
+
+        let defaults = self.default_rules(&rule, rule_namespace, known)?;
         // Consul refuses a login that binds nothing. Here the rules for the defaults would admit it.
         let view = StateView::new(&self.state);
         let always_binds = match &rule.bind_type {
@@ -91,6 +97,7 @@ impl Import<'_> {
         if !always_binds && !defaults.is_empty() {
             return Err("may bind nothing, and such a login would get the defaults of its namespace".to_owned());
         }
+
         let add = |rule| self.apply_acl(AclOp::RuleSet { rule: Box::new(rule), create: true });
         std::iter::once(rule).chain(defaults).try_for_each(add)
     }

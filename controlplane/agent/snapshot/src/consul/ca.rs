@@ -14,11 +14,13 @@ use crate::consul::report::Treatment::{LeftOut, Lost, Taken};
 const CA: &str = "certificate authority";
 
 impl Import<'_> {
+    /// Imports Consul's CA. The cluster keeps its own if it is a secondary, or if the snapshot has no usable CA.
     pub(super) fn ca(&mut self) -> Result<(), String> {
         let roots: Vec<_> = self.records.take(records::CA_ROOT).collect();
         let keys: Vec<_> = self.records.take(records::CA_KEY).collect();
         let config = self.records.take(records::CA_CONFIG).last().unwrap_or(Packed::Nil);
-        let mut next = StateView::new(self.target.present).ca().map(|ca| (*ca.value).clone());
+
+        let mut ca_to_store = StateView::new(self.target.present).ca().map(|ca| (*ca.value).clone());
         if self.target.present.is_secondary() {
             let reason =
                 "a secondary keeps the CA, the config entries, the intentions and the global ACLs of its primary";
@@ -36,7 +38,7 @@ impl Import<'_> {
                         self.note(Lost, "trust between the meshes", "", reason);
                     }
                     let sealed = seal::state::seal(self.target.keys, &CaState::default(), ca);
-                    next = Some(sealed.map_err(|error| error.to_string())?);
+                    ca_to_store = Some(sealed.map_err(|error| error.to_string())?);
                 }
                 Err(why) => {
                     let reason = format!("{why}. The cluster keeps its own CA, which Consul's sidecars do not trust");
@@ -44,7 +46,8 @@ impl Import<'_> {
                 }
             }
         }
-        let Some(ca) = next else { return Ok(()) };
+
+        let Some(ca) = ca_to_store else { return Ok(()) };
         self.apply(Command::CaUpdate { expected_modify_index: 0, ca: Box::new(ca) }).map(drop)
     }
 }
@@ -74,16 +77,19 @@ fn given_config(record: &Packed) -> Result<CaConfig, String> {
     Ok(config)
 }
 
+/// Converts a CA root of Consul, without its private key.
 fn public_part(record: &Packed, now: Timestamp) -> Result<CaRoot, String> {
     let mut fields = document::of(record)?;
     let root_cert = first_certificate(&record.text("RootCert"));
     let info = CertificateInfo::from_pem(&root_cert).map_err(|why| format!("RootCert: {why}"))?;
+
     let mut intermediate_certs = Vec::new();
     for pem in fields.get("IntermediateCerts").and_then(|certificates| certificates.as_array()).into_iter().flatten() {
         let pem = first_certificate(pem.as_str().unwrap_or_default());
         CertificateInfo::from_pem(&pem).map_err(|why| format!("IntermediateCerts: {why}"))?;
         intermediate_certs.push(pem);
     }
+
     let active = !record.get("Active").is_zero();
     Ok(CaRoot {
         signing_key_id: info.signing_key_id(),

@@ -17,6 +17,7 @@ use super::{Import, intention, records};
 use crate::consul::report::Treatment::{Changed, LeftOut, Lost, Taken};
 
 impl Import<'_> {
+    /// Imports the config entries and the legacy intentions, and reports those that cannot be converted.
     pub(super) fn config_entries(&mut self) -> Result<(), String> {
         let mut documents = BTreeMap::new();
         for record in self.records.take(records::CONFIG_ENTRY) {
@@ -32,11 +33,13 @@ impl Import<'_> {
                 documents.insert((kind, name), with_namespace(&entry));
             }
         }
+
         for (name, document) in self.legacy_intentions() {
             let twice = "the snapshot has these intentions in two forms: let Consul finish its upgrade to 1.9";
             let place = documents.entry((Kind::ServiceIntentions.as_str().to_owned(), name));
             place.and_modify(|other| *other = Err(twice.to_owned())).or_insert(document);
         }
+
         let mut entries = Vec::new();
         for ((kind, name), document) in documents {
             match document.and_then(|document| decode(&kind, document)) {
@@ -44,6 +47,7 @@ impl Import<'_> {
                 Err(reason) => self.lose_entry(&kind, &name, &reason)?,
             }
         }
+
         self.write_entries(entries)?;
         self.keep_defaults()
     }

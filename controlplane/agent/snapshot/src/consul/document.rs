@@ -118,6 +118,7 @@ pub(super) fn take_time(document: &mut Document, name: &str) -> Option<Timestamp
     document.remove(name)?.as_i64().map(Timestamp)
 }
 
+/// Converts the fields of a record to JSON, leaving out those that are unset or computed.
 fn set_fields(fields: &[(Packed, Packed)]) -> Result<Document, String> {
     let mut document = Document::new();
     for (key, value) in fields {
@@ -126,6 +127,7 @@ fn set_fields(fields: &[(Packed, Packed)]) -> Result<Document, String> {
         if is_unset || COMPUTED.contains(&name) || (name == "Partition" && value.bytes() == b"default") {
             continue;
         }
+
         let converted = if TIMES.contains(&name) {
             nanoseconds(value.bytes()).map(Value::from)
         } else if name == "InlineBytes" {
@@ -137,6 +139,7 @@ fn set_fields(fields: &[(Packed, Packed)]) -> Result<Document, String> {
         };
         document.insert(name.to_owned(), converted.map_err(|why| format!("{name}: {why}"))?);
     }
+
     // The default of this field is true.
     if document.contains_key("H2PING") {
         document.entry("H2PingUseTLS").or_insert(false.into());

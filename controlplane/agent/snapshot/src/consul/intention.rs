@@ -35,24 +35,30 @@ impl Import<'_> {
     pub(super) fn legacy_intentions(&mut self) -> Vec<(String, Result<Document, String>)> {
         let mut records: Vec<_> = self.records.take(records::INTENTION).collect();
         records.sort_by_key(|record| Reverse(record.number("Precedence")));
+
         let is_plain = |name: &str| namespace::is_default(name) || name == WILDCARD;
         let namespaces = |record: &Packed| [record.text("SourceNS"), record.text("DestinationNS")];
         self.has_namespaces |= records.iter().flat_map(namespaces).any(|name| !is_plain(&name));
+
         let mut sources = BTreeMap::<String, Vec<_>>::new();
         let mut seen = BTreeSet::new();
         for record in records {
             let from = record.text("SourceName");
             let to = record.text("DestinationName");
-            let mut own = namespaces(&record);
-            let name = format!("{}/{from} => {}/{to}", own[0], own[1]);
+            let mut namespace_pair = namespaces(&record);
+            let name = format!("{}/{from} => {}/{to}", namespace_pair[0], namespace_pair[1]);
+
             // Consul's free edition accepts the wildcard too. The cluster shall not begin to use namespaces because of it.
-            let is_narrowed = !self.has_namespaces && own.iter().any(|name| name == WILDCARD);
+            let is_narrowed = !self.has_namespaces && namespace_pair.iter().any(|name| name == WILDCARD);
             if is_narrowed {
-                own = Default::default();
+                namespace_pair = Default::default();
             }
-            let from = namespace::join(&own[0], &from);
-            let to = namespace::join(&own[1], &to);
-            if let Some(why) = own.iter().filter(|name| !is_plain(name)).find_map(|name| namespace::check(name).err()) {
+
+            let from = namespace::join(&namespace_pair[0], &from);
+            let to = namespace::join(&namespace_pair[1], &to);
+            if let Some(why) =
+                namespace_pair.iter().filter(|name| !is_plain(name)).find_map(|name| namespace::check(name).err())
+            {
                 self.note(Lost, INTENTION, &name, &format!("namespace: {why}"));
             } else if seen.insert((from.clone(), to.clone())) {
                 if is_narrowed {
@@ -63,6 +69,7 @@ impl Import<'_> {
                 self.note(LeftOut, INTENTION, &name, "an intention for the same services has a higher precedence");
             }
         }
+
         let entry = |name: String, sources: Vec<Result<Value, String>>| {
             let sources = sources.into_iter().collect::<Result<Value, _>>()?;
             Ok(Document::from_iter([("Name".to_owned(), name.into()), ("Sources".to_owned(), sources)]))

@@ -20,6 +20,7 @@ const DESCRIPTION: u64 = 2;
 pub(super) type Defaults = BTreeMap<String, Vec<LinkBody>>;
 
 impl Import<'_> {
+    /// Reports the partitions and namespaces of the snapshot. Returns the default policies and roles of each namespace.
     pub(super) fn namespace_definitions(&mut self) -> Result<Defaults, String> {
         for record in self.records.take(records::PARTITION) {
             match protobuf::text(record.bytes(), NAME).unwrap_or_default() {
@@ -27,26 +28,31 @@ impl Import<'_> {
                 name => self.note(Lost, "partition", name, "weft has only the partition default"),
             }
         }
-        let mut found = Defaults::new();
+
+        let mut defaults = Defaults::new();
         for record in self.records.take(records::NAMESPACE) {
             // Without its defaults, which may deny, a token could have more rights.
             let message = protobuf::text(record.bytes(), NAME).zip(protobuf::fields(record.bytes()));
             let (name, fields) = message.ok_or("cannot read the definition of a namespace")?;
+
             // Consul does not publish the numbers of the other fields, so their content identifies them.
-            let others = fields.into_iter().filter(|(number, _)| *number > DESCRIPTION).map(|(_, content)| content);
-            let mut texts = others.clone().filter_map(|content| str::from_utf8(content).ok());
+            let other_fields =
+                fields.into_iter().filter(|(number, _)| *number > DESCRIPTION).map(|(_, content)| content);
+            let mut texts = other_fields.clone().filter_map(|content| str::from_utf8(content).ok());
             if let Some(partition) = texts.find(|text| namespace::is_valid(text) && *text != DEFAULT) {
                 self.note(Lost, "namespace", name, &format!("the namespace is in the partition {partition:?}"));
                 continue;
             }
+
             let reason =
                 "weft needs no definition. The namespace's tokens and logins link to its default policies and roles";
             self.note(LeftOut, "namespace", name, reason);
-            let ids = others.filter_map(protobuf::fields).flatten().filter_map(|(_, link)| protobuf::text(link, 1));
+            let ids =
+                other_fields.filter_map(protobuf::fields).flatten().filter_map(|(_, link)| protobuf::text(link, 1));
             let link = |id: &str| parse_uuid(id).is_ok().then(|| LinkBody { id: id.to_owned(), name: String::new() });
-            found.entry(name.to_owned()).or_default().extend(ids.filter_map(link));
+            defaults.entry(name.to_owned()).or_default().extend(ids.filter_map(link));
         }
-        Ok(found)
+        Ok(defaults)
     }
 
     /// Reports the new name of an ACL object that was taken from a namespace.

@@ -11,6 +11,7 @@ use crate::consul::report::Treatment::{self, LeftOut, Lost};
 const QUERY: &str = "prepared query";
 
 impl Import<'_> {
+    /// Imports prepared queries, the autopilot configuration and manual virtual IPs, and reports all remaining records.
     pub(super) fn other_records(&mut self) {
         for record in self.records.take(records::QUERY) {
             // The ID of a query is not listed: it is all that a client needs to run a query with the query's token.
@@ -22,11 +23,13 @@ impl Import<'_> {
                 self.note(LeftOut, QUERY, &name, "the query ends with its session");
             }
         }
+
         for record in self.records.take(records::AUTOPILOT) {
             let config = document::of(&record).and_then(document::decode);
             let result = config.and_then(|config| self.apply(Command::AutopilotSet { config, cas: None }));
             self.report("autopilot configuration", "", result);
         }
+
         for record in self.records.take(records::VIRTUAL_IP) {
             self.note(LeftOut, "virtual IP", "", "weft assigns other addresses");
             if let Packed::List(addresses) = record.get("ManualIPs")
@@ -37,10 +40,12 @@ impl Import<'_> {
                 self.report("manual virtual IPs", &document::full_name(service, "Name"), result);
             }
         }
+
         for record in self.records.take(records::PEERING) {
             let name = protobuf::text(record.bytes(), 2).unwrap_or_default();
             self.note(Lost, "cluster peering", name, "weft peers only with weft: establish the peering again");
         }
+
         for (number, count) in self.records.remaining() {
             let (treatment, kind, reason) = not_taken(number);
             let kind = kind.map_or_else(|| format!("record of type {number}"), str::to_owned);

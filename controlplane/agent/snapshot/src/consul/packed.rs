@@ -67,8 +67,8 @@ impl Packed {
 
 /// Reads a value that is inside of `depth` lists and maps.
 fn value(reader: &mut Reader<'_>, depth: usize) -> Result<Packed, String> {
-    let foreign = |error: weft_codec::Error| format!("it is not Consul's MessagePack: {error}");
-    let packed = match reader.read(Hint::Any(&"a value")).map_err(foreign)? {
+    let malformed = |error: weft_codec::Error| format!("it is not Consul's MessagePack: {error}");
+    let packed = match reader.read(Hint::Any(&"a value")).map_err(malformed)? {
         Token::Null | Token::Follows => return Ok(Packed::Nil),
         Token::Bool(value) => return Ok(Packed::Bool(value)),
         Token::Unsigned(number) => return Ok(Packed::Number(number.into())),
@@ -83,20 +83,22 @@ fn value(reader: &mut Reader<'_>, depth: usize) -> Result<Packed, String> {
         }
         Token::List(_) => {
             let mut items = Vec::new();
-            while reader.advance().map_err(foreign)? {
+            while reader.advance().map_err(malformed)? {
                 items.push(value(reader, depth + 1)?);
             }
             Packed::List(items)
         }
         Token::Map(_) => {
             let mut fields = Vec::new();
-            while reader.advance().map_err(foreign)? {
+            while reader.advance().map_err(malformed)? {
                 fields.push((value(reader, depth + 1)?, value(reader, depth + 1)?));
             }
             Packed::Map(fields)
         }
     };
-    reader.close().map_err(foreign)?;
+
+    // Only lists and maps get here.
+    reader.close().map_err(malformed)?;
     Ok(packed)
 }
 

@@ -18,16 +18,19 @@ use crate::consul::report::Treatment::{Changed, LeftOut, Lost};
 const TOKEN: &str = "ACL token";
 
 impl Import<'_> {
+    /// Imports the ACL tokens that have not expired, and closes the ACL bootstrap if there are any tokens.
     pub(super) fn tokens(&mut self, known: &Links) -> Result<(), String> {
         let mut records = self.records.take(records::TOKEN).peekable();
         let has_tokens = records.peek().is_some();
         if !has_tokens && StateView::new(self.target.present).tokens().is_empty() {
             return Ok(());
         }
+
         self.close_bootstrap()?;
         if has_tokens {
             self.compare_acl_settings();
         }
+
         for record in records {
             let name = record.text("AccessorID");
             let token = self.token(&record, known);
@@ -35,6 +38,7 @@ impl Import<'_> {
                 self.note(LeftOut, TOKEN, &name, "the token has expired");
                 continue;
             }
+
             let result = token.and_then(|token| self.with_legacy_rights(token, &record));
             let result = result.and_then(|token| self.with_default_links(token, &record, known));
             let result = result.and_then(|token| self.add_token(token));
@@ -44,6 +48,7 @@ impl Import<'_> {
                 self.note(Changed, TOKEN, &name, reason);
             }
         }
+
         self.keep_management();
         Ok(())
     }
@@ -87,22 +92,25 @@ impl Import<'_> {
         self.apply_acl(AclOp::TokenDelete(Uuid::nil()))
     }
 
+    /// Converts a token of Consul. Its secret is hashed, and also kept encrypted if the cluster reveals secrets.
     fn token(&self, record: &Packed, known: &Links) -> Result<Token, String> {
-        let (own, mut fields) = document::in_namespace(record)?;
+        let (token_namespace, mut fields) = document::in_namespace(record)?;
         let created = document::take_time(&mut fields, "CreateTime").unwrap_or(self.target.now);
         let expires = document::take_time(&mut fields, "ExpirationTime");
         fields.remove("Type");
         let body: TokenBody = document::decode(fields)?;
+
         let secret = Secret::from(body.secret_id.as_str());
         if secret.is_empty() {
             return Err("SecretID: is empty".to_owned());
         }
-        if own != DEFAULT && (!record.get("Rules").is_zero() || record.text("Type") == "management") {
+        if token_namespace != DEFAULT && (!record.get("Rules").is_zero() || record.text("Type") == "management") {
             return Err("only the namespace \"default\" can have legacy tokens".to_owned());
         }
-        known.check_within(own, body.policies.iter().chain(&body.roles))?;
+        known.check_within(token_namespace, body.policies.iter().chain(&body.roles))?;
+
         let identities = identities(body.service_identities, body.node_identities, body.templated_policies);
-        let of_method = record.text("AuthMethodNamespace");
+        let method_namespace = record.text("AuthMethodNamespace");
         let mut token = Token {
             // Only a legacy token can lack an accessor ID.
             accessor: if body.accessor_id.is_empty() { Uuid::new_v4() } else { id(record, "AccessorID")? },
@@ -111,15 +119,16 @@ impl Import<'_> {
             description: body.description,
             policies: self.links(&body.policies, known)?,
             roles: self.links(&body.roles, known)?,
-            identities: identities_in(own, identities)?,
+            identities: identities_in(token_namespace, identities)?,
             local: body.local,
             auth_method: match body.auth_method.as_str() {
                 "" => String::new(),
-                name => acl_name(if of_method.is_empty() { own } else { &of_method }, name),
+                name => acl_name(if method_namespace.is_empty() { token_namespace } else { &method_namespace }, name),
             },
             expires,
             created,
         };
+
         if body.secret_id == Token::ANONYMOUS_SECRET {
             token.accessor = Token::ANONYMOUS;
         } else if self.target.reveals_secrets {
