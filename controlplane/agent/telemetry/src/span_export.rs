@@ -28,15 +28,18 @@ pub fn start(host: &Host) -> Option<impl Future<Output = ()> + use<>> {
     let address = telemetry.otlp_endpoint.clone()?;
     // The configuration has checked the address.
     let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
+
     let dropped = host.metrics.all.counter("spans.dropped", vec![]);
     let mut queue = host.metrics.spans.start(telemetry.trace_millionths, dropped.clone());
     let resource = resource(&host.agent);
+
     Some(async move {
         let mut client = TraceServiceClient::new(endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect_lazy());
         let mut batch = Vec::new();
         let mut was_accepted = true;
         while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
             let answer = client.export(request(&resource, &batch)).await;
+            // Log only changes, so that a collector that is down does not flood the log.
             match &answer {
                 Ok(_) if !was_accepted => info!(%address, "the collector accepts spans again"),
                 Err(status) if was_accepted => {
@@ -44,12 +47,14 @@ pub fn start(host: &Host) -> Option<impl Future<Output = ()> + use<>> {
                 }
                 Ok(_) | Err(_) => {}
             }
+
             was_accepted = answer.is_ok();
             if !was_accepted {
                 for _span in &batch {
                     dropped.increment();
                 }
             }
+
             batch.clear();
             tokio::time::sleep(PAUSE).await;
         }

@@ -117,9 +117,11 @@ impl<'a> Reader<'a> {
         Some(self.refusal(common, to, Some(caller), rule.as_deref().unwrap_or(UNKNOWN_RULE)))
     }
 
+    /// Converts an access log entry to the request that a tap shows. Returns `None` if the entry is incomplete.
     pub(super) fn tapped(&self, entry: &HttpAccessLogEntry) -> Option<TappedRequest> {
         let common = entry.common_properties.as_ref()?;
         let response = entry.response.as_ref()?;
+
         let is_inbound = spiffe_id(common).is_some();
         let (from, peer, to) = match (is_inbound, self.caller(common)) {
             (true, Some(caller)) => (Some(caller.service), caller.peer, self.called(common)),
@@ -128,6 +130,7 @@ impl<'a> Reader<'a> {
         };
         let (rule, revision) = rule(entry).map(split_revision).unzip();
         let duration = common.duration.or(common.time_to_last_downstream_tx_byte);
+
         Some(TappedRequest {
             time: self.time(common),
             from,

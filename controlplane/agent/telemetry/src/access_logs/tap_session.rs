@@ -118,6 +118,7 @@ impl Session {
         if now - self.begun >= DURATION_MAX {
             return None;
         }
+
         let mut requests = Vec::new();
         let mut tapping = BTreeSet::new();
         for answer in answers {
@@ -126,16 +127,19 @@ impl Session {
             requests.extend(answer.requests);
             tapping.extend(answer.tapping);
         }
+
         requests.sort_by_key(|request| request.time);
         let admitted = self.admit(requests.len(), now);
         self.omitted += requests.drain(admitted..).count() as u64;
         self.adapt_sampling(now);
+
         let status =
             TapStatus { tapping: tapping.len(), proxies, sampled: self.poll.percent, omitted: self.omitted, servers };
         let is_due = match &self.status {
             Some(last) => *last != status,
             None => status.tapping >= proxies || !requests.is_empty() || now - self.begun >= FIRST_STATUS_MAX,
         };
+
         let status = is_due.then(|| TapEvent::Status(self.status.insert(status).clone()));
         Some(status.into_iter().chain(requests.into_iter().map(TapEvent::Request)).collect())
     }

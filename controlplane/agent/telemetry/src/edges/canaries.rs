@@ -52,6 +52,7 @@ struct Step {
 }
 
 impl Steps {
+    /// Returns the counts for a step of a canary. The first question about a step starts counting it.
     pub(super) fn answer(
         &mut self,
         question: &StepQuestion,
@@ -59,12 +60,12 @@ impl Steps {
         now: Timestamp,
     ) -> Result<StepCounts, String> {
         let key = (question.canary.clone(), question.since);
-        let mut earlier = Vec::new();
+        let mut earlier_reporters = Vec::new();
         if self.0.get(&key).is_none_or(|step| step.is_ahead_of(now)) {
             // A caller that has fallen silent at the end of a step is still expected in the next one.
-            let former = self.0.iter().filter(|((name, _), _)| *name == key.0 && question.follows_step);
-            earlier.extend(
-                former
+            let previous_steps = self.0.iter().filter(|((name, _), _)| *name == key.0 && question.follows_step);
+            earlier_reporters.extend(
+                previous_steps
                     .flat_map(|(_, step)| &step.reporters)
                     .map(|(proxy, (reporter, _))| (proxy.clone(), reporter.interval)),
             );
@@ -73,6 +74,7 @@ impl Steps {
                 return Err("too many canaries are running".to_owned());
             }
         }
+
         let step = self.0.entry(key).or_insert_with(|| {
             let BeforeStep { last_call, connected } = before();
             let expected = |(proxy, interval)| {
@@ -89,11 +91,13 @@ impl Steps {
                 windows: Windows::default(),
                 period_start: now,
                 former_period: Samples::default(),
-                reporters: connected.into_iter().chain(earlier).take(REPORTERS_MAX).map(expected).collect(),
+                reporters: connected.into_iter().chain(earlier_reporters).take(REPORTERS_MAX).map(expected).collect(),
             }
         });
+
         step.asked = now;
         step.enforced_at = step.enforced_at.or(question.is_enforced.then_some(now));
+
         let mut windows = step.windows;
         windows.recent += &step.former_period;
         let reporter =
@@ -147,12 +151,14 @@ impl Step {
         self.asked.since(now) >= PERIOD
     }
 
+    /// Adds a proxy's report, which covers the last `interval`, to the windows of this step that it belongs to.
     fn add(&mut self, (proxy, interval): (&ProxyId, Duration), samples: &Samples, now: Timestamp) {
         let start = now.minus(interval);
         if now.since(self.period_start) >= PERIOD {
             self.former_period = std::mem::take(&mut self.windows.recent);
             self.period_start = now;
         }
+
         // An Envoy may have sent the two reports before this one to other servers.
         let was_idle = !self.follows_step && self.last_call < Some(start.minus(interval * 5 / 2));
         // Otherwise the report may have calls from before the canary.
@@ -160,15 +166,17 @@ impl Step {
             self.windows.all += samples;
             self.windows.recent += samples;
         }
-        let former = self.reporters.get(proxy).map(|(reporter, _)| reporter.covered);
-        let mut covered = former.unwrap_or_default();
+
+        let previously_covered = self.reporters.get(proxy).map(|(reporter, _)| reporter.covered);
+        let mut covered = previously_covered.unwrap_or_default();
         if self.enforced_at.is_some_and(|at| start >= at) {
             self.windows.enforced += samples;
             covered += interval;
         } else if self.enforced_at.is_some() && was_idle {
             self.windows.enforced += samples;
         }
-        if former.is_some() || self.reporters.len() < REPORTERS_MAX {
+
+        if previously_covered.is_some() || self.reporters.len() < REPORTERS_MAX {
             self.reporters.insert(proxy.clone(), (reporter(proxy, interval, covered), now));
         }
     }

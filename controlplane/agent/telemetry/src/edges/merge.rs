@@ -182,6 +182,7 @@ pub(super) fn edges<'a>(
     let mut edges = EdgeSums::new();
     let mut heard = BTreeMap::<_, Heard>::new();
     let mut reports = Vec::new();
+
     for answer in answers {
         for edge in &answer.edges {
             let subsets = edge.subsets.clone();
@@ -193,13 +194,19 @@ pub(super) fn edges<'a>(
             reports.extend(proxies.iter().map(|(id, report)| (service, id, report, answer)));
         }
     }
-    edges.iter_mut().for_each(|((from, _), sum)| sum.coverage = coverage(answers, from));
+
+    for ((from, _), sum) in &mut edges {
+        sum.coverage = coverage(answers, from);
+    }
     for (service, _, report, _) in &reports {
         let first = &mut heard.entry(*service).or_default().first;
         *first = Some(first.map_or(report.first_heard, |first| first.min(report.first_heard)));
     }
+
+    // Keep only the newest report of each proxy.
     reports.sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
     reports.dedup_by_key(|(service, id, ..)| (*service, *id));
+
     let mut times = BTreeMap::<_, (i64, Vec<i64>)>::new();
     for (service, _, report, answer) in reports {
         let heard = heard.entry(service).or_default();
@@ -207,6 +214,7 @@ pub(super) fn edges<'a>(
         if report.valid_until < question.now {
             continue;
         }
+
         heard.reporting += 1;
         heard.until = Some(heard.until.map_or(report.heard, |until| until.min(report.heard)));
         if !report.is_overdue(question.now) {
@@ -218,6 +226,7 @@ pub(super) fn edges<'a>(
             edges.entry((&edge.from, &edge.to)).or_default().add(&Sum { open, ..Sum::default() });
         }
     }
+
     // With long intervals, many proxies of a caller have not reported the last seconds yet. A rate is then that of the time
     // which the proxies have reported on average.
     for ((from, _), sum) in &mut edges {
@@ -227,6 +236,7 @@ pub(super) fn edges<'a>(
         let requests = sum.counts[Count::Requests];
         sum.delayed = ratio(requests, reported).map(|rate| (requests, rate * times.len() as f64));
     }
+
     (edges, heard)
 }
 

@@ -62,9 +62,11 @@ impl<'a> Reported<'a> {
         let Some((cluster, stat)) = split(name) else { return false };
         let is_application = cluster.starts_with("local_app") && !is_of_service(cluster);
         let (Point::Gauge(number) | Point::Sum(number)) = point else { return is_application };
+
         let (counts, open, sent, detected) = self.0.entry(cluster).or_default();
         let value = number.value.unwrap_or_default();
         let add = |counter: &mut u32| *counter = counter.saturating_add(value.try_into().unwrap_or(u32::MAX));
+
         if stat.ends_with("xx") {
             add(&mut counts.requests);
         }
@@ -72,6 +74,7 @@ impl<'a> Reported<'a> {
             add(counter);
             return true;
         }
+
         match stat {
             "upstream_cx_active" => *open = value,
             detection::GAUGE => *detected = value,

@@ -129,25 +129,26 @@ impl Report {
 }
 
 impl ClusterReport {
-    /// `None` if the statistic is not needed.
-    fn count(&mut self, stat: &str, more: u64) -> Option<()> {
-        let add = |counter: &mut u64| *counter = counter.saturating_add(more);
+    /// Adds the increase of an Envoy statistic to its counters. Returns `None` if the statistic is not needed.
+    fn count(&mut self, stat: &str, increase: u64) -> Option<()> {
+        let add = |counter: &mut u64| *counter = counter.saturating_add(increase);
         let counts = &mut self.counts;
+
         match stat {
-            "upstream_rq_1xx" | "upstream_rq_2xx" | "upstream_rq_3xx" => counts.count(Count::Requests, more),
+            "upstream_rq_1xx" | "upstream_rq_2xx" | "upstream_rq_3xx" => counts.count(Count::Requests, increase),
             "upstream_rq_4xx" => {
-                counts.count(Count::Requests, more);
-                counts.count(Count::ClientErrors, more);
+                counts.count(Count::Requests, increase);
+                counts.count(Count::ClientErrors, increase);
             }
             "upstream_rq_5xx" | detection::UNANSWERED => {
-                counts.count(Count::Requests, more);
+                counts.count(Count::Requests, increase);
                 add(&mut self.server_errors);
             }
-            "upstream_rq_retry" => counts.count(Count::Retries, more),
-            "upstream_rq_timeout" | "upstream_rq_per_try_timeout" => counts.count(Count::Timeouts, more),
-            "upstream_cx_total" => counts.count(Count::ConnectionsOpened, more),
-            "upstream_cx_tx_bytes_total" => counts.count(Count::BytesSent, more),
-            "upstream_cx_rx_bytes_total" => counts.count(Count::BytesReceived, more),
+            "upstream_rq_retry" => counts.count(Count::Retries, increase),
+            "upstream_rq_timeout" | "upstream_rq_per_try_timeout" => counts.count(Count::Timeouts, increase),
+            "upstream_cx_total" => counts.count(Count::ConnectionsOpened, increase),
+            "upstream_cx_tx_bytes_total" => counts.count(Count::BytesSent, increase),
+            "upstream_cx_rx_bytes_total" => counts.count(Count::BytesReceived, increase),
             "upstream_rq_total" => add(&mut self.attempts),
             "upstream_cx_connect_fail" => add(&mut self.failed_connections),
             detection::CLOSED => add(&mut self.closed_connections),

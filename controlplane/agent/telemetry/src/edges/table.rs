@@ -276,7 +276,8 @@ impl Table {
         let seconds = start..now.seconds().max(start + 1);
         let caller = self.callers.entry(calls.caller.clone()).or_default();
         caller.coverage.add(seconds.clone());
-        let mut all_open = Vec::new();
+
+        let mut open_by_callee = Vec::new();
         for (callee, (counts, open)) in calls.callees {
             if counts.is_empty() && open == 0 {
                 continue;
@@ -290,14 +291,18 @@ impl Table {
                 self.called_by.entry(callee.service.clone()).or_default().insert(calls.caller.clone());
                 self.omitted.remove(&hash((&calls.caller, &callee)));
             }
-            all_open.extend((open > 0).then(|| (callee.clone(), open)));
+            if open > 0 {
+                open_by_callee.push((callee.clone(), open));
+            }
             caller.edges.entry(callee).or_default().add(seconds.clone(), counts, now);
         }
+
         for ((callee, name), counts) in calls.subsets.into_iter().filter(|(_, counts)| !counts.is_empty()) {
             if let Some(subset) = caller.edges.get_mut(&callee).and_then(|edge| edge.subset(name, &mut self.subsets)) {
                 subset.add(seconds.clone(), counts, now);
             }
         }
+
         for (callee, protocol) in calls.detected {
             let Some(Edge { detected, .. }) = caller.edges.get_mut(&callee) else { continue };
             detected.retain(|_, last| *last >= COARSE.oldest(now.seconds()));
@@ -305,6 +310,7 @@ impl Table {
                 detected.insert(protocol, now.seconds());
             }
         }
+
         let valid_until = now.plus(calls.interval.max(calls.next.unwrap_or(Duration::from_secs(1))) * MISSED_MAX);
         let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
         let former = caller.ids.insert(calls.proxy, (calls.id, calls.interval));
@@ -312,7 +318,9 @@ impl Table {
         let observed = former.map_or(calls.interval, |(_, former)| former.min(calls.interval));
         let regular = observed.max(calls.next.unwrap_or_default()).min(LONGEST_INTERVAL);
         let delay = regular.saturating_sub(USUAL_INTERVAL).as_secs().cast_signed();
-        caller.proxies.insert(calls.proxy, Reporter { first_heard, heard: now, valid_until, open: all_open, delay });
+        caller
+            .proxies
+            .insert(calls.proxy, Reporter { first_heard, heard: now, valid_until, open: open_by_callee, delay });
     }
 
     /// Removes the edges and proxies that have been silent for an hour, once a minute.
@@ -359,9 +367,11 @@ impl Table {
         known
     }
 
+    /// Sums up the edges that the question selects, as far as proxies have reported them to this server.
     pub(super) fn summary(&mut self, question: &Question) -> Summary {
         self.sweep(question.now.seconds());
         let mut summary = Summary { started: self.started, omitted: self.omitted.len(), ..Summary::default() };
+
         for (from, caller) in &self.callers {
             summary.coverage.insert(from.clone(), caller.coverage.since(question.start));
             let mut positions = BTreeMap::new();
@@ -376,6 +386,7 @@ impl Table {
                         *requests = requests.saturating_add(point[Count::Requests]);
                     }
                 }
+
                 let detected = edge.detected.iter().filter(|(_, last)| **last >= question.start);
                 let detected = detected.map(|(protocol, _)| protocol.clone()).collect();
                 positions.insert(to, summary.edges.len());
@@ -390,6 +401,8 @@ impl Table {
                     detected,
                 });
             }
+
+            // The summary refers to the edges of a proxy's open connections by their position in `summary.edges`.
             let proxies = caller.proxies.iter().map(|(id, proxy)| {
                 let open = proxy.open.iter().filter_map(|(to, open)| Some((*positions.get(to)?, *open))).collect();
                 let Reporter { first_heard, heard, valid_until, delay, .. } = *proxy;
