@@ -65,6 +65,7 @@ impl RemoteTokens {
         if self.entries.lock().get(&hash).is_some_and(|entry| Instant::now() < entry.until) {
             return;
         }
+
         let answer = self.token_source.resolve(token).await;
         let mut entries = self.entries.lock();
         if entries.len() >= ENTRIES_MAX {
@@ -74,6 +75,7 @@ impl RemoteTokens {
         if entries.len() >= ENTRIES_MAX {
             entries.clear();
         }
+
         match answer {
             Ok(known) => {
                 entries.insert(hash, Entry { answer: Some(known), until: Instant::now() + self.ttl });

@@ -91,17 +91,21 @@ impl Forwarder {
         }
     }
 
+    /// Sends a request to a server, and retries on another connection if that cannot repeat a write.
     async fn forward(&self, request: Request<Body>) -> Result<Response<Body>, String> {
         let (mut head, body) = request.into_parts();
         self.adapt(&mut head)?;
+
         let is_safe = matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
-        let is_small = body.size_hint().upper().is_some_and(|most| most <= KEPT_MAX);
-        let (kept, mut stream) = if is_small {
+        // A small body is buffered so that it can be sent again. Any other body is streamed, at most once.
+        let is_small = body.size_hint().upper().is_some_and(|size| size <= KEPT_MAX);
+        let (buffered, mut stream) = if is_small {
             (Some(body.collect().await.map_err(|error| error.to_string())?.to_bytes()), None)
         } else {
             (None, Some(body))
         };
-        let mut until = Instant::now() + self.to.hold();
+
+        let mut deadline = Instant::now() + self.to.hold();
         for _ in 0..TRIES_MAX {
             let connection = match self.to {
                 Destination::OwnServers => self.servers.connection().await,
@@ -109,7 +113,7 @@ impl Forwarder {
             };
             let connection = match connection {
                 Ok(connection) => connection,
-                Err(RequestError::Unreachable(_) | RequestError::ConnectionLost(_)) if Instant::now() < until => {
+                Err(RequestError::Unreachable(_) | RequestError::ConnectionLost(_)) if Instant::now() < deadline => {
                     sleep(RETRY).await;
                     continue;
                 }
@@ -119,29 +123,32 @@ impl Forwarder {
                     return Err(self.to.unreachable());
                 }
             };
-            let body = match (&kept, stream.take()) {
+
+            let body = match (&buffered, stream.take()) {
                 (Some(bytes), _) => Body::from(bytes.clone()),
                 (None, Some(body)) => body,
                 (None, None) => return Err("rpc error making call: EOF".to_owned()),
             };
+
             match connection.send(Request::from_parts(head.clone(), body)).await {
                 Ok(response) => return Ok(answer(response)),
                 Err(SendError::NotSent(request)) => {
                     self.servers.retire(&connection);
-                    stream = kept.is_none().then(|| request.into_body());
+                    stream = buffered.is_none().then(|| request.into_body());
                 }
                 Err(SendError::ConnectionLost(why)) => {
                     self.servers.retire(&connection);
                     tracing::debug!(%why, "lost the connection to the server before its response");
-                    if !is_safe || kept.is_none() {
+                    if !is_safe || buffered.is_none() {
                         return Err(format!("rpc error making call: {why}"));
                     }
                     // A blocking query may have used up the time limit for finding a server, so that limit starts
                     // again.
-                    until = Instant::now() + self.to.hold();
+                    deadline = Instant::now() + self.to.hold();
                 }
             }
         }
+
         Err(format!("rpc error making call: lost {TRIES_MAX} connections to servers in a row"))
     }
 

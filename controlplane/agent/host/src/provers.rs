@@ -64,17 +64,20 @@ impl Provers {
             // Only commands for the primary write policy. The frequent other ones are not copied for a second attempt.
             return store.propose_proven(write.author, write.note, write.command, None).await;
         }
+
         let send = |proven_on| {
             store.propose_proven(write.author.clone(), write.note.clone(), write.command.clone(), proven_on)
         };
         let is_unproven = |outcome: &Result<_, _>| matches!(outcome, Err(ProposeError::Refused(ApplyError::Unproven)));
+
         // Below this level, apply asks for no proof if a transaction deletes the last invariant.
         let is_unguarded = store.current().level() < CONDITIONS && deletes_invariant(&write.command);
         let mut outcome = if is_unguarded { Err(ApplyError::Unproven.into()) } else { send(None).await };
         if !is_unproven(&outcome) {
             return outcome;
         }
-        let _turn = self.0.acquire().await;
+
+        let _permit = self.0.acquire().await;
         for _ in 0..ATTEMPTS_MAX {
             let before = store.current();
             let after = Arc::new(before.after(write.command.clone(), crate::now()).state);
@@ -83,6 +86,7 @@ impl Provers {
             if proven_on.is_some() {
                 check(before, after, default, &write).await?;
             }
+
             outcome = send(proven_on).await;
             if !is_unproven(&outcome) {
                 break;

@@ -49,6 +49,7 @@ pub(super) async fn of(source: &KeySource) -> Result<Signers, LoginError> {
             let text = fetch::get(&format!("{issuer}/.well-known/openid-configuration"), ca).await.map_err(failed)?;
             let document: Discovery = weft_codec::json::from_slice(&text)
                 .map_err(|error| failed(format!("error reading {issuer}: {error}")))?;
+
             if !is_same_issuer(&document.issuer, issuer) {
                 return Err(failed(format!(
                     "the discovery document of {issuer} has another issuer: {:?}",
@@ -61,6 +62,7 @@ pub(super) async fn of(source: &KeySource) -> Result<Signers, LoginError> {
                     document.jwks_uri
                 )));
             }
+
             let text = fetch::get(&document.jwks_uri, ca).await.map_err(failed)?;
             Ok(Signers { keys: Key::read_set(&text).map_err(failed)?, issuer: Some(document.issuer) })
         }

@@ -81,14 +81,16 @@ impl JwtConfig {
     }
 }
 
+/// Reads and validates the source of the keys that verify JWTs. An auth method must configure exactly one.
 fn source(config: &MethodConfig<'_>) -> Result<KeySource, String> {
-    let given = config.texts("JWTValidationPubKeys")?;
-    let jwks = config.text("JWKSURL")?;
-    let discovery = config.text("OIDCDiscoveryURL")?;
-    let source = match (given.is_empty(), jwks.is_empty(), discovery.is_empty()) {
-        (false, true, true) => KeySource::Given(given),
-        (true, false, true) => KeySource::Jwks { url: jwks, ca: config.text("JWKSCACert")? },
-        (true, true, false) => KeySource::Discovery { url: discovery, ca: config.text("OIDCDiscoveryCACert")? },
+    let public_keys = config.texts("JWTValidationPubKeys")?;
+    let jwks_url = config.text("JWKSURL")?;
+    let discovery_url = config.text("OIDCDiscoveryURL")?;
+
+    let source = match (public_keys.is_empty(), jwks_url.is_empty(), discovery_url.is_empty()) {
+        (false, true, true) => KeySource::Given(public_keys),
+        (true, false, true) => KeySource::Jwks { url: jwks_url, ca: config.text("JWKSCACert")? },
+        (true, true, false) => KeySource::Discovery { url: discovery_url, ca: config.text("OIDCDiscoveryCACert")? },
         _ => {
             return Err(
                 "exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \
@@ -97,6 +99,7 @@ fn source(config: &MethodConfig<'_>) -> Result<KeySource, String> {
             );
         }
     };
+
     match &source {
         KeySource::Given(pems) => {
             if let Some(position) = pems.iter().position(|pem| Key::from_pem(pem).is_none()) {
@@ -135,6 +138,7 @@ pub(super) fn verify(
     Ok(Verified { values: values(settings, &token.claims)?, lists: lists(settings, &token.claims)? })
 }
 
+/// Checks a JWT's validity period, issuer and audience against the settings of the auth method.
 fn check_claims(settings: &JwtConfig, signers: &Signers, token: &Token<'_>, now: i64) -> Result<(), String> {
     // A time or an audience of another type would count as absent, and so restrict nothing.
     let is_set = |name: &&str| token.claims.get(*name).is_some_and(|value| !value.is_null());
@@ -142,6 +146,7 @@ fn check_claims(settings: &JwtConfig, signers: &Signers, token: &Token<'_>, now:
     {
         return Err(format!("error validating claims: the claim {name} has the wrong type"));
     }
+
     let time = |name: &str| token.time(name).filter(|time| *time != 0);
     let mut issued = time("iat");
     let mut expires = time("exp");
@@ -149,12 +154,15 @@ fn check_claims(settings: &JwtConfig, signers: &Signers, token: &Token<'_>, now:
     if issued.is_none() && expires.is_none() && not_before.is_none() {
         return Err("no issue time, notBefore, or expiration time encoded in token".to_owned());
     }
+
+    // Derive the missing times from those that the token has, using the configured leeways.
     let start = not_before.or(issued);
     let end =
         expires.or_else(|| issued.max(not_before).map(|latest| latest.saturating_add(settings.expiration_leeway)));
     not_before = start.or_else(|| expires.map(|expires| expires.saturating_sub(settings.not_before_leeway)));
     issued = issued.or(not_before);
     expires = end;
+
     let skew = settings.clock_skew;
     if expires.is_some_and(|expires| now - skew > expires) {
         return Err("error validating claims: token is expired (exp)".to_owned());
@@ -165,16 +173,20 @@ fn check_claims(settings: &JwtConfig, signers: &Signers, token: &Token<'_>, now:
     if issued.is_some_and(|issued| now + skew < issued) {
         return Err("error validating claims: token issued in the future (iat)".to_owned());
     }
+
     let issuer = token.issuer();
     let is_bound = match &signers.issuer {
         // `iss` must equal the issuer in the discovery document (OpenID Connect Discovery 1.0, 4.3). The configured
         // `BoundIssuer` may differ from it by a trailing slash.
-        Some(own) if settings.issuer.is_empty() || is_same_issuer(&settings.issuer, own) => issuer == own,
+        Some(discovered) if settings.issuer.is_empty() || is_same_issuer(&settings.issuer, discovered) => {
+            issuer == discovered
+        }
         Some(_) | None => settings.issuer.is_empty() || settings.issuer == issuer,
     };
     if !is_bound {
         return Err(format!("error validating claims: invalid issuer claim (iss): {issuer:?}"));
     }
+
     let audiences = token.audiences();
     let is_bound = |audience: &&str| settings.audiences.iter().any(|bound| bound == audience);
     match (settings.audiences.is_empty(), audiences.iter().any(is_bound)) {

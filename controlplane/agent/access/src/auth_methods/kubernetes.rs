@@ -23,6 +23,7 @@ pub(super) struct KubernetesConfig {
 }
 
 impl KubernetesConfig {
+    /// Reads and validates the `Config` of a Kubernetes auth method.
     pub(super) fn read(config: &Map<String, Value>) -> Result<Self, String> {
         let config = MethodConfig::new(config, &KNOWN)?;
         if config.is_on("MapNamespaces") {
@@ -31,9 +32,11 @@ impl KubernetesConfig {
                         remove it, and use serviceaccount.namespace in the binding rules"
                 .to_owned());
         }
+
         let host = config.text("Host")?;
         let ca = config.text("CACert")?;
         let own = config.text("ServiceAccountJWT")?;
+
         if host.is_empty() {
             return Err("Config.Host is required".to_owned());
         }
@@ -51,6 +54,7 @@ impl KubernetesConfig {
         if !is_sealed_text(&own) && own.split('.').count() != 3 {
             return Err("Config.ServiceAccountJWT is not a valid JWT".to_owned());
         }
+
         // As in Kubernetes clients, the API server's `Host` is a host name, `HOST:PORT` or a URL.
         let host = if host.contains("://") { host } else { format!("https://{host}") };
         fetch::check(&host, &ca)?;

@@ -57,12 +57,14 @@ pub fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, token: &
     if !holds(rule, verified) {
         return;
     }
+
     let Ok(name) = fill_in(&rule.bind_name, verified) else { return };
     let name = if rule.bind_type == BindType::Service && has_own_slashes(&rule.bind_name, &name) {
         namespace::qualify("", &name)
     } else {
         name
     };
+
     let Identities { services, nodes, templates } = &mut token.identities;
     match rule.bind_type {
         BindType::Service if is_service_identity(&name) && has_own_slashes(&rule.bind_name, &name) => {
@@ -80,9 +82,10 @@ pub fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, token: &
             if !has_own_slashes(rule.bind_vars.as_deref().unwrap_or_default(), &variable) {
                 return;
             }
+
             let policy = TemplatedPolicy { template: name, name: variable, datacenters: Vec::new() };
-            let alone = Identities { templates: vec![policy.clone()], ..Identities::default() };
-            if alone.validate("token", false).is_ok() {
+            let candidate = Identities { templates: vec![policy.clone()], ..Identities::default() };
+            if candidate.validate("token", false).is_ok() {
                 templates.push(policy);
             }
         }

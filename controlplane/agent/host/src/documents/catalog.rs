@@ -121,6 +121,7 @@ pub struct HealthCheck {
 }
 
 impl RegisterRequest {
+    /// Validates the body of a catalog registration, and converts it.
     pub fn into_registration(mut self, datacenter: Datacenter) -> Result<Registration, Invalid> {
         if self.node.is_empty() {
             return Err(Invalid::field("Must provide node"));
@@ -129,18 +130,22 @@ impl RegisterRequest {
             return Err(Invalid::field("Must provide address if SkipNodeUpdate is not set"));
         }
         check_node_id(&self.id)?;
+
         let name = NodeName::from(&self.node);
+        // A service without a namespace inherits that of the request, and a check that of the service.
         if let Some(service) = self.service.as_mut().filter(|service| service.namespace.is_empty()) {
             service.namespace.clone_from(&self.namespace);
         }
-        let own = self.service.as_ref().map_or(self.namespace, |service| service.namespace.clone());
+        let check_namespace = self.service.as_ref().map_or(self.namespace, |service| service.namespace.clone());
         let checks = self.check.into_iter().chain(self.checks).map(|check| {
-            if check.namespace.is_empty() { HealthCheck { namespace: own.clone(), ..check } } else { check }
+            if check.namespace.is_empty() { HealthCheck { namespace: check_namespace.clone(), ..check } } else { check }
         });
+
         let mut meta = self.node_meta;
         if let Some(locality) = self.locality {
             locality.write(&mut meta);
         }
+
         Ok(Registration {
             checks: checks.map(|check| check.into_check(&name)).collect::<Result<_, _>>()?,
             node: Node {
@@ -197,15 +202,19 @@ impl ServiceBody {
         service
     }
 
+    /// Validates the service of a catalog registration, and converts it. Its ID defaults to its name.
     pub fn into_service(mut self) -> Result<ServiceRegistration, Invalid> {
         if self.service.is_empty() {
             return Err(Invalid::field("Must provide service name"));
         }
-        self.proxy.iter().try_for_each(restrictions::check_proxy_size).map_err(Invalid::Oversized)?;
+        if let Some(proxy) = &self.proxy {
+            restrictions::check_proxy_size(proxy).map_err(Invalid::Oversized)?;
+        }
         let mut faults = Faults::default();
         settle_ports(&mut self.port, &mut self.ports, true, &mut faults);
         faults.into_result().map_err(|faults| Invalid::field(faults.to_string()))?;
         self.validate()?;
+
         let weights = self.weights().unwrap_or_default();
         let mut meta = self.meta;
         if let Some(locality) = self.locality {
@@ -229,11 +238,13 @@ impl ServiceBody {
             native: self.connect.native,
             sidecar_of: None,
         };
+
         // `validate` has reported the faults of these steps.
         if let Some(proxy) = &mut service.proxy {
             proxy.move_to(&self.namespace, &mut Faults::default());
         }
         service.move_to(&self.namespace, &mut Faults::default());
+
         restrictions::check_proxy(&service).map_err(|faults| Invalid::field(faults.to_string()))?;
         Ok(ServiceRegistration { service, ..ServiceRegistration::default() })
     }
@@ -266,15 +277,18 @@ impl ServiceBody {
 }
 
 impl HealthCheck {
+    /// Converts the document to a check on `node`. Its status defaults to critical, and its ID to its name.
     pub fn into_check(self, node: &NodeName) -> Result<Check, Invalid> {
         let status = match self.status.as_str() {
             "" => CheckStatus::Critical,
             text => CheckStatus::parse(text).ok_or_else(|| Invalid::field("Bad check status"))?,
         };
+
         let id = if self.check_id.is_empty() { &self.name } else { &self.check_id };
         if id.is_empty() {
             return Err(Invalid::field("Must provide a check ID or a check name"));
         }
+
         let mut check = Check {
             node: node.clone(),
             id: id.into(),

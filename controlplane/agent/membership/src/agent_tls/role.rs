@@ -141,9 +141,11 @@ impl Role {
     pub(super) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), String> {
         let Names { dns, uris } = Names::read(certificate).ok_or("it cannot be parsed")?;
         let kind = if self.is_client { "client" } else { "server" };
+
         if let Some(spiffe) = uris.iter().find(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
             return Err(format!("it belongs to the mesh ({spiffe}), not to a {kind}"));
         }
+
         // As in Consul, a client agent may use an operator's certificate for servers, which allows more than it needs.
         let is_shared =
             self.is_client && uris.is_empty() && self.is_named(&dns, &server_name::servers(&self.datacenter));
@@ -156,9 +158,10 @@ impl Role {
                 self.domain.apply_to(&self.name)
             ));
         }
-        let foreign =
+
+        let foreign_uri =
             uris.iter().find(|uri| parse_server_uri(uri).is_none_or(|(datacenter, _)| datacenter != self.datacenter));
-        match (foreign, uris.is_empty(), self.number) {
+        match (foreign_uri, uris.is_empty(), self.number) {
             (Some(uri), ..) => {
                 Err(format!("it names {uri}, which is not a server of datacenter {:?}", self.datacenter))
             }

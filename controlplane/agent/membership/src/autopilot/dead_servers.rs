@@ -26,18 +26,20 @@ pub(super) fn cleanup(
     if !settings.cleanup_dead_servers {
         return None;
     }
+
     let voters = snapshot.members.iter().filter(|member| member.voter);
     let alive = voters.clone().filter(|member| history.is_alive(member.id)).count();
-    let safe = if expect == 0 { SAFE } else { expect as usize };
-    let least = usize::try_from(settings.min_quorum).unwrap_or(usize::MAX);
-    let enough = alive >= safe.max(least) && alive * 2 > voters.count();
+    let expected_voters = if expect == 0 { SAFE } else { expect as usize };
+    let min_quorum = usize::try_from(settings.min_quorum).unwrap_or(usize::MAX);
+    let can_spare_voter = alive >= expected_voters.max(min_quorum) && alive * 2 > voters.count();
+
     let is_due = |member: &&weft_raft::Member| {
         let Some(failed) = history.servers.get(&member.id).and_then(|state| state.failed) else { return false };
-        let dead = snapshot.now.saturating_sub(failed.at);
+        let dead_for = snapshot.now.saturating_sub(failed.at);
         if member.voter {
-            enough && (dead >= GONE_AFTER || (alive >= failed.voters && dead >= REPLACED_AFTER))
+            can_spare_voter && (dead_for >= GONE_AFTER || (alive >= failed.voters && dead_for >= REPLACED_AFTER))
         } else {
-            dead >= LEARNER_AFTER
+            dead_for >= LEARNER_AFTER
         }
     };
     snapshot.members.iter().find(is_due).map(|member| Step::Remove(member.id))

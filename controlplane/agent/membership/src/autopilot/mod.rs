@@ -53,11 +53,13 @@ impl Health {
 }
 
 impl Autopilot {
+    /// On the leader: tracks the health of the servers, and makes at most one membership change per tick. Runs forever.
     pub async fn run(self) {
         let started = Instant::now();
         let mut ticks = interval(EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut history = None;
+
         loop {
             ticks.tick().await;
             if !self.raft.leads() {
@@ -65,17 +67,20 @@ impl Autopilot {
                 *self.health.0.lock() = None;
                 continue;
             }
+
             let state = self.store.current();
             let snapshot = self.snapshot(started.elapsed(), &state);
             let history = history.get_or_insert_with(|| HealthHistory::new(snapshot.now));
             let settings = self.settings(&state).await;
             history.receive(&snapshot, &settings);
             *self.health.0.lock() = Some(history.health(&snapshot, |id| version(&state, id)));
+
             let view = StateView::new(&state);
             let failed = unknown_servers::commands(&view, history, &settings, snapshot.now);
             for command in serf_health::commands(&view, history, &snapshot).into_iter().chain(failed) {
                 self.propose(command).await;
             }
+
             if let Some(step) = plan::next(history, &snapshot, &settings, self.expect) {
                 self.perform(step, &snapshot).await;
             }

@@ -73,21 +73,24 @@ impl HealthHistory {
         }
     }
 
-    /// Adds a snapshot.
+    /// Updates the health of each server from a snapshot of the cluster, and forgets servers that have left.
     pub(super) fn receive(&mut self, snapshot: &ClusterSnapshot, settings: &AutopilotConfig) {
         self.unknown_servers.retain(|node, _| snapshot.unknown_servers.contains(node));
         for node in &snapshot.unknown_servers {
             self.unknown_servers.entry(node.clone()).or_insert(snapshot.now);
         }
+
         self.servers.retain(|id, _| snapshot.members.iter().any(|member| member.id == *id));
         let voters = snapshot.members.iter().filter(|member| member.voter).count();
         for member in &snapshot.members {
             // A server that has never answered this leader gets as much time as one that has stopped answering.
             let silence = member.last_contact.unwrap_or_else(|| self.age(snapshot.now));
             let alive = silence < FAILED_AFTER;
-            let trails = member.matched.is_none_or(|matched| matched + settings.max_trailing_logs < snapshot.last_log);
+            let lags_behind =
+                member.matched.is_none_or(|matched| matched + settings.max_trailing_logs < snapshot.last_log);
             let healthy =
-                alive && silence <= settings.last_contact_threshold.0 && !trails && member.disk != DiskState::Full;
+                alive && silence <= settings.last_contact_threshold.0 && !lags_behind && member.disk != DiskState::Full;
+
             let state = self.servers.entry(member.id).or_insert_with(|| ServerState {
                 healthy,
                 stable: snapshot.now,
@@ -99,11 +102,12 @@ impl HealthHistory {
                 state.stable = snapshot.now;
                 state.stable_wall = snapshot.wall;
             }
-            state.failed = match state.failed {
-                _ if alive => None,
-                Some(failed) => Some(failed),
-                None => Some(Failed { at: snapshot.now, voters }),
-            };
+
+            if alive {
+                state.failed = None;
+            } else if state.failed.is_none() {
+                state.failed = Some(Failed { at: snapshot.now, voters });
+            }
         }
     }
 

@@ -33,13 +33,14 @@ const LOST_AND_FOUND: &str = "lost+found";
 /// The path is not a directory, cannot be read, or contains files of another program.
 pub(super) fn check(dir: &Path, is_configured: &dyn Fn(&Path) -> bool) -> anyhow::Result<()> {
     match fs::metadata(dir) {
-        Ok(known) if !known.is_dir() => {
+        Ok(attributes) if !attributes.is_dir() => {
             bail!("data directory {} is a file: give --data-dir a directory", dir.display())
         }
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error).with_context(|| unusable(dir)),
     }
+
     if dir.join(CLIENT_FILE).exists() {
         bail!(
             "data directory {} belongs to a client agent: start the agent without --server, or with an empty \
@@ -47,6 +48,7 @@ pub(super) fn check(dir: &Path, is_configured: &dyn Fn(&Path) -> bool) -> anyhow
             dir.display()
         );
     }
+
     let entries = fs::read_dir(dir).with_context(|| unusable(dir))?;
     let names: Vec<_> = entries
         .filter_map(Result::ok)
@@ -60,6 +62,7 @@ pub(super) fn check(dir: &Path, is_configured: &dyn Fn(&Path) -> bool) -> anyhow
             name
         );
     }
+
     weft_raft::check_data_dir(dir).map_err(Into::into)
 }
 

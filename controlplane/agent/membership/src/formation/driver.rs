@@ -127,9 +127,11 @@ impl Driver {
         Ok(())
     }
 
+    /// Handles one input of cluster formation, and performs the actions that the state machine returns for it.
     async fn receive(&mut self, input: Input) -> anyhow::Result<()> {
         self.update_view();
         let now = self.now();
+
         match input {
             Input::Asked(asked, reply) => {
                 let (answer, actions) = self.machine.receive(&asked, now);
@@ -140,6 +142,7 @@ impl Driver {
                 if asked == Question::Greet {
                     self.schedule.note(&address, result.is_ok());
                 }
+
                 let actions = match result {
                     Ok(answer) if asked == Question::Invite => self.machine.receive_invited(&address, &answer, now),
                     Ok(answer) => self.machine.receive_answer(&address, &answer, now),
@@ -185,6 +188,7 @@ impl Driver {
         } else {
             self.save().await?;
         }
+
         for action in actions {
             match action {
                 Action::Ask { address, question } => self.ask(address, question, None),

@@ -236,8 +236,10 @@ impl Machine {
             self.own_addresses.insert(address.to_owned());
             return actions;
         }
+
         self.forget_former_server_at(address, &answer.hello);
         self.refusals.remove(address);
+        // Both sides must accept each other. This is the other server's verdict on this one.
         match &answer.verdict {
             Verdict::Refused(refused) => return vec![self.refused(refused, address, &answer.hello)],
             Verdict::Pending => {}
@@ -245,6 +247,7 @@ impl Machine {
                 self.accepted_by.insert(answer.hello.raft_id);
             }
         }
+
         match self.check(&answer.hello, now, &mut actions) {
             Verdict::Fine => self.record_hello(&answer.hello, now.monotonic, &mut actions),
             Verdict::Pending => return actions,
@@ -254,8 +257,10 @@ impl Machine {
                 return actions;
             }
         }
+
         let addresses = answer.known.iter().filter(|(id, _)| **id != self.identity.raft_id);
         self.known_addresses.extend(addresses.map(|(_, server)| server.address.clone()));
+
         match &answer.outcome {
             JoinProgress::NotPledged => self.abandon_attempt(now),
             JoinProgress::Joined(cluster) if self.identity.cluster.is_none() && self.identity.pledge.is_none() => {

@@ -95,15 +95,18 @@ impl Bootstrap {
         config: &ClusterConfig,
     ) -> (Formation, AbortOnDropHandle<()>) {
         self.inbound.open_to(raft.inbound());
+
         let ClusterConfig { expect, retry_interval, ref retry_join, .. } = *config;
-        if let Some(words) = bootstrap_expect::warning(expect, !retry_join.is_empty()) {
-            tracing::warn!("{words}");
+        if let Some(message) = bootstrap_expect::warning(expect, !retry_join.is_empty()) {
+            tracing::warn!("{message}");
         }
+
         let retry_join = retry_join.iter().cloned().collect();
         let local = LocalServer { server, version, level: LEVEL, nonce: rand::random(), expect, retry_join };
         let now = Now { wall: weft_host::now(), random: rand::random(), ..Now::default() };
         let machine = Machine::new(local, opened.identity.clone(), driver::view(&raft), now);
-        let (status, shown) = watch::channel(FormationStatus::default());
+
+        let (status, status_receiver) = watch::channel(FormationStatus::default());
         let driver = Driver {
             machine,
             saved: opened.saved,
@@ -121,8 +124,9 @@ impl Bootstrap {
             updating: JoinSet::new(),
             asking: JoinSet::new(),
         };
+
         let task = AbortOnDropHandle::new(weft_tasks::spawn(driver.run()));
-        (Formation { sender: self.sender, status: shown }, task)
+        (Formation { sender: self.sender, status: status_receiver }, task)
     }
 }
 

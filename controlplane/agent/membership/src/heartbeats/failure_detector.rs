@@ -39,34 +39,39 @@ impl FailureDetector {
         heard: &BTreeMap<NodeName, Duration>,
         view: &StateView<'_>,
     ) -> Vec<Command> {
+        // After a start or a stall of this server, missing heartbeats say nothing about the agents.
         if self.since.is_none() || now.saturating_sub(self.last) > STALL {
             self.since = Some(now);
         }
         self.last = now;
-        let listened = now.saturating_sub(self.since.unwrap_or(now));
+        let listening_for = now.saturating_sub(self.since.unwrap_or(now));
+
         let agents: Vec<_> = view.nodes().into_iter().filter(|node| is_agent(view, &node.value)).collect();
         self.failed.retain(|name, _| agents.iter().any(|node| node.value.name == *name));
-        let due = agents.iter().filter_map(|node| {
+
+        let commands = agents.iter().filter_map(|node| {
             let name = &node.value.name;
-            let known = view.check(name, &CheckId::from(SERF_HEALTH))?.value;
-            let is_there = heard.get(name).is_some_and(|ago| *ago < FAILED_AFTER);
-            if is_there {
+            let health = view.check(name, &CheckId::from(SERF_HEALTH))?.value;
+            let is_alive = heard.get(name).is_some_and(|ago| *ago < FAILED_AFTER);
+            if is_alive {
                 self.failed.remove(name);
-                return (known.status != CheckStatus::Passing)
+                return (health.status != CheckStatus::Passing)
                     .then(|| serf_health_update(name, CheckStatus::Passing, ALIVE));
             }
-            if listened < FAILED_AFTER {
+
+            if listening_for < FAILED_AFTER {
                 return None;
             }
             let since = *self.failed.entry(name.clone()).or_insert(now);
             if now.saturating_sub(since) >= GONE_AFTER {
                 return Some(Command::Deregister { node: name.clone(), target: Target::Node });
             }
-            let may_come_back = known.output == RESTARTING && now.saturating_sub(since) < RESTART_MAX;
-            (known.status != CheckStatus::Critical && !may_come_back)
+
+            let may_come_back = health.output == RESTARTING && now.saturating_sub(since) < RESTART_MAX;
+            (health.status != CheckStatus::Critical && !may_come_back)
                 .then(|| serf_health_update(name, CheckStatus::Critical, GONE))
         });
-        due.collect()
+        commands.collect()
     }
 }
 

@@ -93,7 +93,8 @@ impl Machine {
                 vec![]
             };
         }
-        let missing: Vec<_> = pledge
+
+        let pledge_requests: Vec<_> = pledge
             .members
             .iter()
             .filter(|(id, _)| **id != pledge.founder && !self.pledged.contains(id))
@@ -102,16 +103,18 @@ impl Machine {
                 question: Question::Pledge(pledge.clone()),
             })
             .collect();
-        if missing.is_empty() {
+
+        if pledge_requests.is_empty() {
             self.identity.cluster = Some(pledge.cluster.clone());
             self.identity.founding = true;
             return vec![Action::Bootstrap(pledge.members.clone())];
         }
+
         if now.monotonic.saturating_sub(self.since) > PLEDGES_MAX {
             self.abandon_attempt(now);
             return vec![];
         }
-        missing
+        pledge_requests
     }
 
     /// Abandons an attempt to bootstrap a cluster. Servers that have pledged to it recognize that by the higher attempt
