@@ -42,6 +42,7 @@ impl Loopback {
         let listener =
             listener.map_err(|error| io::Error::other(format!("cannot listen on 127.0.0.1:{port}: {error}")))?;
         let address = listener.local_addr()?;
+
         let key = key.to_owned();
         let mut task = JoinSet::new();
         let router = move |request: Request<Body>, has_sent_key: &AtomicBool| {
@@ -57,6 +58,7 @@ impl Loopback {
             let refusal = "ACL not found: open the address that \"weft ui\" has printed".to_owned();
             Box::pin(std::future::ready(Self::error(StatusCode::FORBIDDEN, refusal)))
         };
+
         weft_tasks::spawn_in(&mut task, async move {
             let mut connections = Vec::<(JoinSet<()>, Arc<AtomicBool>)>::new();
             loop {
@@ -67,6 +69,7 @@ impl Loopback {
                     let oldest = connections.iter().position(|(_, has_sent_key)| !has_sent_key.load(Ordering::Relaxed));
                     connections.remove(oldest.unwrap_or_default());
                 }
+
                 let mut task = JoinSet::new();
                 let has_sent_key = Arc::<AtomicBool>::default();
                 let router = router.clone();
@@ -79,6 +82,7 @@ impl Loopback {
                 connections.push((task, has_sent_key));
             }
         });
+
         Ok(Self { address, _task: task })
     }
 

@@ -51,14 +51,16 @@ impl Key {
 
     /// Whether this key has signed the JWT. The algorithm must be one for this type of key, and the one that the key names.
     pub(crate) fn has_signed(&self, algorithm: &str, message: &[u8], signed: &[u8]) -> bool {
-        if self.algorithm.as_ref().is_some_and(|own| own != algorithm) {
+        if self.algorithm.as_ref().is_some_and(|key_algorithm| key_algorithm != algorithm) {
             return false;
         }
-        let keyed =
+
+        let verify_hmac =
             |algorithm, secret: &[u8]| hmac::verify(&hmac::Key::new(algorithm, secret), message, signed).is_ok();
-        let plain = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
+        let verify_public = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(algorithm, key).verify(message, signed).is_ok()
         };
+
         match (&self.material, algorithm) {
             (Material::Rsa { n, e }, algorithm) => {
                 let parameters = match algorithm {
@@ -72,13 +74,13 @@ impl Key {
                 };
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signed).is_ok()
             }
-            (Material::P256(point), "ES256") => plain(&signature::ECDSA_P256_SHA256_FIXED, point),
-            (Material::P384(point), "ES384") => plain(&signature::ECDSA_P384_SHA384_FIXED, point),
-            (Material::P521(point), "ES512") => plain(&signature::ECDSA_P521_SHA512_FIXED, point),
-            (Material::Ed25519(point), "EdDSA") => plain(&signature::ED25519, point),
-            (Material::Symmetric(secret), "HS256") => keyed(hmac::HMAC_SHA256, secret),
-            (Material::Symmetric(secret), "HS384") => keyed(hmac::HMAC_SHA384, secret),
-            (Material::Symmetric(secret), "HS512") => keyed(hmac::HMAC_SHA512, secret),
+            (Material::P256(point), "ES256") => verify_public(&signature::ECDSA_P256_SHA256_FIXED, point),
+            (Material::P384(point), "ES384") => verify_public(&signature::ECDSA_P384_SHA384_FIXED, point),
+            (Material::P521(point), "ES512") => verify_public(&signature::ECDSA_P521_SHA512_FIXED, point),
+            (Material::Ed25519(point), "EdDSA") => verify_public(&signature::ED25519, point),
+            (Material::Symmetric(secret), "HS256") => verify_hmac(hmac::HMAC_SHA256, secret),
+            (Material::Symmetric(secret), "HS384") => verify_hmac(hmac::HMAC_SHA384, secret),
+            (Material::Symmetric(secret), "HS512") => verify_hmac(hmac::HMAC_SHA512, secret),
             (
                 Material::P256(_)
                 | Material::P384(_)

@@ -31,6 +31,7 @@ pub(crate) fn text(telemetry: &Telemetry, Shown { gauges, counters, samples }: S
             let _ = writeln!(family.lines, "{name}{suffix}{labels} {value}");
         }
     };
+
     for Gauge { name, labels, value } in gauges {
         add(name, "gauge", &[("", value)], &labels);
     }
@@ -40,6 +41,7 @@ pub(crate) fn text(telemetry: &Telemetry, Shown { gauges, counters, samples }: S
     for Sample { name, labels, sums } in samples {
         add(name, "summary", &[("_sum", sums.total.sum), ("_count", count(sums.total.count))], &labels);
     }
+
     let mut text = String::new();
     for (name, Family { kind, lines }) in families {
         let _ = write!(text, "# HELP {name} {name}\n# TYPE {name} {kind}\n{lines}");

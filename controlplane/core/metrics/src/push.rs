@@ -57,16 +57,19 @@ pub async fn push<'a>(metrics: &Metrics, telemetry: &Telemetry, gauges: impl Fn(
     if telemetry.sinks.is_empty() {
         return;
     }
+
     let (sender, mut events) = mpsc::channel(QUEUE);
     metrics.send_to(sender);
     let mut outlets = Vec::new();
     for sink in &telemetry.sinks {
         outlets.push(Outlet { sink: sink.clone(), socket: None, warned: false });
     }
-    let mut gather = interval(GATHER);
-    gather.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut look = interval(INTERVAL);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+    let mut flush_timer = interval(GATHER);
+    flush_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut gauge_timer = interval(INTERVAL);
+    gauge_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let mut lines = Vec::new();
     loop {
         tokio::select! {
@@ -74,10 +77,10 @@ pub async fn push<'a>(metrics: &Metrics, telemetry: &Telemetry, gauges: impl Fn(
                 Some(event) => lines.extend(of_event(telemetry, event)),
                 None => return,
             },
-            _ = look.tick() => lines.extend(gauges().await.into_iter().filter_map(|gauge| {
+            _ = gauge_timer.tick() => lines.extend(gauges().await.into_iter().filter_map(|gauge| {
                 Line::new(telemetry, gauge.name, gauge.labels, Kind::Gauge(gauge.value))
             })),
-            _ = gather.tick() => {
+            _ = flush_timer.tick() => {
                 // Send to all sinks concurrently, so that a silent sink does not delay the others.
                 join_all(outlets.iter_mut().map(|outlet| outlet.send(&lines))).await;
                 lines.clear();

@@ -47,6 +47,7 @@ impl Writer {
     /// it. Returns `None` if the expression is too large or not supported.
     fn write(&mut self, hir: &Hir, times: u32) -> Option<()> {
         self.budget = self.budget.checked_sub(times as usize)?;
+
         match hir.kind() {
             HirKind::Empty => {}
             HirKind::Literal(literal) => return self.literal(&literal.0, times),

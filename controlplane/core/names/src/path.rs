@@ -44,34 +44,40 @@ pub fn normalize(target: &str, rules: PathRules) -> Result<NormalizedPath<'_>, &
     if !target.is_ascii() || target.contains('#') {
         return Err("the path has a character that is not allowed");
     }
+
     let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
     if path.is_empty() {
         return Ok(NormalizedPath::Path(Cow::Owned(format!("/{query}"))));
     }
+
     // Most paths are normalized already.
     let is_plain = !path.contains(['%', '\\']) && !path.contains("//") && !path.contains("/.");
     if is_plain {
         return Ok(NormalizedPath::Path(Cow::Borrowed(target)));
     }
+
     // An application may end the path there, after the rules have matched all of it.
     if rules.normalizes && path.contains("%00") {
         return Err("the path has an escaped null byte");
     }
+
     let decodes = rules.normalizes || rules.escaped_slashes != EscapedSlashes::Keep;
     let mut path = if decodes { without_nested_escapes(path) } else { Cow::Borrowed(path) };
-    let mut is_moved = false;
+    let mut redirects = false;
     if rules.escaped_slashes != EscapedSlashes::Keep && has_escaped_slash(&path) {
         match rules.escaped_slashes {
             EscapedSlashes::Reject => return Err("the path has an escaped slash"),
-            EscapedSlashes::Redirect => is_moved = true,
+            EscapedSlashes::Redirect => redirects = true,
             EscapedSlashes::Forward | EscapedSlashes::Keep => {}
         }
         path = Cow::Owned(unescape(&path, |byte| matches!(byte, b'/' | b'\\')));
     }
+
     if rules.normalizes {
         let plain = unescape(&path, |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)).replace('\\', "/");
         path = Cow::Owned(without_dots(&plain));
     }
+
     if rules.merges_slashes && path.contains("//") {
         let mut merged = String::with_capacity(path.len());
         for letter in path.chars() {
@@ -81,8 +87,13 @@ pub fn normalize(target: &str, rules: PathRules) -> Result<NormalizedPath<'_>, &
         }
         path = Cow::Owned(merged);
     }
-    let whole = format!("{path}{query}");
-    Ok(if is_moved { NormalizedPath::Redirect(whole) } else { NormalizedPath::Path(Cow::Owned(whole)) })
+
+    let path_and_query = format!("{path}{query}");
+    Ok(if redirects {
+        NormalizedPath::Redirect(path_and_query)
+    } else {
+        NormalizedPath::Path(Cow::Owned(path_and_query))
+    })
 }
 
 /// The byte of the percent-escape at the beginning of a text.

@@ -8,6 +8,7 @@ pub fn indented(compact: &[u8], width: usize) -> Vec<u8> {
         text.push(b'\n');
         text.resize(text.len() + depth * width, b' ');
     };
+
     let mut depth = 0_usize;
     let mut in_string = false;
     let mut bytes = compact.iter().copied().peekable();
@@ -16,11 +17,13 @@ pub fn indented(compact: &[u8], width: usize) -> Vec<u8> {
             depth = depth.saturating_sub(1);
             new_line(&mut text, depth);
         }
+
         text.push(byte);
         match byte {
             b'"' => in_string = !in_string,
             b'\\' => text.extend(bytes.next()),
             _ if in_string => {}
+            // An empty list or object stays on one line.
             b'[' | b'{' => match bytes.next_if(|next| matches!(next, b']' | b'}')) {
                 Some(end) => text.push(end),
                 None => {

@@ -77,9 +77,11 @@ impl Source for Reader<'_> {
         let Some((&first, rest)) = self.rest.split_first() else { return Err(self.incomplete()) };
         let marker = Marker::from_u8(first);
         let is_map = matches!(marker, Marker::FixMap(_) | Marker::Map16 | Marker::Map32);
+        // Leave the marker unread: it belongs to the value inside the option or enum.
         if matches!(hint, Hint::Option if marker != Marker::Null) || matches!(hint, Hint::Enum(_) if !is_map) {
             return Ok(Token::Follows);
         }
+
         self.rest = rest;
         let length = match marker {
             Marker::FixStr(length) | Marker::FixArray(length) | Marker::FixMap(length) => length.into(),
@@ -88,6 +90,7 @@ impl Source for Reader<'_> {
             Marker::Str32 | Marker::Bin32 | Marker::Array32 | Marker::Map32 => self.length(4)?,
             _ => 0,
         };
+
         Ok(match marker {
             Marker::Null => Token::Null,
             Marker::True => Token::Bool(true),

@@ -48,6 +48,7 @@ impl Authorizer {
         if self.fallback == Fallback::Off {
             return true;
         }
+
         match need {
             Permission::Global(resource, wanted) => self.allows_global(*resource, *wanted),
             Permission::Named(NamedResource::Service, name, wanted) => {

@@ -53,6 +53,7 @@ impl EnterpriseRules {
         }
     }
 
+    /// Adds the rules at the top level of a policy, or in its default partition. Rules for other partitions are dropped.
     fn add_partition(&mut self, document: &Block) -> Result<(), EnterpriseRulesError> {
         for (keyword, value) in document {
             let key = keyword.to_ascii_lowercase();
@@ -61,6 +62,7 @@ impl EnterpriseRules {
                 self.rules.merge(&read(&Block::from_iter([(keyword.clone(), value.clone())]))?);
                 continue;
             }
+
             labels(keyword, value, &mut blocks)
                 .map_err(|reason| EnterpriseRulesError::InvalidLabel { key: key.clone(), reason })?;
             for (_, label, block) in blocks {
@@ -75,6 +77,7 @@ impl EnterpriseRules {
                     }
                     _ => self.add_namespace(label, key == "namespace_prefix", block),
                 };
+
                 added.map_err(|error| EnterpriseRulesError::InBlock {
                     key: key.clone(),
                     label: label.to_owned(),
@@ -85,6 +88,7 @@ impl EnterpriseRules {
         Ok(())
     }
 
+    /// Adds the rules of a `namespace` or `namespace_prefix` block. Sets `is_reduced` if a rule is dropped or weakened.
     fn add_namespace(&mut self, label: &str, is_prefix: bool, block: &Block) -> Result<(), EnterpriseRulesError> {
         let mut block = block.clone();
         block.retain(|key, policy| !key.eq_ignore_ascii_case("policy") || *policy == "deny");
@@ -94,16 +98,17 @@ impl EnterpriseRules {
         if inner.has_namespaces() {
             return Err(EnterpriseRulesError::NestedNamespace);
         }
-        let has_default = if is_prefix { DEFAULT.starts_with(label) } else { label == DEFAULT };
+
+        let covers_default = if is_prefix { DEFAULT.starts_with(label) } else { label == DEFAULT };
         let mut services = Rules::default();
         for (rules, for_prefix) in [(&inner.exact, false), (&inner.prefix, true)] {
             for ((resource, name), rule) in rules {
                 if *resource == Service {
                     services.set(Service, name, for_prefix, *rule);
                 }
-                if has_default && is_prefix && *resource != Service {
+                if covers_default && is_prefix && *resource != Service {
                     self.wider.set(*resource, name, for_prefix, *rule);
-                } else if has_default {
+                } else if covers_default {
                     self.rules.set(*resource, name, for_prefix, *rule);
                 } else if *resource == Node {
                     // From a namespace, nodes can only be read.
@@ -115,13 +120,15 @@ impl EnterpriseRules {
                 }
             }
         }
+
         for (resource, policy) in &inner.plain {
-            if has_default && *policy == RulePolicy::Deny {
+            if covers_default && *policy == RulePolicy::Deny {
                 self.rules.set_plain(*resource, *policy)
             } else {
                 self.is_reduced = true
             }
         }
+
         let blocks = if is_prefix { &mut self.rules.namespace_prefixes } else { &mut self.rules.namespaces };
         blocks.entry(label.to_owned()).or_default().merge(&services);
         Ok(())

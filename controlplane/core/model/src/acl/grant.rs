@@ -23,17 +23,20 @@ pub(super) struct GrantRule {
 }
 
 impl GrantRule {
+    /// Parses the block of a grant rule: a required `policy`, and an optional maximum duration `max`.
     fn read(block: &Value) -> Result<Self, String> {
         let mut policy = None;
         let mut max = None;
+
         for (key, value) in block.as_object().ok_or("must be a block")? {
             let is_repeated = match key.to_ascii_lowercase().as_str() {
                 "policy" => policy.replace(parse_policy(value, false)?).is_some(),
                 "max" => {
-                    let read =
+                    let duration =
                         value.as_str().and_then(|text| GoDuration::parse(text).ok()).filter(|max| !max.is_zero());
-                    max.replace(read.ok_or_else(|| format!("max: must be a duration such as \"1h\", not {value}"))?)
-                        .is_some()
+                    let duration =
+                        duration.ok_or_else(|| format!("max: must be a duration such as \"1h\", not {value}"))?;
+                    max.replace(duration).is_some()
                 }
                 other => {
                     return Err(format!(
@@ -46,6 +49,7 @@ impl GrantRule {
                 return Err(format!("{key}: is set twice"));
             }
         }
+
         Ok(Self { policy: policy.ok_or("policy: is missing")?, max })
     }
 

@@ -78,6 +78,7 @@ impl Identities {
             }
         }
         self.services = services;
+
         let mut nodes: Vec<NodeIdentity> = Vec::new();
         for identity in std::mem::take(&mut self.nodes) {
             if !nodes.contains(&identity) {
@@ -85,6 +86,7 @@ impl Identities {
             }
         }
         self.nodes = nodes;
+
         let mut templates: Vec<TemplatedPolicy> = Vec::new();
         for policy in std::mem::take(&mut self.templates) {
             match templates.iter_mut().find(|known| known.template == policy.template && known.name == policy.name) {

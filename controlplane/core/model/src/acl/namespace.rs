@@ -19,25 +19,31 @@ impl Rules {
         }
     }
 
+    /// Adds the rules of a namespace block. Unless it covers the default namespace, it may only have service rules.
     fn add_block(&mut self, label: &str, is_prefix: bool, block: &Value) -> Result<(), String> {
         let mut block = block.as_object().ok_or("must be a block")?.clone();
         namespace::check(if is_prefix { label.trim_end_matches('-') } else { label })?;
         // In Consul, `policy` is about the definition of the namespace, and weft has none.
         block.retain(|key, policy| !key.eq_ignore_ascii_case("policy") || *policy == "deny");
+
         let mut inner = Self::default();
         let mut faults = Faults::default();
         inner.read(&block, &mut faults);
         if let Some(fault) = faults.0.into_iter().next() {
             return Err(fault.message);
         }
-        let has_default = if is_prefix { DEFAULT.starts_with(label) } else { namespace::is_default(label) };
-        let has_others = inner.exact.keys().chain(inner.prefix.keys()).any(|(resource, _)| *resource != Service);
-        if inner.has_namespaces() || !inner.plain.is_empty() || (has_others && !has_default) {
+
+        let covers_default = if is_prefix { DEFAULT.starts_with(label) } else { namespace::is_default(label) };
+        let has_other_resources =
+            inner.exact.keys().chain(inner.prefix.keys()).any(|(resource, _)| *resource != Service);
+        if inner.has_namespaces() || !inner.plain.is_empty() || (has_other_resources && !covers_default) {
             return Err("only services have namespaces: move the other rules out of this block".to_owned());
         }
-        if has_default {
+
+        if covers_default {
             self.merge(&inner);
         }
+
         inner.exact.retain(|(resource, _), _| *resource == Service);
         inner.prefix.retain(|(resource, _), _| *resource == Service);
         let blocks = if is_prefix { &mut self.namespace_prefixes } else { &mut self.namespaces };

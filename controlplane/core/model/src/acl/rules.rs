@@ -57,6 +57,7 @@ impl Rules {
     pub fn parse(text: &str) -> Result<Self, Faults> {
         let mut rules = Self::default();
         let mut faults = Faults::default();
+
         if let Ok(Value::Object(document)) = serde_json::from_str(text) {
             // In JSON, the last of two equal keys wins. The HCL parser refuses equal keys, but stored policies may
             // contain some.
@@ -66,6 +67,7 @@ impl Rules {
             }
             (rules, faults) = Default::default();
         }
+
         match hcl::parse(text) {
             Ok(Document { value: Value::Object(document), places }) => {
                 rules.read(&document, &mut faults);
@@ -88,6 +90,7 @@ impl Rules {
     pub fn fit_level_0(text: &str) -> bool {
         /// The key of a setting before the text, which keeps the HCL parser from reading the text as JSON.
         const MARK: &str = "hcl";
+
         let document = match text.trim_start().starts_with('{') {
             true => serde_json::from_str(text).ok(),
             // At feature level 0, servers accept a byte order mark only at the start of the text.
@@ -100,11 +103,13 @@ impl Rules {
                 Ok(_) | Err(_) => None,
             },
         };
-        let is_small = |key: &String| {
+
+        let is_level_0_key = |key: &String| {
             !key.contains(|c: char| c.is_ascii_uppercase())
                 && !key.starts_with("namespace")
                 && !key.starts_with("grant")
         };
+
         document.is_some_and(|document: Map<String, Value>| {
             let mut faults = Faults::default();
             let mut blocks = Vec::new();
@@ -113,25 +118,28 @@ impl Rules {
                 // This error is ignored, because `read` has already reported blocks without a label.
                 let _ = labels("", value, &mut blocks);
             }
+
             let mut keys =
                 document.keys().chain(blocks.iter().filter_map(|(.., block)| block.as_object()).flat_map(Map::keys));
-            faults.0.is_empty() && keys.all(is_small)
+            faults.0.is_empty() && keys.all(is_level_0_key)
         })
     }
 
+    /// Adds the rules of a parsed policy, and records a fault for each invalid one.
     pub(super) fn read(&mut self, document: &Map<String, Value>, faults: &mut Faults) {
-        for (written, value) in document {
+        for (written_key, value) in document {
             // The keywords of ACL rules, such as `service_prefix`, are case-insensitive, as in Consul.
-            let key = written.to_ascii_lowercase();
+            let key = written_key.to_ascii_lowercase();
+
             if let Some(resource) = GlobalResource::parse(&key) {
                 match parse_policy(value, false) {
                     Ok(policy) => self.set_plain(resource, policy),
-                    Err(fault) => faults.say_at(written, format!("{key}: {fault}")),
+                    Err(fault) => faults.say_at(written_key, format!("{key}: {fault}")),
                 }
             } else if let Some((resource, is_prefix)) = parse_named_resource(&key) {
                 let mut blocks = Vec::new();
-                if let Err(fault) = labels(written, value, &mut blocks) {
-                    faults.say_at(written, format!("{key}: {fault}"));
+                if let Err(fault) = labels(written_key, value, &mut blocks) {
+                    faults.say_at(written_key, format!("{key}: {fault}"));
                 }
                 for (place, label, block) in blocks {
                     match rule(resource, block) {
@@ -140,11 +148,11 @@ impl Rules {
                     }
                 }
             } else if matches!(key.as_str(), "namespace" | "namespace_prefix") {
-                self.read_namespaces(written, value, faults);
+                self.read_namespaces(written_key, value, faults);
             } else if grant::KEYWORDS.contains(&key.as_str()) {
-                self.read_grants(written, value, faults);
+                self.read_grants(written_key, value, faults);
             } else {
-                faults.say_at(written, format!("{key}: {}", unknown(&key)));
+                faults.say_at(written_key, format!("{key}: {}", unknown(&key)));
             }
         }
     }

@@ -17,12 +17,14 @@ impl fmt::Display for Rules {
         for ((resource, label), rule) in &self.prefix {
             write_rule(f, &format!("{}_prefix", resource.as_str()), label, rule)?;
         }
+
         for (keyword, rules) in super::grant::KEYWORDS.into_iter().zip([&self.grants, &self.grant_prefixes]) {
             for (label, rule) in rules {
                 let max = rule.max.map(|max| format!("  max = \"{max}\"\n")).unwrap_or_default();
                 writeln!(f, "{keyword} {label:?} {{\n  policy = {:?}\n{max}}}", rule.policy.as_str())?;
             }
         }
+
         for (keyword, blocks) in [("namespace", &self.namespaces), ("namespace_prefix", &self.namespace_prefixes)] {
             for (label, rules) in blocks {
                 writeln!(f, "{keyword} {label:?} {{")?;

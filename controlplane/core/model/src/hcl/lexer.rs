@@ -184,37 +184,43 @@ impl Lexer<'_> {
         )
     }
 
+    /// Reads a quoted string, starting at its opening quote.
     fn quoted(&mut self) -> Result<String, HclError> {
         let start = self.place;
         self.next();
+
         let mut text = String::new();
         // Quotes inside `${…}` do not end the string.
-        let mut braces = 0_u32;
+        let mut brace_depth = 0_u32;
         loop {
             let place = self.place;
             match self.next() {
                 None => return Self::fault(start, "this string has no closing quote"),
-                Some('\n') if braces == 0 => return Self::fault(start, "this string has no closing quote on its line"),
-                Some('"') if braces == 0 => return Ok(text),
-                Some('\\') if braces == 0 => text.push(self.escape(place)?),
+                Some('\n') if brace_depth == 0 => {
+                    return Self::fault(start, "this string has no closing quote on its line");
+                }
+                Some('"') if brace_depth == 0 => return Ok(text),
+                Some('\\') if brace_depth == 0 => text.push(self.escape(place)?),
                 Some(next) => {
-                    let opens =
-                        (next == '{' && braces > 0) || (next == '$' && self.chars.peek() == Some(&'{') && braces == 0);
-                    let opens = opens && !self.is_json;
-                    if next == '$' && opens {
+                    let opens_brace = (next == '{' && brace_depth > 0)
+                        || (next == '$' && self.chars.peek() == Some(&'{') && brace_depth == 0);
+                    let opens_brace = opens_brace && !self.is_json;
+                    if next == '$' && opens_brace {
                         text.push('$');
                         self.next();
                         text.push('{');
                     } else {
                         text.push(next);
                     }
-                    braces += u32::from(opens);
-                    braces -= u32::from(next == '}' && braces > 0);
+
+                    brace_depth += u32::from(opens_brace);
+                    brace_depth -= u32::from(next == '}' && brace_depth > 0);
                 }
             }
         }
     }
 
+    /// Reads the escape sequence that follows the backslash at `place`.
     fn escape(&mut self, place: Place) -> Result<char, HclError> {
         let escaped = self.next();
         let digits = match escaped {
@@ -233,15 +239,16 @@ impl Lexer<'_> {
                 );
             }
         };
+
         // JSON encodes characters above U+FFFF as a surrogate pair.
-        let known = match self.code(digits) {
+        let character = match self.code(digits) {
             Some(high @ 0xd800..0xdc00) if self.next_if('\\') && self.next_if('u') => {
                 let low = self.code(4).filter(|low| (0xdc00..0xe000).contains(low));
                 low.and_then(|low| char::from_u32(0x1_0000 + ((high - 0xd800) << 10) + (low - 0xdc00)))
             }
             code => code.and_then(char::from_u32),
         };
-        known.map_or_else(|| Self::fault(place, "this escape sequence is not a valid character code"), Ok)
+        character.map_or_else(|| Self::fault(place, "this escape sequence is not a valid character code"), Ok)
     }
 
     fn code(&mut self, digits: usize) -> Option<u32> {

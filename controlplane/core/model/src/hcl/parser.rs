@@ -113,11 +113,13 @@ impl Parser {
         let Some(key) = self.name() else {
             return self.unexpected(if *end == Token::End { "a name" } else { "a name or \"}\"" });
         };
+
         if self.step_if('=') || self.step_if(':') {
             let mut value = self.value()?;
             value.places.at = place;
             return add(&mut block.settings, &mut block.places, &key, value, place);
         }
+
         let mut labels = vec![key];
         while let Some(label) = self.name() {
             labels.push(label);
@@ -126,6 +128,7 @@ impl Parser {
         if self.depth + labels.len() > DEPTH_MAX {
             return Err(HclError { place, message: "nested too deeply".to_owned() });
         }
+
         if !self.step_if('{') {
             return self.unexpected(&format!("\"=\" or \"{{\" after {:?}", labels[0]));
         }
@@ -197,17 +200,18 @@ fn add(
         }
         Entry::Occupied(occupied) => occupied,
     };
-    let known = places.fields.entry(key.to_owned()).or_insert_with(|| Places::new(place));
+
+    let key_places = places.fields.entry(key.to_owned()).or_insert_with(|| Places::new(place));
     match (occupied.get_mut(), new.value) {
         // If the list's first element is a block, the others are too, because each one was checked when it was added.
         (Value::Array(blocks), Value::Object(block)) if blocks.first().is_none_or(Value::is_object) => {
             blocks.push(Value::Object(block));
-            known.items.push(new.places);
+            key_places.items.push(new.places);
         }
         (first @ Value::Object(_), block @ Value::Object(_)) => {
             *first = Value::Array(vec![first.take(), block]);
-            let before = std::mem::replace(known, Places::new(known.at));
-            known.items = vec![before, new.places];
+            let before = std::mem::replace(key_places, Places::new(key_places.at));
+            key_places.items = vec![before, new.places];
         }
         _ => return Err(HclError { place, message: format!("{key:?} is set twice") }),
     }

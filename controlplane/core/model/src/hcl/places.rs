@@ -58,6 +58,7 @@ impl Places {
         explained
     }
 
+    /// Finds the position in the text of the value at `path`, such as `checks[0].name`, below this value.
     fn descend(&self, path: &str) -> Place {
         let mut path = path;
         // In HCL, a single block is equivalent to a list with one block.
@@ -67,9 +68,11 @@ impl Places {
         {
             path = rest;
         }
+
         if path.is_empty() {
             return self.at;
         }
+
         if let Some((position, rest)) = path.strip_prefix('[').and_then(|path| path.split_once(']')) {
             return match position.parse::<usize>() {
                 Ok(position) => self.items.get(position).map_or(self.at, |item| item.descend(rest)),
@@ -77,6 +80,7 @@ impl Places {
                 Err(_) => self.field(&format!("{}{rest}", position.trim_matches('"'))),
             };
         }
+
         let path = path.strip_prefix('.').unwrap_or(path);
         match self.items.as_slice() {
             [only] => only.descend(path),

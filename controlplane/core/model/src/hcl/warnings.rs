@@ -18,11 +18,11 @@ pub fn warnings(text: &str, document: &Document) -> Vec<String> {
 }
 
 /// Reports keys of one block that differ only in case or underscores.
-fn repeated_keys(value: &Value, places: &Places, found: &mut Vec<String>) {
+fn repeated_keys(value: &Value, places: &Places, warnings: &mut Vec<String>) {
     match value {
         Value::Array(items) => {
             for (position, item) in items.iter().enumerate() {
-                repeated_keys(item, places.items.get(position).unwrap_or(places), found);
+                repeated_keys(item, places.items.get(position).unwrap_or(places), warnings);
             }
         }
         Value::Object(fields) => {
@@ -30,12 +30,14 @@ fn repeated_keys(value: &Value, places: &Places, found: &mut Vec<String>) {
             for (key, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
                 let folded = fold(key);
                 let places = places.fields.get(key).unwrap_or(places);
+
                 // The keys of metadata are the user's own, and case-sensitive.
                 if !folded.ends_with("meta") {
-                    repeated_keys(value, places, found);
+                    repeated_keys(value, places, warnings);
                 }
+
                 if let Some(earlier) = seen.insert(folded, key) {
-                    found.push(format!(
+                    warnings.push(format!(
                         "{}: {earlier:?} is set again as {key:?}, which overrides it: remove one",
                         places.at
                     ));

@@ -86,6 +86,7 @@ impl Part {
 }
 
 impl Value {
+    /// Parses the expression inside `${…}`: a variable, a quoted string, or a call of `match`.
     fn parse(text: &str, column: usize) -> Result<Self, FormatError> {
         match text {
             "name.full" => return Ok(Self::NameFull),
@@ -94,12 +95,14 @@ impl Value {
             "agent.segment" => return Ok(Self::AgentSegment),
             _ => {}
         }
+
         let quoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
         if let Some(quoted) = quoted.filter(|inner| !inner.contains(['"', '\\'])) {
             return Ok(Self::Text(quoted.to_owned()));
         }
-        let called = text.split_once('(').and_then(|(name, rest)| Some((name.trim(), rest.strip_suffix(')')?)));
-        match called {
+
+        let function_call = text.split_once('(').and_then(|(name, rest)| Some((name.trim(), rest.strip_suffix(')')?)));
+        match function_call {
             Some(("match", group)) => {
                 let group = group.trim().parse();
                 group
