@@ -35,6 +35,7 @@ pub fn run(config: Config) -> anyhow::Result<()> {
     own.join().unwrap_or_else(|_| anyhow::bail!("the agent has panicked"))
 }
 
+/// Starts the agent and runs it until a signal stops it or it ends by itself.
 async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
     let mut signals = Signals::new().context("signals")?;
     let hangup = signal(SignalKind::hangup()).context("signals")?;
@@ -42,9 +43,11 @@ async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
         agent = Agent::start_with_log(&config, log) => agent?,
         _ = signals.stop() => return Ok(()),
     };
+
     banner::print(&config, agent.node(), agent.addresses());
     let _reloading = AbortOnDropHandle::new(weft_tasks::spawn(reload_on(hangup, agent.reloads().clone())));
     let _alive = AbortOnDropHandle::new(weft_tasks::spawn(systemd::run(agent.joined())));
+
     let outcome = tokio::select! {
         stop = signals.stop() => {
             tracing::info!("shutting down");
@@ -67,6 +70,7 @@ async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
             Ok(())
         }
     };
+
     tokio::select! {
         () = agent.shutdown() => outcome,
         // A second signal stops the agent without waiting for the orderly shutdown.

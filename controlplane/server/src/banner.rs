@@ -14,15 +14,17 @@ pub(crate) fn print(config: &Config, node: &Node, addresses: &Addresses) {
     drop(std::io::stdout().write_all(text(config, node, addresses).as_bytes()));
 }
 
+/// Formats the banner that the agent prints when it starts. Rows with an empty value are left out.
 fn text(config: &Config, node: &Node, addresses: &Addresses) -> String {
     let port =
         |address: Option<SocketAddr>| address.map_or_else(|| "-1".to_owned(), |address| address.port().to_string());
-    let kept = match &config.data_dir {
+    let storage = match &config.data_dir {
         Some(path) => path.display().to_string(),
         None => "in memory".to_owned(),
     };
     let server =
         if config.server { format!("true (Bootstrap: {})", config.cluster.expect == 1) } else { "false".to_owned() };
+
     let rows = [
         ("Version", format!("'{VERSION}'")),
         ("Revision", format!("'{REVISION}'")),
@@ -44,8 +46,9 @@ fn text(config: &Config, node: &Node, addresses: &Addresses) -> String {
         ),
         ("Web UI", web_ui(config, addresses).unwrap_or_else(|| "''".to_owned())),
         ("Cluster Addr", addresses.server.clone()),
-        ("Data", kept),
+        ("Data", storage),
     ];
+
     let mut text = "==> weft agent running!\n".to_owned();
     for (name, value) in rows.iter().filter(|(_, value)| value != "''") {
         text.push_str(&format!("{name:>18}: {value}\n"));

@@ -55,21 +55,24 @@ pub(crate) async fn write(
     if store.current().is_secondary() {
         return Ok(());
     }
-    let mut left: Vec<&ConfigEntry> = entries.iter().collect();
+
+    let mut pending: Vec<&ConfigEntry> = entries.iter().collect();
     loop {
         let mut refused = Vec::new();
         let mut reasons = Vec::new();
-        let before = left.len();
-        for entry in left {
+        let pending_count = pending.len();
+        for entry in pending {
             let state = store.current();
             if StateView::new(&state).config_entry(entry.kind(), entry.name()).is_some() {
                 continue;
             }
+
             let command =
                 Command::ConfigUpsert { entry: Box::new(entry.clone().for_level(state.level())), cas: Some(0) };
             let command = sealing::seal(keys, &state, command)?;
             let author = Some(Author { accessor: String::new(), name: "config_entries.bootstrap".to_owned() });
             let write = ProvenWrite { command, author, note: String::new(), overrides: Vec::new(), allows: &|_| true };
+
             match Provers::default().propose(store, default, write).await {
                 Ok(_) => {}
                 Err(ProposeError::Refused(why)) => {
@@ -79,13 +82,14 @@ pub(crate) async fn write(
                 Err(error) => return Err(error.into()),
             }
         }
+
         if refused.is_empty() {
             return Ok(());
         }
-        if refused.len() == before {
+        if refused.len() == pending_count {
             bail!("refused config entries: {}", reasons.join("; "));
         }
-        left = refused;
+        pending = refused;
     }
 }
 

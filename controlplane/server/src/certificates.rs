@@ -72,6 +72,7 @@ pub fn of_files(files: &[PathBuf]) -> Report {
     let mut report = Report::default();
     let mut leaves = Vec::new();
     let mut keys = Vec::new();
+
     for file in files {
         let name = file.display();
         let has_key = pem_files::private_key(file).is_ok();
@@ -79,6 +80,7 @@ pub fn of_files(files: &[PathBuf]) -> Report {
             report.found.push(format!("{name}: a private key"));
             keys.push(file);
         }
+
         match pem_files::certificates(file) {
             Ok(found) => {
                 report.found.extend(found.iter().map(|der| format!("{name}: {}", describe(der))));
@@ -92,6 +94,8 @@ pub fn of_files(files: &[PathBuf]) -> Report {
             Err(error) => report.faults.push(format!("{name}: {error:#}")),
         }
     }
+
+    // With exactly one leaf certificate and one key, check that they belong together.
     if let ([leaf], [key]) = (leaves.as_slice(), keys.as_slice())
         && let Err(error) = pem_files::certified(leaf, key)
     {
@@ -154,6 +158,7 @@ impl Report {
             let Some(certificate) = parse(&der) else { continue };
             let start = certificate.validity().not_before;
             let end = certificate.validity().not_after;
+
             match validity(start.timestamp(), end.timestamp(), now(), short_lived) {
                 Validity::Valid => {}
                 Validity::NotYetValid => self.faults.push(format!(

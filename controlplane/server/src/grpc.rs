@@ -42,18 +42,21 @@ async fn serve(
     builder.http2().keep_alive_interval(KEEPALIVE.0).keep_alive_timeout(KEEPALIVE.1);
     let mut server = Server::new(builder, Duration::MAX);
     let routes = routes.prepare();
+
     let mut connections = match tls_listener {
         Some(tls_listener) => listener_tls::incoming(listener, tls_listener, backlog)
             .map(|stream| (stream.get_ref().0.connect_info(), Box::new(stream) as Stream))
             .boxed(),
         None => without_tls(listener).map(|stream| (stream.connect_info(), Box::new(stream) as Stream)).boxed(),
     };
+
     while let Some(Some((addresses, stream))) = stop.run_until_cancelled(connections.next()).await {
         let handler = Handler::of_service(routes.clone(), move |request| {
             request.extensions_mut().insert(addresses.clone());
         });
         server.spawn(stream, handler.with_grpc_timeout());
     }
+
     // While connections drain, new clients are refused and try another server.
     drop(connections);
     server.close().await;

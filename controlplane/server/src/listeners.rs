@@ -101,6 +101,7 @@ impl Listeners {
     ) -> JoinSet<anyhow::Result<()>> {
         let Services { rest, limits, grpc, names } = services;
         let mut running = JoinSet::new();
+
         if let Some((listener, file)) = self.socket {
             running.spawn(at_socket(listener, file, rest.clone(), limits.clone(), stop.clone()));
         }
@@ -110,6 +111,7 @@ impl Listeners {
         for (listener, tls) in self.https.into_iter().zip(self.tls.https.iter().cycle()) {
             running.spawn(http(listener, Https(Arc::clone(tls)), rest.clone(), limits.clone(), stop.clone()));
         }
+
         for listener in self.grpc {
             running.spawn(grpc(listener, None));
         }
@@ -119,9 +121,11 @@ impl Listeners {
                 serving.map_err(|error| anyhow::anyhow!("cannot listen for gRPC TLS: {error}"))?.await
             });
         }
+
         for sockets in self.dns {
             running.spawn(weft_dns::serve(sockets, names.clone(), stop.clone()).map(Ok));
         }
+
         tasks.start(self.tls.iter().map(|tls| always("listener certificate", tls.keep_fresh())));
         tasks.spawn("certificate expiry", certificates::log_expiry(self.tls, config.security.certificates.clone()));
         running

@@ -41,18 +41,21 @@ impl SelfRegistration {
     pub(crate) async fn begin(&self) -> anyhow::Result<()> {
         let config = &self.common.config;
         let LocalCluster { store, raft, formation, .. } = &self.cluster;
+
         formation.settled().await;
         while raft.read_index().await.is_err() {
             sleep(RETRY).await;
         }
-        let own = self.common.node.get().datacenter.clone();
+
+        let own_datacenter = self.common.node.get().datacenter.clone();
         loop {
             let state = store.current();
-            let place = follow_configuration(&state, &own, config.federation.primary.as_ref());
+            let place = follow_configuration(&state, &own_datacenter, config.federation.primary.as_ref());
             // A secondary datacenter gets its CA later, from the primary.
             if StateView::new(&state).ca().is_some() || (state.is_secondary() && place.is_none()) {
                 break;
             }
+
             let awaits_restore = config.federation.awaits_restore;
             if awaits_restore && state.level() > 0 {
                 tracing::warn!(
@@ -60,11 +63,13 @@ impl SelfRegistration {
                 );
                 break;
             }
+
             // The leader creates the CA; the other servers wait for it.
             if !raft.leads() {
                 sleep(CA_CHECK_INTERVAL).await;
                 continue;
             }
+
             // A new cluster has no older servers, so its feature level can be raised without waiting for the leader duty.
             let level = formation.common_level(raft);
             if level > raft.level() {
@@ -78,6 +83,7 @@ impl SelfRegistration {
                 store.propose(place.into()).await?;
                 continue;
             }
+
             // Write the default intention policy before the first CA root: proxies get no rules until that exists, so the
             // policies configured on other servers never apply in a new cluster.
             if let Some(command) = duties::default_policy::initial(&store.current(), config.default_policy) {
@@ -86,6 +92,7 @@ impl SelfRegistration {
             }
             authority::create_first_root(store, config.cluster_id, &config.ca, &config.ca_seal_keys).await?;
         }
+
         node::register(store, &self.common.node.get(), self.server_port).await?;
         definitions::register(&self.common, None).await.context("definitions")?;
         if config.acl.enabled && raft.leads() {

@@ -244,6 +244,7 @@ fn check_hello(hello: &Hello, view: &StateView<'_>) -> Result<(), AgentError> {
             ),
         ));
     }
+
     let node = &hello.node;
     let is_alive = |name: &NodeName| {
         let check = view.check(name, &SERF_HEALTH.into());
@@ -251,19 +252,21 @@ fn check_hello(hello: &Hello, view: &StateView<'_>) -> Result<(), AgentError> {
         // name.
         check.is_some_and(|check| check.value.status == CheckStatus::Passing && check.value.output != RESTARTING)
     };
-    let taken = |what: String| Err(AgentError(StatusCode::CONFLICT, what));
+    let conflict = |message: String| Err(AgentError(StatusCode::CONFLICT, message));
+
     let same_name = view.node(&node.name).filter(|known| !known.value.id.is_empty() && known.value.id != node.id);
     if let Some(known) = same_name.filter(|known| is_alive(&known.value.name)) {
-        return taken(format!(
+        return conflict(format!(
             "node name {:?} is in use by the live node at {} with ID {}: give this agent another --node",
             node.name.as_str(),
             known.value.address,
             known.value.id
         ));
     }
+
     let same_id = view.nodes().into_iter().find(|known| known.value.id == node.id && known.value.name != node.name);
     match same_id.filter(|known| is_alive(&known.value.name)) {
-        Some(known) => taken(format!(
+        Some(known) => conflict(format!(
             "node ID {:?} is in use by the live node {:?}: a data directory must not be copied, give this agent an \
              empty --data-dir",
             node.id,

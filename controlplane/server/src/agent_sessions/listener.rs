@@ -104,12 +104,15 @@ impl OtherAgents for AgentListener {
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let machine = leaf.map(|leaf| MachineIdentity::verify(leaf, &inside.handler.store.current()));
         let Some(Ok(machine)) = machine else { return std::future::ready(()).boxed() };
+
         let ip = remote.ip();
         let stop = inside.stop.clone();
         let machine = machine.map(Arc::new);
         let handler = inside.handler.clone();
         let caller = machine.clone();
         let answer = move |request| inside.clone().answer(request, ip, caller.clone());
+
+        // The connection of a machine ends as soon as its identity is revoked.
         async move {
             tokio::select! {
                 () = converse(stream, (ip, STREAMS_MAX), (stop, cut), answer) => {}
@@ -149,6 +152,7 @@ impl OtherAgents for AgentListener {
     ) -> BoxFuture<'static, ()> {
         let Some(inside) = self.0.get().cloned() else { return std::future::ready(()).boxed() };
         let stop = inside.stop.clone();
+
         let is_admitted = Arc::new(AtomicBool::new(false));
         let admitted = Arc::clone(&is_admitted);
         let answer = move |request: Request<Incoming>| {
@@ -158,6 +162,7 @@ impl OtherAgents for AgentListener {
                 if request.uri().path() == JOIN.name {
                     return inside.join(request.into_body(), remote.ip()).await.unwrap_or_else(refusal);
                 }
+
                 let response = if request.uri().path().starts_with(peering::MESSAGES) {
                     inside.peerings.answer(request.map(Body::new), remote.ip()).await
                 } else {
@@ -167,8 +172,10 @@ impl OtherAgents for AgentListener {
                 response
             }
         };
+
         async move {
             let mut serving = pin!(converse(stream, (remote.ip(), TOKEN_STREAMS_MAX), (stop, cut), answer));
+            // The caller keeps the connection beyond `ADMISSION_MAX` only if it has been admitted by then.
             if timeout(ADMISSION_MAX, serving.as_mut()).await.is_err() && is_admitted.load(Ordering::Relaxed) {
                 serving.await;
             }
@@ -209,6 +216,7 @@ impl Services {
         Ok(Response::new(Body::from(JOIN.answer(&body, |join| self.handler.join(join, remote)).await?)))
     }
 
+    /// Routes a client agent's request to the handler of internal messages, the HTTP API or the gRPC services.
     async fn answer(
         self,
         request: Request<Incoming>,
@@ -219,16 +227,20 @@ impl Services {
         if path.starts_with(AGENT_MESSAGES) {
             return self.message(request, machine.as_deref()).await.unwrap_or_else(refusal);
         }
+
         let mut request = request.map(Body::new);
-        let stated = || header(request.headers(), NODE).map(NodeName::from);
-        if let Some(node) = machine.map(|machine| machine.node.clone()).or_else(stated) {
+        let node_in_header = || header(request.headers(), NODE).map(NodeName::from);
+        // The verified identity of a machine overrides the node that the request names.
+        if let Some(node) = machine.map(|machine| machine.node.clone()).or_else(node_in_header) {
             OnBehalf { node }.mark(remote, &mut request);
         }
+
         let is_grpc = GRPC.iter().any(|prefix| request.uri().path().starts_with(*prefix));
         if !is_grpc {
             let Ok(response) = self.rest.oneshot(request).await;
             return response;
         }
+
         let call = AbortOnDropHandle::new(self.proxy_runtime.spawn(self.grpc.into_axum_router().oneshot(request)));
         let Ok(Ok(response)) = call.await else {
             return tonic::Status::unavailable("the server is shutting down").into_http();
@@ -255,6 +267,7 @@ impl Services {
             .ok_or_else(|| AgentError(StatusCode::BAD_REQUEST, "the body is not a DNS request".to_owned()))
     }
 
+    /// Dispatches an internal message of a client agent to the handler for its path.
     async fn message(
         &self,
         request: Request<Incoming>,
@@ -264,28 +277,33 @@ impl Services {
         let token = Secret::from(header(&head.headers, TOKEN).unwrap_or_default());
         let body = Limited::new(body, MESSAGE_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
         let path = head.uri.path();
+
         let handler = &self.handler;
-        let own = |node: &NodeName| match machine.filter(|machine| machine.node != *node) {
+        // An agent that has joined with a token may act only for its own node.
+        let handler_for = |node: &NodeName| match machine.filter(|machine| machine.node != *node) {
             Some(machine) => Err(AgentError(
                 StatusCode::FORBIDDEN,
                 format!("this agent has joined as {}, not as {node}", machine.node),
             )),
             None => Ok(handler),
         };
+
         let answer = match path {
             _ if path == RENEW.name => RENEW.answer(&body, async |held| handler.renew(machine, &held).await).await,
-            _ if path == HELLO.name => HELLO.answer(&body, async |hello| own(&hello.node.name)?.hello(&hello)).await,
+            _ if path == HELLO.name => {
+                HELLO.answer(&body, async |hello| handler_for(&hello.node.name)?.hello(&hello)).await
+            }
             _ if path == HEARTBEAT.name => {
-                HEARTBEAT.answer(&body, async |beat| Ok(own(&beat.node)?.heartbeat(&beat))).await
+                HEARTBEAT.answer(&body, async |beat| Ok(handler_for(&beat.node)?.heartbeat(&beat))).await
             }
             _ if path == NODE_ENTRIES.name => {
-                NODE_ENTRIES.answer(&body, async |ask| own(&ask.node)?.node(&ask, &token).await).await
+                NODE_ENTRIES.answer(&body, async |ask| handler_for(&ask.node)?.node(&ask, &token).await).await
             }
             _ if path == APPLY.name => {
-                APPLY.answer(&body, async |apply| own(&apply.node)?.apply(apply, &token).await).await
+                APPLY.answer(&body, async |apply| handler_for(&apply.node)?.apply(apply, &token).await).await
             }
             _ if path == LEAVE.name => {
-                LEAVE.answer(&body, async |beat| own(&beat.node)?.leave(&beat, &token).await).await
+                LEAVE.answer(&body, async |beat| handler_for(&beat.node)?.leave(&beat, &token).await).await
             }
             _ if path == COORDINATES.name => {
                 COORDINATES.answer(&body, async |beat| handler.coordinates(&beat, &token)).await

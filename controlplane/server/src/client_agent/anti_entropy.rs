@@ -47,6 +47,7 @@ pub(super) struct Write {
 pub(super) fn plan(local: &Local, remote: &Rows, due: &BTreeSet<CheckId>) -> Plan {
     let mut plan = Plan::default();
     plan.node(local, remote);
+
     let known: BTreeMap<_, _> = remote.services.iter().map(|service| (&service.id, service)).collect();
     let mut registered = BTreeSet::new();
     for (id, service) in &local.services {
@@ -70,6 +71,7 @@ pub(super) fn plan(local: &Local, remote: &Rows, due: &BTreeSet<CheckId>) -> Pla
             }
         }
     }
+
     plan.checks(local, remote, &registered, due);
     plan.deregister_unknown(local, remote);
     plan
@@ -106,6 +108,7 @@ impl Plan {
         self.write(Some(owner), register(&local.node, services, checks));
     }
 
+    /// Plans the writes for checks that differ from the catalog, except for those of the services in `registered`.
     fn checks(&mut self, local: &Local, remote: &Rows, registered: &BTreeSet<&ServiceId>, due: &BTreeSet<CheckId>) {
         let known: BTreeMap<_, _> = remote.checks.iter().map(|check| (&check.id, check)).collect();
         for (id, check) in local.checks.iter().filter(|(_, check)| !registered.contains(&check.service_id)) {
@@ -113,13 +116,16 @@ impl Plan {
                 self.write(Some(Key::of(check)), register(&local.node, vec![], vec![(**check).clone()]));
                 continue;
             };
+
             let same_output = known.output == check.output;
             let same_status = known.status == check.status;
             // The catalog copies the tags of a check from its service.
             let service_tags = known.service_tags.clone();
-            let result =
+            let with_catalog_result =
                 Check { status: known.status, output: known.output.clone(), service_tags, ..(**check).clone() };
-            if result != **known {
+
+            // A changed definition needs a new registration. A changed result needs only an update.
+            if with_catalog_result != **known {
                 self.write(Some(Key::of(check)), register(&local.node, vec![], vec![(**check).clone()]));
             } else if !same_status || (!same_output && due.contains(id)) {
                 let status = check.status;

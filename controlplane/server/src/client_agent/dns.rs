@@ -43,29 +43,32 @@ impl Relay for ClientCluster {
 }
 
 impl ClientCluster {
+    /// Sends a DNS query to a server and returns its response. Tries again if the connection is lost.
     async fn look_up(
         &self,
-        asked: Vec<u8>,
-        way: Transport,
+        query: Vec<u8>,
+        transport: Transport,
         from: Option<IpAddr>,
         settings: &Settings,
     ) -> Result<Vec<u8>, String> {
         let settings = weft_codec::json::to_vec(settings).map_err(|error| error.to_string())?;
         let settings = HeaderValue::from_maybe_shared(settings).map_err(|error| error.to_string())?;
-        let way = match way {
+        let transport = match transport {
             Transport::Udp => "udp",
             Transport::Tcp => "tcp",
         };
+
         for _ in 0..TRIES {
             let connection = self.servers.connection().await.map_err(|error| error.to_string())?;
             let mut request = Request::post(format!("https://server{DNS}"))
                 .header(TOKEN, self.acl.dns_token().reveal())
-                .header(DNS_TRANSPORT, way)
+                .header(DNS_TRANSPORT, transport)
                 .header(DNS_SETTINGS, settings.clone());
             if let Some(from) = from {
                 request = request.header(DNS_CLIENT, from.to_string());
             }
-            let request = request.body(Body::from(asked.clone())).map_err(|error| error.to_string())?;
+            let request = request.body(Body::from(query.clone())).map_err(|error| error.to_string())?;
+
             let (head, body) = match connection.send(request).await {
                 Ok(response) => response.into_parts(),
                 Err(SendError::NotSent(_) | SendError::ConnectionLost(_)) => {
@@ -73,12 +76,14 @@ impl ClientCluster {
                     continue;
                 }
             };
+
             let body = Limited::new(body, RESPONSE_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
             return match head.status {
                 StatusCode::OK => Ok(body.to_vec()),
                 status => Err(format!("{status}: {}", String::from_utf8_lossy(&body))),
             };
         }
+
         Err(format!("lost the connections to {TRIES} servers in a row"))
     }
 }

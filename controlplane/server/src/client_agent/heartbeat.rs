@@ -18,15 +18,17 @@ const ANSWER_MAX: Duration = Duration::from_millis(1500);
 /// After its server has had no contact to the leader for this long, the agent switches to another server.
 const OUT_OF_TOUCH: Duration = Duration::from_secs(3);
 
-/// Runs forever.
+/// Sends heartbeats to a server, and switches servers if it fails or loses contact with the leader. Runs forever.
 pub(super) async fn run(servers: Servers) {
     let mut in_touch = Instant::now();
     let beat = Heartbeat { node: servers.node().name.clone() };
+
     loop {
         let Ok(connection) = servers.connection().await else {
             sleep(RETRY).await;
             continue;
         };
+
         let answer = connection.ask(HEARTBEAT, &beat, &Secret::default(), ANSWER_MAX).await;
         match answer.inspect(|welcome| servers.update_known(&welcome.servers)) {
             Ok(welcome) if welcome.in_touch => in_touch = Instant::now(),
@@ -46,6 +48,8 @@ pub(super) async fn run(servers: Servers) {
                 continue;
             }
         }
+
+        // The jitter keeps the agents from sending their heartbeats at the same time.
         sleep(EVERY.mul_f64(0.9 + 0.1 * rand::random::<f64>())).await;
     }
 }

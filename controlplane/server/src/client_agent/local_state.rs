@@ -165,7 +165,7 @@ impl LocalStateWriter {
         // The servers check the feature level when the registrations are copied into their catalog.
         let mut state = apply(&State::default(), 1, &envelope(1, Command::Level(LEVEL))).state;
         let mut sequence = 1;
-        let mut put = |registration: Registration| {
+        let mut register = |registration: Registration| {
             sequence += 1;
             let outcome = apply(&state, sequence, &envelope(sequence, Command::Register(Box::new(registration))));
             if let Err(error) = &outcome.reply {
@@ -173,20 +173,24 @@ impl LocalStateWriter {
             }
             state = outcome.state;
         };
-        put(Registration { node: node.clone(), ..Registration::default() });
+        register(Registration { node: node.clone(), ..Registration::default() });
+
         let mut pending_tags = PendingTags::default();
         for SavedRegistration { service, mut checks, token, has_pending_tags } in folder.load()? {
             if has_pending_tags && let Some(service) = &service {
                 pending_tags.insert(service.id.clone(), 0);
             }
-            checks.iter_mut().for_each(|check| check.node = node.name.clone());
+            for check in &mut checks {
+                check.node = node.name.clone();
+            }
             let service = service.map(|service| ServiceRegistration { service, ..ServiceRegistration::default() });
             let services = service.into_iter().collect();
             let registration =
                 Registration { node: node.clone(), skip_node_update: true, services, checks, keep_status: false };
             tokens.record(&registration, &token);
-            put(registration);
+            register(registration);
         }
+
         let (store, proposals) = Store::new(state);
         let (requests, sync_requests) = mpsc::channel(1);
         let local = LocalState { store: Arc::clone(&store), sync_now: Arc::default(), requests };
@@ -263,18 +267,22 @@ impl LocalStateWriter {
         Some(Proposal { command, author: None, note: String::new(), proven_on: None, reply })
     }
 
+    /// Applies a batch of commands, and saves the changed registrations before publishing the state and replying.
+    /// If saving fails, the whole batch is rolled back. Check results are saved later.
     async fn apply_batch(&mut self, batch: Vec<Proposal>, origin: Origin) {
         let mut waiting = Vec::new();
         let mut changed = BTreeSet::new();
-        let before = Arc::clone(&self.state);
+        let state_before = Arc::clone(&self.state);
         let pending_before = self.pending_tags.clone();
+
         for Proposal { command, reply, .. } in batch {
             self.sequence += 1;
             let keys = keys(&command, &StateView::new(&self.state), &self.node);
-            let is_result = matches!(command, Command::UpdateCheck { .. });
+            let is_check_result = matches!(command, Command::UpdateCheck { .. });
             if changes_status(&command, &StateView::new(&self.state)) {
                 self.due = Some(Instant::now());
             }
+
             let envelope = envelope(self.sequence, command);
             let outcome = apply(&self.state, self.sequence, &envelope);
             if origin == Origin::Agent
@@ -286,45 +294,55 @@ impl LocalStateWriter {
                 self.results.extend(keys.iter().cloned());
                 self.sync_now.notify_one();
             }
+
             self.state = Arc::new(outcome.state);
             changed.extend(keys.iter().filter(|key| self.tokens.replaced.lock().remove(key)).cloned());
             if outcome.reply.is_ok() && !outcome.changed.0.is_empty() {
-                if is_result { self.results.extend(keys) } else { changed.extend(keys) }
+                if is_check_result { self.results.extend(keys) } else { changed.extend(keys) }
             }
             waiting.push((reply, self.sequence, outcome.reply, Arc::clone(&self.state), outcome.changed));
         }
+
         if let Err(error) = self.write(changed, Durability::Synced).await {
-            self.state = before;
+            self.state = state_before;
             self.pending_tags = pending_before;
-            return waiting.into_iter().for_each(|(reply, ..)| answer(reply, Err(error.clone())));
+            for (reply, ..) in waiting {
+                answer(reply, Err(error.clone()));
+            }
+            return;
         }
         if !self.results.is_empty() && self.due.is_none() {
             self.due = Some(Instant::now() + RESULTS_AFTER);
         }
+
         for (reply, index, outcome, state, changes) in waiting {
             self.store.publish(state, &changes);
             answer(reply, Ok(Committed { index, reply: outcome }));
         }
     }
 
+    /// Saves the current registrations of these services and checks to disk, and deletes those that no longer exist.
     async fn write(&mut self, keys: BTreeSet<Key>, durability: Durability) -> Result<(), ProposeError> {
         if keys.is_empty() {
             return Ok(());
         }
+
         let view = StateView::new(&self.state);
-        let kept = |key: Key| {
-            let kept = SavedRegistration::of(&key, &view, &self.node, self.tokens.of(&key), &self.pending_tags);
-            (key, kept)
+        let with_registration = |key: Key| {
+            let registration = SavedRegistration::of(&key, &view, &self.node, self.tokens.of(&key), &self.pending_tags);
+            (key, registration)
         };
-        let changes: BTreeMap<_, _> = keys.into_iter().map(kept).collect();
+        let changes: BTreeMap<_, _> = keys.into_iter().map(with_registration).collect();
         for key in changes.keys() {
             self.results.remove(key);
         }
+
         let folder = self.folder.clone();
         let keys: Vec<Key> = changes.keys().cloned().collect();
         let written = spawn_blocking(move || folder.save(&changes, durability).map(|()| changes)).await;
         let changes = written.map_err(io::Error::other).flatten().map_err(|error| self.retry_later(keys, &error))?;
         self.has_failed = false;
+
         // Forget the tokens of deregistered services and checks: a later registration with the same ID must not inherit
         // them.
         for (key, _) in changes.iter().filter(|(_, kept)| kept.is_none()) {

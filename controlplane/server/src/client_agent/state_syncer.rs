@@ -69,17 +69,18 @@ struct SyncState {
 }
 
 impl StateSyncer {
-    /// Runs forever.
+    /// Keeps the catalog in sync with the local state: watches both, and writes the differences. Runs forever.
     pub(super) async fn run(self) {
         let mut state = SyncState { remote: None, outputs: BTreeMap::new(), failures: 0, last_logged: None };
         let mut changes = self.local.store.subscribe(BTreeSet::from([Topic::Node(self.node.name.clone())]));
         let mut catalog_read: Option<BoxFuture<'_, Result<Rows, RequestError>>> = Some(self.read_catalog(0).boxed());
         let mut read_at = Instant::now();
         let mut sync_at = None;
-        let mut rested = Instant::now();
-        let mut full_at = Instant::now() + self.full_sync_interval();
+        let mut earliest_sync = Instant::now();
+        let mut full_sync_at = Instant::now() + self.full_sync_interval();
+
         loop {
-            let due = state.outputs.values().min().copied();
+            let output_due = state.outputs.values().min().copied();
             tokio::select! {
                 Some(answer) = OptionFuture::from(catalog_read.as_mut()) => {
                     catalog_read = None;
@@ -94,7 +95,7 @@ impl StateSyncer {
                             read_at = Instant::now();
                             let was_unknown = state.remote.replace(rows).is_none();
                             state.failures = 0;
-                            let next = if was_unknown { read_at } else { rested };
+                            let next = if was_unknown { read_at } else { earliest_sync };
                             sync_at = Some(sync_at.map_or(next, |planned| next.min(planned)));
                         }
                         Err(error) => {
@@ -103,26 +104,31 @@ impl StateSyncer {
                         }
                     }
                 }
+
                 () = sleep_until(read_at), if catalog_read.is_none() => {
                     let index = if state.failures > 0 { 0 } else { state.remote.as_ref().map_or(0, |rows| rows.index) };
                     catalog_read = Some(self.read_catalog(index).boxed());
                 }
+
                 () = self.local.sync_now.notified() => sync_at = Some(Instant::now()),
                 // The pause after a refused write must not delay the results of other checks.
-                _ = changes.changed(), if sync_at.is_none_or(|at| at > rested) => sync_at = Some(rested),
-                () = sleep_until(due.unwrap_or(full_at)), if due.is_some() && sync_at.is_none() => {
-                    sync_at = Some(rested);
+                _ = changes.changed(), if sync_at.is_none_or(|at| at > earliest_sync) => sync_at = Some(earliest_sync),
+                () = sleep_until(output_due.unwrap_or(full_sync_at)), if output_due.is_some() && sync_at.is_none() => {
+                    sync_at = Some(earliest_sync);
                 }
-                () = sleep_until(full_at) => {
-                    full_at = Instant::now() + self.full_sync_interval();
+
+                () = sleep_until(full_sync_at) => {
+                    full_sync_at = Instant::now() + self.full_sync_interval();
                     catalog_read = Some(self.read_catalog(0).boxed());
                 }
-                () = sleep_until(sync_at.unwrap_or(full_at)), if sync_at.is_some() => {
+
+                () = sleep_until(sync_at.unwrap_or(full_sync_at)), if sync_at.is_some() => {
                     let started = Instant::now();
                     sync_at = None;
                     let outcome = self.sync(&mut state).await;
                     let pause = PAUSE_MIN.max(started.elapsed() * PAUSE_FACTOR).min(Duration::from_secs(2));
-                    rested = Instant::now() + pause;
+                    earliest_sync = Instant::now() + pause;
+
                     match outcome {
                         Ok(true) => {
                             state.failures = 0;
@@ -130,7 +136,7 @@ impl StateSyncer {
                             // Drop the pending read of the catalog, because it began before these writes.
                             catalog_read = None;
                             read_at = Instant::now();
-                            sync_at = Some(rested);
+                            sync_at = Some(earliest_sync);
                         }
                         Ok(false) => {}
                         Err(error) => {
@@ -207,11 +213,13 @@ impl StateSyncer {
         let checks = state.remote.iter().flat_map(|rows| &rows.checks);
         let serving = checks.filter(|check| check.status != CheckStatus::Critical);
         let serving = serving.map(|check| check.id.clone()).collect();
+
         let mut refused = BTreeSet::new();
         for (token, owners, commands) in self.batches(writes) {
             tracing::debug!(writes = commands.len(), "updating the catalog");
             let mut written = self.write(&token, &owners, commands.clone()).await?;
             self.withdraw(&serving, &commands, &mut written).await?;
+
             let confirmed = confirmed_tags(local, &commands, &written);
             let outcomes = owners.iter().zip(written.outcomes);
             refused.extend(outcomes.filter_map(|(owner, why)| Some(with_hint(&why?, owner.as_ref()))));
@@ -219,6 +227,7 @@ impl StateSyncer {
                 Some(rows) => rows,
                 None => self.read_catalog(0).await?,
             });
+
             // Only now does `remote` have the new tags. An earlier confirmation would let the agent adopt the old ones.
             if !confirmed.is_empty() {
                 self.local.confirm_tags(confirmed, local.index).await;

@@ -15,17 +15,20 @@ pub(crate) fn of(view: &StateView<'_>) -> Vec<Member> {
     nodes.iter().filter_map(|node| member(view, &node.value)).collect()
 }
 
+/// Describes a node as Consul describes a gossip member. Returns `None` if it has no `serfHealth` check.
 fn member(view: &StateView<'_>, node: &Node) -> Option<Member> {
     let liveness = view.check(&node.name, &CheckId::from(SERF_HEALTH))?;
     let server = view.service(&node.name, &SERVER_SERVICE.into());
     let port = server.as_ref().map_or(0, |server| server.value.port);
     let meta = |key: &str| server.as_ref().and_then(|server| server.value.meta.get(key).cloned()).unwrap_or_default();
     let alive = liveness.value.status != CheckStatus::Critical;
+
     let node_meta = |key: &str| node.meta.get(key).map(String::as_str);
-    let weft = node_meta(WEFT_VERSION_META).unwrap_or_default();
-    let (weft_version, revision) = weft.split_once('+').unwrap_or((weft, ""));
+    let full_version = node_meta(WEFT_VERSION_META).unwrap_or_default();
+    let (weft_version, revision) = full_version.split_once('+').unwrap_or((full_version, ""));
     // Servers of weft 0.1.0 have the version only in their service's metadata.
     let version = node_meta(CONSUL_VERSION_META).map_or_else(|| meta("version"), str::to_owned);
+
     let mut tags = BTreeMap::from([
         ("acls", "0".to_owned()),
         ("build", format!("{version}:{revision}")),
@@ -41,6 +44,7 @@ fn member(view: &StateView<'_>, node: &Node) -> Option<Member> {
     if server.is_some() {
         tags.extend([("port", port.to_string()), ("raft_vsn", "3".to_owned()), ("read_replica", meta("read_replica"))]);
     }
+
     Some(Member {
         name: node.name.clone(),
         address: node.address.clone(),

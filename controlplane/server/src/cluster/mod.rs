@@ -156,15 +156,16 @@ impl ServerCluster for LocalCluster {
         async move {
             let unknown = || ClusterError::NotFound(format!("agent: No node found with name '{node}'"));
             let member = self.members().into_iter().find(|member| member.name == node);
-            let placed =
+            let raft_member =
                 self.raft.cluster_state().members.into_iter().find(|member| node == *member.server.name.as_str());
-            if member.is_none() && placed.is_none() {
+            if member.is_none() && raft_member.is_none() {
                 return Err(unknown());
             }
+
             let is_alive = member.is_some_and(|member| member.status == MemberStatus::Alive);
             // A node that has announced a restart counts as alive in the catalog for up to a minute.
-            let has_failed = match &placed {
-                Some(placed) => self.has_failed(placed).await,
+            let has_failed = match &raft_member {
+                Some(raft_member) => self.has_failed(raft_member).await,
                 None => self.is_restarting(&node),
             };
             if is_alive && !has_failed {
@@ -172,8 +173,9 @@ impl ServerCluster for LocalCluster {
                     "agent: node '{node}' is alive: run `weft leave` on that node"
                 )));
             }
-            if let Some(placed) = placed {
-                self.raft.remove(placed.id).await.map_err(leader::failed)?;
+
+            if let Some(raft_member) = raft_member {
+                self.raft.remove(raft_member.id).await.map_err(leader::failed)?;
             }
             self.deregister(node).await
         }

@@ -36,6 +36,7 @@ pub(crate) fn incoming(
     futures::stream::poll_fn(move |context| receiver.poll_recv(context))
 }
 
+/// Accepts connections, limits their concurrent TLS handshakes, and passes the established ones to `sender`.
 async fn accept(
     listener: TcpListener,
     tls: Arc<TlsListener>,
@@ -45,6 +46,7 @@ async fn accept(
     let queue = Arc::new(HandshakeQueue::new());
     let addresses = PerAddress::new(WAITING_OF_ONE.into(), true);
     let mut handshakes = JoinSet::new();
+
     loop {
         // The task does not yield while connections arrive, because its next turn may be too late for the accept queue.
         let accepted = tokio::select! {
@@ -52,9 +54,10 @@ async fn accept(
             Some(_) = unconstrained(handshakes.join_next()) => continue,
             accepted = unconstrained(listener.accept()), if handshakes.len() < WAITING_MAX => accepted,
         };
-        let (stream, from, turn) = match accepted {
+
+        let (stream, from, address_permit) = match accepted {
             Ok((stream, from)) => match addresses.acquire(from.ip()) {
-                Some(turn) => (stream, from.ip(), turn),
+                Some(address_permit) => (stream, from.ip(), address_permit),
                 None => {
                     drop(stream);
                     tokio::task::consume_budget().await;
@@ -67,6 +70,7 @@ async fn accept(
                 continue;
             }
         };
+
         let tls = Arc::clone(&tls);
         let queue = Arc::clone(&queue);
         let backlog = backlog.clone();
@@ -83,13 +87,14 @@ async fn accept(
                 // This readiness includes the end of the connection, and not the client's first message.
                 _ = stream.ready(Interest::PRIORITY) => return,
             };
-            let shaken = async {
+
+            let handshake = async {
                 stream.set_nodelay(true)?;
                 Box::pin(tls.accept(stream)).await
             };
-            let shaken = shaken.await;
-            drop((slot, turn));
-            match shaken {
+            let handshake = handshake.await;
+            drop((slot, address_permit));
+            match handshake {
                 // Passing the connection on fails if the port is being closed.
                 Ok(stream) => drop(sender.send(stream).await),
                 Err(error) => tracing::debug!(%error, "TLS handshake of a gRPC client failed"),

@@ -187,14 +187,17 @@ fn changed(settings: &TlsSettings) -> Changed {
     pem_files::changed(own.into_iter().chain(settings.clients_of.as_deref()))
 }
 
+/// Reads the certificate files of a listener, and builds its TLS configuration with the ALPN `protocols`.
 fn load(settings: TlsSettings, protocols: &[&[u8]]) -> anyhow::Result<Loaded> {
     let read = changed(&settings);
     let certified = pem_files::certified(&settings.cert, &settings.key)?;
+
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     if let Some(chosen) = &settings.suites {
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || chosen.contains(&suite.suite()));
     }
     let provider = Arc::new(provider);
+
     let versions: &[_] = match settings.min_version {
         TlsVersion::V1_2 => &[&TLS12, &TLS13],
         TlsVersion::V1_3 => &[&TLS13],
@@ -204,6 +207,7 @@ fn load(settings: TlsSettings, protocols: &[&[u8]]) -> anyhow::Result<Loaded> {
         None => builder.with_no_client_auth(),
         Some(ca) => builder.with_client_cert_verifier(clients(ca, provider)?),
     };
+
     let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
     server.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     if settings.clients_of.is_some() {
@@ -211,6 +215,7 @@ fn load(settings: TlsSettings, protocols: &[&[u8]]) -> anyhow::Result<Loaded> {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
     }
+
     Ok(Loaded { settings, read, server: Arc::new(server) })
 }
 

@@ -102,6 +102,7 @@ impl FormatMonitors {
         if self.0.filter.lock().is_none() {
             return Ok(stream::empty().boxed());
         }
+
         let (lines, receiver) = mpsc::channel(QUEUE);
         let follower = Follower { level, filter: filter(level), lines, dropped: Arc::default() };
         let dropped = Arc::clone(&follower.dropped);
@@ -113,6 +114,7 @@ impl FormatMonitors {
             followers.push(follower);
         }
         self.update_filter();
+
         let guard = FollowerGuard { monitors: self.clone(), dropped };
         let lines = ReceiverStream::new(receiver).flat_map(move |line| {
             let message = match std::mem::take(&mut *guard.dropped.lock()) {

@@ -13,19 +13,23 @@ use weft_settings::Config;
 use super::{Cause, Findings};
 use crate::{client_agent, joining, log, unix_socket};
 
+/// Checks that the agent can use the files and directories that its configuration names.
 pub(super) fn check(config: &Config, findings: &mut Findings) {
     if let Some(file) = &config.log.file {
         let checked = writable_directory(&log::directory(file));
         findings.record(Cause::Machine, checked.with_context(|| format!("log_file {}", file.path.display())));
     }
+
     if let Some(file) = &config.pid_file {
         findings.record(Cause::Machine, writable_file(file).with_context(|| format!("pid_file {}", file.display())));
     }
+
     if let Some(socket) = &config.http.socket {
         let checked = writable_directory(socket.path.parent().unwrap_or(&socket.path));
         findings.record(Cause::Machine, checked.with_context(|| format!("the HTTP socket {}", socket.path.display())));
         findings.record(Cause::Machine, unix_socket::check(socket));
     }
+
     if let Some(machine) = &config.machine
         && !machine.service_token_dir.is_dir()
     {
@@ -33,6 +37,7 @@ pub(super) fn check(config: &Config, findings: &mut Findings) {
         let checked = creatable_directory(dir);
         findings.record(Cause::Machine, checked.with_context(|| format!("service_token_dir {}", dir.display())));
     }
+
     if let Some(dir) = &config.data_dir
         && let Err(error) = check_data_dir(config, dir)
     {

@@ -71,29 +71,33 @@ impl Reloader {
     /// Applies the configuration files. Returns the ports that only a restart closes to clients without a certificate.
     async fn reload(&mut self) -> anyhow::Result<Vec<&'static str>> {
         let common = &self.common;
-        let started = &self.common.config;
-        let source = started.source.clone();
+        let startup_config = &self.common.config;
+        let source = startup_config.source.clone();
         let config =
             spawn_blocking(move || weft_settings::load(&source)).await?.map_err(|faults| anyhow!("{faults}"))?;
+
         let tls_listeners = common.tls_listeners.clone();
         let client_tls = config.client_tls.clone();
         // Reading the certificate files can fail, so it comes first: a reload applies everything or nothing.
         spawn_blocking(move || tls_listeners.change(&client_tls)).await??;
+
         common.acl.configure(&config.acl.tokens);
         common.log.set(config.log.level);
         common.limits.connections_per_address.set(config.listen.http_connections_per_client);
         common.watches.set(&config.watches);
         *common.output_every.write() = config.checks.output_every;
-        common.checks.configure(check_settings(started, &config)).await;
+        common.checks.configure(check_settings(startup_config, &config)).await;
         common.names.configure(config.dns.clone());
-        for key in keys::need_restart(started, &config) {
+        for key in keys::need_restart(startup_config, &config) {
             tracing::warn!("{key} has changed, and applies only after a restart of the agent");
         }
+
         common.node.set_meta(&common.store, &config.node.meta).await?;
         common.transparent_sidecars.set(config.definitions.transparent_sidecars);
         *common.definitions.write() = config.definitions.clone();
         definitions::register(common, Some(&self.definitions)).await?;
-        let still_exposed = keys::still_exposed(started, &config);
+
+        let still_exposed = keys::still_exposed(startup_config, &config);
         self.definitions = config.definitions;
         Ok(still_exposed)
     }

@@ -55,21 +55,24 @@ impl Watches {
     }
 }
 
+/// Repeats the blocking query of a watch, and calls its handler whenever the result changes. Runs forever.
 async fn run(router: Router, watch: Watch) {
     let mut index = 0;
-    let mut known = None;
+    let mut last_result = None;
     let mut backoff = RETRY;
+
     loop {
         match query::run(&watch.query, &router, index).await {
-            Ok((seen, found)) => {
+            Ok((new_index, result)) => {
                 backoff.reset();
                 // An `X-Consul-Index` that decreases means that the state was replaced: start the blocking query again
                 // from index 0.
-                let moved = seen != index;
-                index = if seen < index { 0 } else { seen };
-                if moved && known.as_ref() != Some(&found) {
-                    handle(&watch, seen, &found).await;
-                    known = Some(found);
+                let has_new_index = new_index != index;
+                index = if new_index < index { 0 } else { new_index };
+
+                if has_new_index && last_result.as_ref() != Some(&result) {
+                    handle(&watch, new_index, &result).await;
+                    last_result = Some(result);
                 }
             }
             Err(error) => {

@@ -44,25 +44,29 @@ pub(super) async fn credentials(config: &Config, machine: &MachineConfig) -> any
     }
 }
 
+/// Joins the cluster with a join token, and saves the machine's new credentials.
 async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) -> anyhow::Result<Credentials> {
-    let pending = machine.data_dir.join(PENDING_FILE);
+    let pending_file = machine.data_dir.join(PENDING_FILE);
     let join_token = secret_hash(&token.secret);
-    let begun = Credentials::read(&pending).with_context(|| pending.display().to_string())?;
-    let (key, agent_token) = match begun.filter(|begun| begun.join_token == join_token) {
-        Some(begun) => (begun.key, begun.agent_token),
+    // An interrupted join continues with the same secrets, because the servers may already have accepted them.
+    let earlier_attempt = Credentials::read(&pending_file).with_context(|| pending_file.display().to_string())?;
+    let (key, agent_token) = match earlier_attempt.filter(|earlier_attempt| earlier_attempt.join_token == join_token) {
+        Some(earlier_attempt) => (earlier_attempt.key, earlier_attempt.agent_token),
         None => (join_secret::generate().as_str().into(), Uuid::new_v4().to_string().as_str().into()),
     };
+
     let service_tokens = machine.saved.as_ref().map(|saved| saved.service_tokens.clone()).unwrap_or_default();
     let credentials =
         Credentials { membership: token.membership.clone(), join_token, key, agent_token, service_tokens };
     let servers = servers(config, token, &credentials)?;
-    files::save(&pending, &credentials)?;
+    files::save(&pending_file, &credentials)?;
+
     let mut backoff = Backoff::new(RETRY.0, RETRY.1);
     let mut may_have_joined = false;
     while let Err(error) = servers.connection().await {
         let is_refused = matches!(error, RequestError::Refused(StatusCode::FORBIDDEN, _));
         if is_refused {
-            weft_base::secret_file::remove(&pending)?;
+            weft_base::secret_file::remove(&pending_file)?;
         }
         // An agent that has joined before must start without servers too, unless the join may have revoked its credentials.
         may_have_joined |= !matches!(error, RequestError::Unreachable(_));
@@ -71,8 +75,9 @@ async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) ->
         }
         sleep(backoff.pause()).await;
     }
+
     files::save(&machine.data_dir.join(CREDENTIALS_FILE), &credentials)?;
-    weft_base::secret_file::remove(&pending)?;
+    weft_base::secret_file::remove(&pending_file)?;
     tracing::info!("joined with the token, which is no longer needed");
     Ok(credentials)
 }

@@ -99,32 +99,39 @@ impl Machine {
         }
     }
 
+    /// Fetches the current CA roots and service tokens from the servers, saves them, and writes the token files.
     async fn renew(&mut self, servers: &Servers) -> anyhow::Result<()> {
         let Renewal { roots, services } =
             servers.ask(RENEW, &held_tokens(&self.credentials), &Secret::default(), ANSWER_MAX).await?;
-        let mut new = self.credentials.clone();
-        if roots != new.membership.roots {
+
+        let mut renewed = self.credentials.clone();
+        if roots != renewed.membership.roots {
             self.tls.trust(&roots)?;
-            new.membership.roots = roots;
+            renewed.membership.roots = roots;
         }
-        new.membership.servers =
-            Some(servers.known()).filter(|known| !known.is_empty()).unwrap_or(new.membership.servers);
-        new.service_tokens.retain(|service, _| services.contains_key(service));
-        // The names become those of files.
+        let known_servers = servers.known();
+        if !known_servers.is_empty() {
+            renewed.membership.servers = known_servers;
+        }
+
+        renewed.service_tokens.retain(|service, _| services.contains_key(service));
+        // Service names become file names, so invalid ones are skipped.
         for (service, issued) in services.into_iter().filter(|(service, _)| is_service_identity(service)) {
-            if issued.and_then(|token| new.service_tokens.insert(service.clone(), token)).is_some() {
+            if issued.and_then(|token| renewed.service_tokens.insert(service.clone(), token)).is_some() {
                 tracing::warn!(service, "the service's token was deleted, and it has a new one: restart its proxy");
             }
         }
-        self.tokens.issued(new.service_tokens.values().cloned());
-        if new != self.credentials {
+        self.tokens.issued(renewed.service_tokens.values().cloned());
+
+        if renewed != self.credentials {
             let file = self.file.clone();
-            let saved = new.clone();
+            let saved = renewed.clone();
             spawn_blocking(move || files::save(&file, &saved)).await??;
-            self.credentials = new.clone();
+            self.credentials = renewed.clone();
         }
+
         let dir = self.token_dir.clone();
-        spawn_blocking(move || files::publish(&dir, &new.service_tokens)).await?
+        spawn_blocking(move || files::publish(&dir, &renewed.service_tokens)).await?
     }
 }
 
