@@ -49,15 +49,16 @@ pub(crate) fn behind(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 pub(crate) fn intentions(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Missing gateway name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
-    let mut instance = Vec::<Intention>::new();
+    let mut intentions = Vec::<Intention>::new();
     for (service, _) in gateway::ports_behind(view, name) {
         for intention in view.stored_intentions_to(&ServiceName::from(service.as_str())) {
-            if !instance.contains(&intention) {
-                instance.push(intention);
+            if !intentions.contains(&intention) {
+                intentions.push(intention);
             }
         }
     }
-    call.acl_filter(view.state())?
-        .retain(&mut instance, |intention| Permission::Intention(intention.destination.to_string(), AccessLevel::Read));
-    Ok(Answer::json(IntentionRows(instance)))
+    call.acl_filter(view.state())?.retain(&mut intentions, |intention| {
+        Permission::Intention(intention.destination.to_string(), AccessLevel::Read)
+    });
+    Ok(Answer::json(IntentionRows(intentions)))
 }
