@@ -3,4 +3,5 @@
 pub mod backoff;
 pub mod clock_jumps;
 pub mod secret_file;
+pub mod tcp_sockets;
 pub mod tls_signatures;

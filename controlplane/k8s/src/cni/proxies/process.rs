@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use rustix::process::{Gid, Resource, Rlimit, Uid, getrlimit, setrlimit};
 use rustix::thread::{self, LinkNameSpaceType};
+use weft_base::tcp_sockets::{self, TcpSocket, TcpState};
 
 /// The users of proxies are in a range that no other program uses.
 const FIRST_USER: u32 = 1_900_000_000;
@@ -90,20 +91,17 @@ fn start_time(pid: i32) -> Option<u64> {
 /// The inodes of the established connections with other machines in the network of a process, except those of this user.
 /// `with_new` adds those that are being opened.
 pub(super) fn connections(pid: i32, except_user: u32, with_new: bool) -> BTreeSet<String> {
-    let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default());
-    tables.iter().flat_map(|table| table.lines()).filter_map(|line| connection(line, except_user, with_new)).collect()
+    let sockets = tcp_sockets::read(pid);
+    sockets.iter().filter_map(|socket| connection(socket, except_user, with_new)).collect()
 }
 
-fn connection(line: &str, except_user: u32, with_new: bool) -> Option<String> {
-    let [_, local, remote, state, _, _, _, user, _, inode, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+/// The inode of a socket, if [`connections`] lists it.
+fn connection(socket: &TcpSocket, except_user: u32, with_new: bool) -> Option<String> {
+    let is_open = socket.state == TcpState::Established || (with_new && socket.state == TcpState::SynSent);
+    if !is_open || !socket.has_remote_peer() || socket.user == except_user {
         return None;
-    };
-    let [local, remote] = [local, remote].map(|end| end.split(':').next());
-    let is_loopback =
-        remote.is_some_and(|it| it.ends_with("7F") && (it.len() == 8 || it.starts_with("0000000000000000FFFF0000")));
-    let is_open = state == "01" || (with_new && state == "02");
-    (is_open && local != remote && !is_loopback && user.parse() != Ok(except_user) && inode != "0")
-        .then(|| inode.to_owned())
+    }
+    socket.inode.map(|inode| inode.to_string())
 }
 
 #[cfg(test)]
@@ -114,7 +112,7 @@ mod tests {
             let line = format!(
                 "  0: 0500F40A:1F90 {remote}:A2B4 {state} 00000000:00000000 00:00000000 00000000 {user} 0 4711 1"
             );
-            super::connection(&line, 5, false).is_some()
+            super::connection(&super::TcpSocket::parse(&line).unwrap(), 5, false).is_some()
         };
         let found = [
             counts("0601F40A", "01", 1000),
