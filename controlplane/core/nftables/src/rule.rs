@@ -1,0 +1,65 @@
+//! Rules, and the statements that they apply to matching packets.
+
+use std::net::{IpAddr, SocketAddr};
+
+use crate::{IpVersion, Mark, Name, Packets};
+
+/// What a rule does with a packet. Verdicts and address translations end the chain; the other statements do not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Statement {
+    /// Ends the base chain. Other base chains still see the packet.
+    Accept,
+    Drop,
+    /// Continues in the calling chain. In a base chain, this accepts the packet.
+    Return,
+    /// Runs another chain, and continues here unless that chain decides.
+    Jump(Name),
+    /// Continues in another chain, without coming back.
+    Goto(Name),
+    /// Drops the packet and answers with an ICMP error.
+    Reject,
+    /// Drops the packet and answers with a TCP reset.
+    RejectWithReset,
+    /// Sends the connection to this machine, keeping its port.
+    Redirect,
+    /// Sends the connection to a port of this machine.
+    RedirectToPort(u16),
+    /// Sends the connection to the port of this machine that an [`Elements::PortMap`](crate::Elements) has for its TCP port.
+    RedirectByPortMap(Name),
+    DnatTo(SocketAddr),
+    /// Changes the destination port, keeping the address.
+    DnatToPort(u16),
+    /// Replaces the destination address with the source address.
+    DnatToSource(IpVersion),
+    SnatTo(IpAddr),
+    /// Replaces the source address with the destination address from before any translation.
+    SnatToOriginalDestination(IpVersion),
+    /// Delivers the packet unchanged to the transparent socket at this address.
+    Tproxy(SocketAddr),
+    SetMark(Mark),
+    SetConntrackZone(u16),
+    SetHopLimit(IpVersion, u8),
+}
+
+/// Conditions, and at least one statement for the packets that meet them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct Rule {
+    pub(crate) packets: Packets,
+    pub(crate) statements: Vec<Statement>,
+}
+
+impl Packets {
+    /// Makes the rule that applies a statement to these packets.
+    pub fn then(self, statement: Statement) -> Rule {
+        Rule { packets: self, statements: vec![statement] }
+    }
+}
+
+impl Rule {
+    /// Appends another statement.
+    pub fn then(mut self, statement: Statement) -> Self {
+        self.statements.push(statement);
+        self
+    }
+}

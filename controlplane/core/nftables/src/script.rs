@@ -1,0 +1,84 @@
+//! Transactions that change the kernel's ruleset.
+
+use crate::{Elements, Name, Rule, Table, TableId};
+
+/// A list of commands, which `nft -f` applies atomically. `Display` prints it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub struct Script(pub(crate) Vec<Command>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Command {
+    Comment(String),
+    /// Creates an empty table unless it exists. Deleting or flushing a missing table would fail the whole script.
+    EnsureTable(TableId),
+    AddTable(Table),
+    DeleteTable(TableId),
+    FlushTable(TableId),
+    InsertRule {
+        table: TableId,
+        chain: Name,
+        rule: Rule,
+    },
+    AddElements {
+        table: TableId,
+        set: Name,
+        elements: Elements,
+    },
+    DeleteElements {
+        table: TableId,
+        set: Name,
+        elements: Elements,
+    },
+}
+
+impl Script {
+    pub fn comment(&mut self, text: String) {
+        self.0.push(Command::Comment(text));
+    }
+
+    /// Creates a table. If it exists, the rules are appended to those that it has.
+    pub fn add_table(&mut self, table: Table) {
+        self.0.push(Command::AddTable(table));
+    }
+
+    /// Deletes a table if it exists.
+    pub fn remove_table(&mut self, table: TableId) {
+        self.0.extend([Command::EnsureTable(table), Command::DeleteTable(table)]);
+    }
+
+    /// Creates a table, discarding any previous content.
+    pub fn replace_table(&mut self, table: Table) {
+        self.remove_table(table.id);
+        self.add_table(table);
+    }
+
+    /// Deletes the rules of a table, and keeps its chains.
+    pub fn flush_table(&mut self, table: TableId) {
+        self.0.extend([Command::EnsureTable(table), Command::FlushTable(table)]);
+    }
+
+    /// Puts a rule at the start of an existing chain.
+    pub fn insert_rule(&mut self, table: TableId, chain: Name, rule: Rule) {
+        self.0.push(Command::InsertRule { table, chain, rule });
+    }
+
+    /// Adds elements to an existing set or map.
+    pub fn add_elements(&mut self, table: TableId, set: Name, elements: Elements) {
+        if !elements.is_empty() {
+            self.0.push(Command::AddElements { table, set, elements });
+        }
+    }
+
+    /// Deletes elements from a set or map. The script fails if one of them is missing.
+    pub fn delete_elements(&mut self, table: TableId, set: Name, elements: Elements) {
+        if !elements.is_empty() {
+            self.0.push(Command::DeleteElements { table, set, elements });
+        }
+    }
+
+    /// Appends the commands of another script.
+    pub fn append(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+}
