@@ -14,6 +14,7 @@ pub mod settings;
 mod slices;
 pub mod sockets;
 mod state;
+mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;

@@ -143,3 +143,12 @@ fn local_address(value: &Value) -> IpAddr {
 fn port(value: &Value) -> Option<u16> {
     u16::try_from(weft_model::catalog::as_whole_number(value)?).ok().filter(|port| *port != 0)
 }
+
+/// The ports on which a proxy with this configuration serves its metrics, statistics and readiness.
+pub fn monitoring_ports(config: &Map<String, Value>) -> impl Iterator<Item = u16> {
+    const KEYS: [&str; 3] = ["envoy_prometheus_bind_addr", "envoy_stats_bind_addr", "envoy_ready_bind_addr"];
+    KEYS.into_iter().filter_map(|key| {
+        let address = config.get(key)?.as_str()?;
+        address.rsplit(':').next()?.parse().ok()
+    })
+}

@@ -11,7 +11,7 @@ use weft_names::caller_address::{HOP_LIMIT, OF_PROXY};
 
 use super::registered::Sidecar;
 use super::settings::{Access, Settings};
-use crate::nftables::{
+use super::text::{
     Family, NOT_OUTSIDE, OF_ANYBODY, SYN, chain, exchange, exchanged_replies, exchanged_source, excluded, listed,
 };
 

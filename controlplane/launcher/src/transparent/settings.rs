@@ -7,7 +7,7 @@ use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use weft_model::{ServiceName, decode, hcl};
 
-use crate::nftables::is_network;
+use super::text::is_network;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

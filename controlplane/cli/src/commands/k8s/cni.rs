@@ -1,12 +1,16 @@
 //! `weft k8s cni`.
 
+use std::io;
 use std::path::PathBuf;
+use std::process::Command;
 
 use futures::FutureExt as _;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure};
 use weft_client::process::stop_signal;
 use weft_k8s::cni::{self, Invocation};
+use weft_launcher::nftables;
+use weft_nftables::Script;
 
 use super::{ContextFlag, LogFlag};
 use crate::commands::connect::redirect_traffic::RedirectTraffic;
@@ -130,12 +134,10 @@ impl Agent {
             bin_dir: self.bin_dir.clone(),
             net_dir: self.net_dir.clone(),
             netns_dir: self.netns_dir.clone(),
-            redirect: |flags| {
-                let written = RedirectTraffic::of_pod(flags).and_then(|command| command.write_once(cni::TEST_ADDRESS));
-                written.map_err(|failure| failure.to_string())
-            },
+            redirect: |flags| redirect_pod(flags).map_err(|failure| failure.to_string()),
             proxies: self.proxies.controller.as_ref().map(|controller| self.proxies(controller)),
         };
+
         let stop = stop_signal()?.map(drop);
         agent.run(self.context.connect().await?, stop).await.context("cannot keep the plugin on this node")?;
         Ok(DONE)
@@ -152,35 +154,54 @@ impl Agent {
             millicores: flags.proxy_millicores,
             mebibytes: flags.proxy_mebibytes,
             revision: format!("{} {}", env!("CARGO_PKG_VERSION"), flags.revision),
-            script: |flags| {
-                RedirectTraffic::of_pod(flags).and_then(|it| it.script(cni::TEST_ADDRESS)).map_err(|it| it.to_string())
-            },
-            nft: |script| {
-                let ran = weft_launcher::nftables::run(std::process::Command::new("nft").args(["-f", "-"]), script);
-                ran.map(drop).map_err(|failure| failure.to_string())
-            },
+            script: pod_script,
+            nft: run_nft,
         }
     }
 }
 
+/// Writes the rules for a pod's flags in the network namespace of the calling thread, unless that already has rules.
+fn redirect_pod(flags: &[String]) -> Result<(), Failure> {
+    RedirectTraffic::of_pod(flags)?.write_once(cni::TEST_ADDRESS)
+}
+
+/// The rules for a pod's flags.
+fn pod_script(flags: &[String]) -> io::Result<Script> {
+    let command = RedirectTraffic::of_pod(flags).map_err(io::Error::other)?;
+    command.script(cni::TEST_ADDRESS).map_err(io::Error::other)
+}
+
+fn run_nft(script: &Script) -> io::Result<()> {
+    nftables::run(Command::new("nft").args(["-f", "-"]), &script.to_string()).map_err(io::Error::other)?;
+    Ok(())
+}
+
+/// Runs one CNI operation. The runtime passes its parameters in variables, and the network configuration on standard input.
 async fn plugin(env: &Env) -> CommandResult {
     let command = env.plain("CNI_COMMAND").ok_or_else(|| Failure::new("the variable CNI_COMMAND is not set"))?;
-    let [arguments, netns] = ["CNI_ARGS", "CNI_NETNS"].map(|name| env.plain(name).unwrap_or_default());
-    let config =
-        serde_json::from_reader(std::io::stdin().lock()).context("expected a network configuration as input")?;
-    let is_required = env.plain("WEFT_CNI_REQUIRED").is_some();
-    let result = cni::plugin(&Invocation { command, arguments, netns, config: &config, is_required })
-        .await
-        .context("no proxy")?;
-    result.map_or(Ok(DONE), |result| output::finish(&format!("{result}\n")))
+    let config = serde_json::from_reader(io::stdin().lock()).context("expected a network configuration as input")?;
+    let invocation = Invocation {
+        command,
+        arguments: env.plain("CNI_ARGS").unwrap_or_default(),
+        netns: env.plain("CNI_NETNS").unwrap_or_default(),
+        config: &config,
+        is_required: env.plain("WEFT_CNI_REQUIRED").is_some(),
+    };
+
+    match cni::plugin(&invocation).await.context("no proxy")? {
+        Some(result) => output::finish(&format!("{result}\n")),
+        None => Ok(DONE),
+    }
 }
 
 impl Wait {
     async fn run(&self, env: &Env) -> CommandResult {
+        // The agent would refuse invalid flags, so report them here instead of waiting forever.
         if !self.flags.is_empty() {
             RedirectTraffic::of_pod(&self.flags)?;
         }
         let uid = env.plain("POD_UID").ok_or_else(|| Failure::new("the variable POD_UID is not set"))?;
+
         let explain = || eprintln!("Waiting: weft's CNI plugin has not redirected this pod; see \"weft k8s check\"");
         // The command does not give up, because a failed init container would end the pod of a Job.
         tokio::select! {

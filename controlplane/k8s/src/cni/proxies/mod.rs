@@ -24,6 +24,7 @@ use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::watch;
+use weft_nftables::Script;
 
 pub use process::become_proxy;
 
@@ -57,9 +58,9 @@ pub struct Proxies {
     /// A proxy with another revision is replaced.
     pub revision: String,
     /// The script of nftables for these flags of `weft connect redirect-traffic`.
-    pub script: fn(&[String]) -> Result<String, String>,
+    pub script: fn(&[String]) -> io::Result<Script>,
     /// Runs a script of nftables in the network namespace of the calling thread.
-    pub nft: fn(&str) -> Result<(), String>,
+    pub nft: fn(&Script) -> io::Result<()>,
 }
 
 /// The state that the proxies of all pods share.
@@ -117,9 +118,9 @@ impl Proxies {
         self.write_rules(File::open(netns)?, rules::closed(process::user_of(uid))).await
     }
 
-    async fn write_rules(&self, netns: File, script: String) -> io::Result<()> {
+    async fn write_rules(&self, netns: File, script: Script) -> io::Result<()> {
         let nft = self.nft;
-        in_network(netns, move || nft(&script)).await?.map_err(io::Error::other)
+        in_network(netns, move || nft(&script)).await?
     }
 }
 

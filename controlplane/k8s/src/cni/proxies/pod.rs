@@ -302,7 +302,7 @@ impl<'a> PodProxy<'a> {
     async fn write_rules(&mut self, pod: &Pod, network: File) -> io::Result<()> {
         let settings = self.node.settings;
         let pid = self.record.pid;
-        let script = (settings.script)(&self.redirect_flags()).map_err(io::Error::other)?;
+        let script = (settings.script)(&self.redirect_flags())?;
 
         // The node's rules for probes are built from the saved records, and must be in place before the pod's rules.
         self.dir.save_record(&self.record)?;
@@ -311,7 +311,7 @@ impl<'a> PodProxy<'a> {
         // Only a joining pod has an open network. In a blocked one, a connection attempt is repeated and reaches the proxy.
         let include_connecting = pod.state == NodeState::Joining;
         let mut bypassing = process::connections(pid, self.user, include_connecting);
-        settings.write_rules(network, rules::replacing(&(script + &rules::only_probes(&self.record.probed)))).await?;
+        settings.write_rules(network, rules::redirected(script, &self.record.probed)).await?;
         if self.record.older.is_none() {
             // More connections may have been opened while the rules were written.
             bypassing.extend(process::connections(pid, self.user, include_connecting));
@@ -355,7 +355,7 @@ impl<'a> PodProxy<'a> {
                 let message = format!("pods on a bridge could forge probes: load the module br_netfilter: {why}");
                 return Err(io::Error::other(message));
             }
-            nft(&rules::of_probes(&Vec::from_iter(probed))).map_err(io::Error::other)
+            nft(&rules::of_probes(&Vec::from_iter(probed)))
         };
         spawn_blocking(write).await?
     }
@@ -367,7 +367,7 @@ impl<'a> PodProxy<'a> {
             // while its addresses are still translated.
             self.node.settings.write_rules(network.try_clone()?, rules::emptied()).await?;
             self.supervisor.stop(GRACEFULLY).await;
-            self.node.settings.write_rules(network, rules::replacing("")).await?;
+            self.node.settings.write_rules(network, rules::removed()).await?;
         } else if !self.supervisor.processes.pids().is_empty() {
             // The namespace with the rules can be found only through a running container, so try again later.
             return Ok(());

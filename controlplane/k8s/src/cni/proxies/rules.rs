@@ -1,80 +1,141 @@
-//! The rules of nftables that a proxy of the node needs beside those of a sidecar. No IO.
+//! The nftables rules that a node proxy needs in addition to those of a sidecar. No IO.
 //!
-//! The probes of a running pod cannot be rewritten. So the node gives the connections of its root user to probed ports a source
-//! address that nothing else has, and the rules of the pod let this address pass. That user could enter the pod anyway.
-//! The node drops all packets that arrive with this address, so no neighbour can forge it.
+//! The kubelet's probes of a running pod cannot be rewritten, so they have to bypass the proxy. The node gives its root user's
+//! connections to probed ports a source address that nothing else has, and the pod's rules let this address pass. That user
+//! could enter the pod anyway. The node drops all packets that arrive with this address, so no neighbour can forge it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use weft_nftables::Statement::{Drop, Return, SnatTo};
+use weft_nftables::{Chain, Conntrack, Family, Hook, IpVersion, Priority, Script, Table, TableId, packets};
+
+/// The source addresses that the node gives to probes.
 pub(crate) const PROBE_SOURCES: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(169, 254, 119, 102)), IpAddr::V6(Ipv6Addr::new(0xfd77, 0x6566, 0x7400, 0, 0, 0, 0, 1))];
 
-const CLOSED: &str = "inet weft_closed";
-const PROBES: &str = "inet weft_probes";
-const BRIDGES: &str = "bridge weft_probes";
-const OF_POD: [&str; 5] = ["ip weft", "ip6 weft", "inet weft_unproxied", CLOSED, PROBES];
+const CLOSED: TableId = TableId { family: Family::Inet, name: "weft_closed" };
+const PROBES: TableId = TableId { family: Family::Inet, name: "weft_probes" };
+const BRIDGES: TableId = TableId { family: Family::Bridge, name: "weft_probes" };
 
-/// The first line prevents an error if there is no such table.
-fn removal(table: &str) -> String {
-    format!("table {table}\ndelete table {table}\n")
+/// All tables that weft may have created in a pod.
+const POD_TABLES: [TableId; 5] = [TableId::REDIRECT_IPV4, TableId::REDIRECT_IPV6, TableId::UNPROXIED, CLOSED, PROBES];
+
+const ROOT: u32 = 0;
+
+/// This is `raw`, a name that the bridge family does not know.
+const BEFORE_CONNTRACK: Priority = Priority::Number(-300);
+const BEFORE_OTHER_SNAT: Priority = Priority::Number(90);
+
+/// Drops a pod's new connections, except those of its proxy. Clients retransmit their first packet, so they get through once
+/// the proxy runs.
+pub(super) fn closed(proxy_user: u32) -> Script {
+    let mut arriving = Chain::filter("arriving", Hook::Input, Priority::FILTER);
+    arriving.add(packets().arriving_from_network().syn().then(Drop));
+
+    let mut leaving = Chain::filter("leaving", Hook::Output, Priority::FILTER);
+    leaving.add(packets().user(proxy_user).then(Return));
+    leaving.add(packets().leaving_to_network().syn().then(Drop));
+
+    let mut script = Script::default();
+    script.replace_table(Table::new(CLOSED, vec![arriving, leaving]));
+    script
 }
 
-/// Drops new connections, except those of the proxy. Clients repeat their first packet, so they get through when the proxy runs.
-pub(super) fn closed(proxy: u32) -> String {
-    const SYN: &str = "tcp flags & (syn | ack) == syn";
-    format!(
-        "{}table {CLOSED} {{\n  chain arriving {{ type filter hook input priority 0; iif != lo {SYN} drop; }}\n  \
-         chain leaving {{ type filter hook output priority 0; meta skuid {proxy} return; oif != lo {SYN} drop; }}\n}}\n",
-        removal(CLOSED)
-    )
+/// Replaces all rules of a pod with `redirection`, and lets probes reach only the `probed` ports.
+pub(super) fn redirected(redirection: Script, probed: &[SocketAddr]) -> Script {
+    let mut script = removed();
+    script.append(redirection);
+    script.add_table(Table::new(PROBES, vec![drop_probe_sources(probed)]));
+    script
 }
 
-/// Replaces all rules of a pod by these.
-pub(super) fn replacing(script: &str) -> String {
-    OF_POD.map(removal).concat() + script
+/// Removes the rules of a pod, but keeps their chains, so that existing connections are still translated.
+pub(super) fn emptied() -> Script {
+    let mut script = Script::default();
+    for table in POD_TABLES {
+        script.flush_table(table);
+    }
+    script
 }
 
-/// Removes the rules of a pod, and keeps their chains.
-pub(super) fn emptied() -> String {
-    OF_POD.map(|table| format!("table {table}\nflush table {table}\n")).concat()
+/// Removes all of weft's tables from a pod.
+pub(super) fn removed() -> Script {
+    let mut script = Script::default();
+    for table in POD_TABLES {
+        script.remove_table(table);
+    }
+    script
 }
 
-/// Keeps the sources of probes from the other ports of a pod.
-pub(super) fn only_probes(probed: &[SocketAddr]) -> String {
-    let ports: String = probed.iter().map(|it| format!("    tcp dport {} return\n", it.port())).collect();
-    format!("table {PROBES} {{\n{}}}\n", dropping_sources(&ports))
+/// The node's rules for the probed ports of all its pods: they give probes their source address, and drop forged ones.
+pub(super) fn of_probes(probed: &[SocketAddr]) -> Script {
+    let mut script = Script::default();
+    script.remove_table(PROBES);
+    if probed.is_empty() {
+        return script;
+    }
+
+    let mut probes = Chain::nat("probes", Hook::Postrouting, BEFORE_OTHER_SNAT);
+    // A connection to a cluster IP is not a probe.
+    probes.add(packets().conntrack(Conntrack::DestinationTranslated).then(Return));
+    for source in PROBE_SOURCES {
+        let version = IpVersion::of(source);
+        let targets: Vec<_> = probed.iter().copied().filter(|target| IpVersion::of(target.ip()) == version).collect();
+        if !targets.is_empty() {
+            probes.add(packets().user(ROOT).tcp_destinations(version, targets).then(SnatTo(source)));
+        }
+    }
+
+    script.add_table(Table::new(PROBES, vec![probes, drop_probe_sources(&[])]));
+    script
 }
 
-/// The rules of the node for all probed ports.
-pub(super) fn of_probes(probed: &[SocketAddr]) -> String {
-    let rules = PROBE_SOURCES.into_iter().filter_map(|source| {
-        let own = probed
-            .iter()
-            .filter(|it| it.is_ipv4() == source.is_ipv4())
-            .map(|it| format!("{} . {}", it.ip(), it.port()));
-        let own = own.collect::<Vec<_>>().join(", ");
-        let ip = if source.is_ipv4() { "ip" } else { "ip6" };
-        (!own.is_empty())
-            .then(|| format!("    meta skuid 0 {ip} daddr . tcp dport {{ {own} }} snat {ip} to {source}\n"))
-    });
-    // A connection to a cluster IP is no probe.
-    let chain =
-        format!("    type nat hook postrouting priority 90\n    ct status dnat return\n{}", rules.collect::<String>());
-    let table = format!("table {PROBES} {{\n  chain probes {{\n{chain}  }}\n{}}}\n", dropping_sources(""));
-    removal(PROBES) + if probed.is_empty() { "" } else { &table }
+/// The node's rules against forged probes between the pods of one bridge.
+pub(super) fn of_bridges(has_probes: bool) -> Script {
+    let mut script = Script::default();
+    script.remove_table(BRIDGES);
+    if has_probes {
+        script.add_table(Table::new(BRIDGES, vec![drop_probe_sources(&[])]));
+    }
+    script
 }
 
-/// The rules of the node for the packets between the pods of one bridge.
-pub(super) fn of_bridges(has_probes: bool) -> String {
-    let table = format!("table {BRIDGES} {{\n{}}}\n", dropping_sources(""));
-    removal(BRIDGES) + if has_probes { &table } else { "" }
+/// A chain that drops the packets which arrive from [`PROBE_SOURCES`], unless they go to the port of an `allowed` socket.
+fn drop_probe_sources(allowed: &[SocketAddr]) -> Chain {
+    let mut chain = Chain::filter("arriving", Hook::Prerouting, BEFORE_CONNTRACK);
+    for socket in allowed {
+        chain.add(packets().tcp_dport(socket.port()).then(Return));
+    }
+    for source in PROBE_SOURCES {
+        chain.add(packets().saddr(source).then(Drop));
+    }
+    chain
 }
 
-/// A chain that drops the packets which arrive from the sources of probes, after the rules `exceptions`.
-fn dropping_sources(exceptions: &str) -> String {
-    let [four, six] = PROBE_SOURCES;
-    format!(
-        "  chain arriving {{\n    type filter hook prerouting priority -300\n{exceptions}    \
-         ip saddr {four} drop\n    ip6 saddr {six} drop\n  }}\n"
-    )
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{compare, repository};
+
+    #[test]
+    fn rulesets_are_as_recorded() {
+        let probed = ["10.244.0.5:8080", "10.244.0.5:9090", "[fd00::5]:8080"].map(|socket| socket.parse().unwrap());
+        let mut redirection = Script::default();
+        redirection.comment("the redirection, as in launcher/testdata/nftables/pod_with_node_proxy.nft".to_owned());
+
+        let cases = [
+            ("pod_closed", closed(1_900_000_001)),
+            ("pod_redirected", redirected(redirection, &probed)),
+            ("pod_emptied", emptied()),
+            ("pod_removed", removed()),
+            ("node_dual_stack", of_probes(&probed)),
+            ("node_ipv4", of_probes(&probed[..2])),
+            ("node_without_probes", of_probes(&[])),
+            ("bridges", of_bridges(true)),
+            ("bridges_without_probes", of_bridges(false)),
+        ];
+        for (name, script) in cases {
+            compare(&repository().join(format!("controlplane/k8s/testdata/nftables/{name}.nft")), &script.to_string());
+        }
+    }
 }

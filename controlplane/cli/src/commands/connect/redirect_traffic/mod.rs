@@ -2,21 +2,22 @@
 
 #[cfg(feature = "k8s")]
 mod pod;
+mod registration;
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::Command;
 
+use weft_client::HttpFlags;
 use weft_client::env::Env;
-use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{Client, HttpFlags, encode_segment};
-use weft_launcher::nftables::{self, MARK, ROUTES, Rules, TABLE, is_network, removal};
-use weft_model::catalog::{ConfigKey, ProxyMode, ServiceKind, TransparentProxy};
-use weft_state::wire::service::AgentService;
+use weft_client::failure::{CommandResult, DONE, Failure};
+use weft_launcher::nftables::{self, OUTBOUND_CHAIN, Redirection, TPROXY_MARK, TPROXY_ROUTING_TABLE};
+use weft_model::catalog::TransparentProxy;
+use weft_nftables::{Addresses, Script, TableId};
 
-use super::lookup;
 use crate::output;
+
+const DEFAULT_AGENT_DNS_PORT: u16 = 8600;
 
 /// Redirect the TCP connections of applications to their transparent proxy
 ///
@@ -91,133 +92,132 @@ pub(crate) struct RedirectTraffic {
 
 impl RedirectTraffic {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let rules = if self.remove { None } else { Some(self.rules(env).await?) };
-        let script = rules.as_ref().map_or_else(|| removal(self.refuse_ipv6), Rules::script);
+        let redirection = if self.remove { None } else { Some(self.redirection(env).await?) };
+        let script = match &redirection {
+            Some(redirection) => redirection.script(),
+            None => nftables::removal(self.refuse_ipv6),
+        };
         if self.print {
-            return output::finish(&script);
+            return output::finish(&script.to_string());
         }
-        self.run_with("nft", &["-f", "-"], Some(&script))?;
-        // Former rules may have redirected IPv6. An error means that they have not.
-        if rules.as_ref().is_none_or(|rules| !rules.has_ipv6)
-            && self.run_with("nft", &["list", "chain", "ip6", TABLE, "outbound"], None).is_ok()
-        {
-            self.run_with("nft", &["delete", "table", "ip6", TABLE], None)?;
-        }
-        if !self.refuse_unproxied || self.remove {
-            // An error means that there is no such table.
-            let _ = self.run_with("nft", &["delete", "table", nftables::UNPROXIED], None);
-        }
-        // Errors mean that there is no such rule and no such route.
-        let _ = self.run_with("ip", &["rule", "del", "fwmark", MARK, "lookup", ROUTES], None);
-        let _ = self.run_with("ip", &["route", "flush", "table", ROUTES], None);
-        if rules.is_some_and(|rules| rules.uses_tproxy) {
-            self.run_with("ip", &["rule", "add", "fwmark", MARK, "lookup", ROUTES], None)?;
-            self.run_with("ip", &["route", "add", "local", "default", "dev", "lo", "table", ROUTES], None)?;
-        }
+
+        self.apply(&script)?;
+        self.remove_stale_tables(redirection.as_ref())?;
+        self.set_tproxy_routing(redirection.is_some_and(|redirection| redirection.uses_tproxy))?;
         Ok(DONE)
     }
 
-    async fn rules(&self, env: &Env) -> Result<Rules, Failure> {
-        self.with_flags(match &self.proxy_id {
-            Some(id) => Some(registered(&self.http.client(env)?.with_service_tokens().await?, id).await?),
-            None => None,
-        })
+    /// Removes the tables of an earlier run that the `current` redirection, if any, has not replaced.
+    fn remove_stale_tables(&self, current: Option<&Redirection>) -> Result<(), Failure> {
+        // Without an outbound chain, the IPv6 table is that of --refuse-ipv6, which stays.
+        let ipv6_table = TableId::REDIRECT_IPV6.name;
+        let redirects_ipv6 = current.is_some_and(|redirection| redirection.has_ipv6);
+        if !redirects_ipv6 && self.execute("nft", &["list", "chain", "ip6", ipv6_table, OUTBOUND_CHAIN]).is_ok() {
+            self.execute("nft", &["delete", "table", "ip6", ipv6_table])?;
+        }
+
+        let refuses_unproxied = current.is_some_and(|redirection| redirection.refuses_unproxied);
+        if !refuses_unproxied {
+            // An error means that there is no such table.
+            let _ = self.execute("nft", &["delete", "table", &TableId::UNPROXIED.to_string()]);
+        }
+        Ok(())
     }
 
-    fn with_flags(&self, registered: Option<Rules>) -> Result<Rules, Failure> {
-        if let Some(wrong) = self.exclude_outbound_cidr.iter().find(|network| !is_network(network)) {
-            return Err(Failure::new(format!("--exclude-outbound-cidr: {wrong:?} is not a network")));
+    /// Removes the routing rule and the route that deliver marked packets locally, and adds them again if TPROXY is used.
+    fn set_tproxy_routing(&self, uses_tproxy: bool) -> Result<(), Failure> {
+        let mark = TPROXY_MARK.to_string();
+
+        // Errors mean that there is no such rule and no such route.
+        let _ = self.execute("ip", &["rule", "del", "fwmark", &mark, "lookup", TPROXY_ROUTING_TABLE]);
+        let _ = self.execute("ip", &["route", "flush", "table", TPROXY_ROUTING_TABLE]);
+
+        if uses_tproxy {
+            self.execute("ip", &["rule", "add", "fwmark", &mark, "lookup", TPROXY_ROUTING_TABLE])?;
+            self.execute("ip", &["route", "add", "local", "default", "dev", "lo", "table", TPROXY_ROUTING_TABLE])?;
         }
-        let registered =
-            registered.unwrap_or_else(|| Rules { outbound_port: TransparentProxy::PORT, ..Rules::default() });
-        let dns = match (self.consul_dns_ip, self.consul_dns_port) {
-            (None, None) => None,
-            (ip, port) => Some(SocketAddr::new(ip.unwrap_or([127, 0, 0, 1].into()), port.unwrap_or(8600))),
-        };
-        if dns.is_some_and(|dns| dns.is_ipv6()) {
-            return Err(Failure::new("--consul-dns-ip: only IPv4 is supported"));
-        }
-        Ok(Rules {
+        Ok(())
+    }
+
+    /// The redirection that the flags describe, together with the proxy's registration if --proxy-id is given.
+    async fn redirection(&self, env: &Env) -> Result<Redirection, Failure> {
+        let Some(id) = &self.proxy_id else { return self.redirection_from_flags() };
+        let client = self.http.client(env)?.with_service_tokens().await?;
+        self.merge_flags(registration::read(&client, id).await?)
+    }
+
+    fn redirection_from_flags(&self) -> Result<Redirection, Failure> {
+        self.merge_flags(Redirection { outbound_port: TransparentProxy::PORT, ..Redirection::default() })
+    }
+
+    /// Combines the flags with `base`: they override its single ports, and add to its lists.
+    fn merge_flags(&self, base: Redirection) -> Result<Redirection, Failure> {
+        Ok(Redirection {
             uids: self.proxy_uid.iter().chain(&self.exclude_uid).copied().collect(),
-            outbound_port: self.proxy_outbound_port.unwrap_or(registered.outbound_port),
-            inbound_port: self.proxy_inbound_port.or(registered.inbound_port),
-            inbound_ports: registered.inbound_ports.into_iter().chain(self.inbound_port.iter().copied()).collect(),
-            excluded_inbound_ports: [&self.exclude_inbound_port[..], &registered.excluded_inbound_ports].concat(),
+            outbound_port: self.proxy_outbound_port.unwrap_or(base.outbound_port),
+            inbound_port: self.proxy_inbound_port.or(base.inbound_port),
+            inbound_ports: base.inbound_ports.into_iter().chain(self.inbound_port.iter().copied()).collect(),
+            excluded_inbound_ports: [&self.exclude_inbound_port[..], &base.excluded_inbound_ports].concat(),
             excluded_outbound_ports: self.exclude_outbound_port.clone(),
-            excluded_cidrs: self.exclude_outbound_cidr.clone(),
+            excluded_cidrs: self.excluded_networks()?,
             excluded_callers: self.exclude_inbound_address.clone(),
-            has_ipv6: self.ipv6 || registered.has_ipv6,
-            dns,
+            dns: self.dns_address()?,
+            uses_tproxy: base.uses_tproxy,
             refuses_ipv6: self.refuse_ipv6,
             refuses_unproxied: self.refuse_unproxied,
-            ..registered
+            has_ipv6: self.ipv6 || base.has_ipv6,
         })
     }
 
-    /// Runs a program with this input, in the network namespace if one is given.
-    fn run_with(&self, program: &str, arguments: &[&str], input: Option<&str>) -> Result<(), Failure> {
-        let mut command = match &self.netns {
-            Some(namespace) => {
-                let mut command = Command::new("nsenter");
-                command.arg(format!("--net={}", namespace.display())).arg(program);
-                command
-            }
-            None => Command::new(program),
-        };
-        nftables::run(command.args(arguments), input.unwrap_or_default()).map(drop)
+    fn excluded_networks(&self) -> Result<Vec<Addresses>, Failure> {
+        let mut networks = Vec::new();
+        for text in &self.exclude_outbound_cidr {
+            let Some(network) = Addresses::parse(text) else {
+                return Err(Failure::new(format!("--exclude-outbound-cidr: {text:?} is not a network")));
+            };
+            networks.push(network);
+        }
+        Ok(networks)
     }
-}
 
-/// The ports in the registration of a proxy.
-async fn registered(client: &Client, id: &str) -> Result<Rules, Failure> {
-    let service = async |id: &str| {
-        client.get(format!("/v1/agent/service/{}", encode_segment(id))).read::<AgentService<'static>>().await
-    };
-    let registered = service(id).await.context(format!("cannot read the registration of {id}"))?;
-    let mut sidecar = effective(client, id).await.unwrap_or(registered);
-    let own = sidecar.proxy.take().unwrap_or_default();
-    if !sidecar.kind.is(ServiceKind::ConnectProxy) {
-        return Err(Failure::new(format!("--proxy-id: {id} is no proxy, such as {id}-sidecar-proxy")));
-    }
-    if own.mode != Some(ProxyMode::Transparent.into()) {
-        return Err(Failure::new(format!(
-            "--proxy-id: {id} does not have mode = \"transparent\" in its proxy settings"
-        )));
-    }
-    let settings = own.transparent_proxy.unwrap_or_default();
-    let config = own.config.unwrap_or_default();
-    // A port of the application that has a listener of its own in the proxy.
-    let application = service(own.destination_service_id.unwrap_or_default().as_str()).await.unwrap_or_default();
-    let named = |service: &AgentService<'_>| {
-        let all = service.ports.iter().filter(|one| !one.default && one.port != 0);
-        all.map(|one| (one.name.clone(), one.port)).collect::<BTreeMap<_, _>>()
-    };
-    let listeners = named(&sidecar);
-    let inbound_ports = named(&application).into_iter().filter_map(|(name, port)| Some((port, *listeners.get(&name)?)));
-    let exposed = own.expose.paths.iter().map(|path| path.listener_port).filter(|port| *port != 0);
-    let of_admin = ["envoy_prometheus_bind_addr", "envoy_stats_bind_addr", "envoy_ready_bind_addr"];
-    let of_admin = of_admin.iter().filter_map(|key| config.get(*key)?.as_str()?.rsplit(':').next()?.parse().ok());
-    let bind_port = ConfigKey::BindPort.port(&config);
-    Ok(Rules {
-        outbound_port: settings.port(),
-        inbound_port: bind_port.into_iter().chain([sidecar.port]).find(|port| *port != 0),
-        inbound_ports: inbound_ports.collect(),
-        excluded_inbound_ports: exposed.chain(of_admin).collect(),
-        uses_tproxy: settings.tproxy,
-        has_ipv6: ConfigKey::ListenIpv6.is_on(&config) && !settings.tproxy,
-        ..Rules::default()
-    })
-}
+    /// Where DNS queries are redirected; `None` if neither of the two flags is given.
+    fn dns_address(&self) -> Result<Option<SocketAddr>, Failure> {
+        if self.consul_dns_ip.is_none() && self.consul_dns_port.is_none() {
+            return Ok(None);
+        }
 
-/// The registration of a proxy with the settings of config entries. `None` if the catalog does not have it yet.
-async fn effective(client: &Client, id: &str) -> Option<AgentService<'static>> {
-    let node = lookup::agent(client).await.ok()??.config.node_name;
-    let request = client.get(format!("/v1/catalog/node-services/{}", encode_segment(&node)));
-    let found = lookup::node_services(request.param("merge-central-config", "")).await.ok()?;
-    found.into_iter().find(|service| service.id.as_str() == id)
+        let ip = self.consul_dns_ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
+        if ip.is_ipv6() {
+            return Err(Failure::new("--consul-dns-ip: only IPv4 is supported"));
+        }
+        Ok(Some(SocketAddr::new(ip, self.consul_dns_port.unwrap_or(DEFAULT_AGENT_DNS_PORT))))
+    }
+
+    fn apply(&self, script: &Script) -> Result<(), Failure> {
+        nftables::run(self.command("nft").args(["-f", "-"]), &script.to_string())?;
+        Ok(())
+    }
+
+    fn execute(&self, program: &str, arguments: &[&str]) -> Result<(), Failure> {
+        nftables::run(self.command(program).args(arguments), "")?;
+        Ok(())
+    }
+
+    /// A command that runs a program in the network namespace of --netns, or else in the current one.
+    fn command(&self, program: &str) -> Command {
+        let Some(namespace) = &self.netns else { return Command::new(program) };
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net={}", namespace.display())).arg(program);
+        command
+    }
 }
 
 fn port_pair(text: &str) -> Result<(u16, u16), &'static str> {
-    let pair = text.split_once(':').and_then(|(own, of_proxy)| Some((own.parse().ok()?, of_proxy.parse().ok()?)));
-    pair.ok_or("expected two ports, such as 9090:21001")
+    if let Some((application_port, proxy_port)) = text.split_once(':')
+        && let Ok(application_port) = application_port.parse()
+        && let Ok(proxy_port) = proxy_port.parse()
+    {
+        return Ok((application_port, proxy_port));
+    }
+    Err("expected two ports, such as 9090:21001")
 }

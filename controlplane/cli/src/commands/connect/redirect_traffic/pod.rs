@@ -4,35 +4,37 @@ use std::net::Ipv4Addr;
 
 use clap::{Args as _, FromArgMatches as _};
 use weft_client::failure::Failure;
-use weft_launcher::nftables::TABLE;
+use weft_nftables::{Script, TableId};
 
 use super::RedirectTraffic;
 
 impl RedirectTraffic {
-    /// Parses the flags in a pod. Its author has fewer rights than the agent, so they may only describe rules.
+    /// Parses and validates the flags in a pod. Its author has fewer rights than the agent, so they may only describe rules.
     pub(crate) fn of_pod(flags: &[String]) -> Result<Self, Failure> {
-        let matches =
-            Self::augment_args(clap::Command::new("redirect-traffic").no_binary_name(true)).try_get_matches_from(flags);
-        let command = matches.and_then(|matches| Self::from_arg_matches(&matches)).map_err(Failure::new)?;
+        let parser = Self::augment_args(clap::Command::new("redirect-traffic").no_binary_name(true));
+        let matches = parser.try_get_matches_from(flags).map_err(Failure::new)?;
+        let command = Self::from_arg_matches(&matches).map_err(Failure::new)?;
+
         if command.netns.is_some() || command.proxy_id.is_some() || command.remove {
             return Err(Failure::new("a pod cannot use --netns, --proxy-id and --remove"));
         }
-        command.with_flags(None).map(|_| command)
+        command.redirection_from_flags()?;
+        Ok(command)
     }
 
-    /// Writes the rules, and one that redirects `test_address` to 127.0.0.1. Existing rules stay: otherwise an application
-    /// could get those of another pod by pretending to be that pod.
+    /// Applies [`Self::script`] unless the pod already has rules. If they could be replaced, an application could get the
+    /// rules of another pod by pretending to be that pod.
     pub(crate) fn write_once(&self, test_address: Ipv4Addr) -> Result<(), Failure> {
-        if self.run_with("nft", &["list", "table", "ip", TABLE], None).is_ok() {
+        let has_rules = self.execute("nft", &["list", "table", "ip", TableId::REDIRECT_IPV4.name]).is_ok();
+        if has_rules {
             return Ok(());
         }
-        self.run_with("nft", &["-f", "-"], Some(&self.script(test_address)?))
+        self.apply(&self.script(test_address)?)
     }
 
-    /// The script for these rules.
-    pub(crate) fn script(&self, test_address: Ipv4Addr) -> Result<String, Failure> {
-        Ok(self.with_flags(None)?.script()
-            + &format!("insert rule ip {TABLE} outbound ip daddr {test_address} redirect\n"))
+    /// The pod's rules, including one that redirects `test_address` to 127.0.0.1.
+    pub(crate) fn script(&self, test_address: Ipv4Addr) -> Result<Script, Failure> {
+        Ok(self.redirection_from_flags()?.pod_script(test_address))
     }
 }
 

@@ -1,0 +1,40 @@
+//! The nftables rules that redirect applications to one proxy, the rules that they share with transparent machines, and the
+//! function that runs `nft`.
+
+pub(crate) mod address_swap;
+mod redirection;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use weft_client::failure::{Context, Failure};
+use weft_nftables::{Conntrack, Packets, packets};
+
+pub use redirection::{OUTBOUND_CHAIN, Redirection, TPROXY_MARK, TPROXY_ROUTING_TABLE, removal};
+
+pub(crate) const DNS_PORT: u16 = 53;
+
+/// The packets that stay allowed when egress is denied: replies, packets within the machine, and DNS queries.
+pub(crate) fn egress_exemptions() -> [Packets; 3] {
+    [packets().conntrack(Conntrack::Reply), packets().local_daddr(), packets().udp_dport(DNS_PORT)]
+}
+
+/// Runs a program such as `nft` with this input, and returns its output. Blocks until the program ends.
+pub fn run(command: &mut Command, input: &str) -> Result<String, Failure> {
+    let program = command.get_program().display().to_string();
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().context(format!("cannot run {program}"))?;
+
+    if let Some(mut stdin) = child.stdin.take() {
+        // The write fails if the program has ended early, and then its own message is the better error.
+        let _ = stdin.write_all(input.as_bytes());
+    }
+
+    let output = child.wait_with_output().context(&program)?;
+    if !output.status.success() {
+        return Err(Failure::new(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim_end())));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}

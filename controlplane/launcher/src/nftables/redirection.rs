@@ -1,0 +1,294 @@
+//! The rules that redirect all connections of a network namespace, such as a pod's, to one proxy. No IO.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use weft_nftables::Statement::{Accept, DnatTo, Drop, Redirect, RedirectToPort, Reject, Return, SetMark, Tproxy};
+use weft_nftables::{
+    Addresses, Chain, Conntrack, Hook, IpVersion, Mark, Packets, Priority, Script, Table, TableId, any_of, none_of,
+    packets,
+};
+
+use super::{DNS_PORT, address_swap, egress_exemptions};
+
+/// The mark of the packets that reach the proxy by TPROXY: "weft" in ASCII.
+pub const TPROXY_MARK: Mark = Mark(0x7765_6674);
+/// The routing table that delivers packets with this mark locally.
+pub const TPROXY_ROUTING_TABLE: &str = "30566";
+
+/// The chain that sends the applications' connections to the proxy.
+pub const OUTBOUND_CHAIN: &str = "outbound";
+
+/// Which connections are redirected, and to which ports of the proxy.
+#[derive(Debug, Default)]
+pub struct Redirection {
+    /// The users whose connections are not redirected. They include the proxy's user, or the proxy would call itself.
+    pub uids: Vec<u32>,
+    /// The proxy's port for the connections that applications open.
+    pub outbound_port: u16,
+    /// The proxy's port for connections to applications. With `None`, these are not redirected.
+    pub inbound_port: Option<u16>,
+    /// The application's ports that have their own listener in the proxy, each with that listener's port.
+    pub inbound_ports: BTreeMap<u16, u16>,
+    pub excluded_inbound_ports: Vec<u16>,
+    pub excluded_outbound_ports: Vec<u16>,
+    pub excluded_cidrs: Vec<Addresses>,
+    /// The addresses whose connections to applications are not redirected.
+    pub excluded_callers: Vec<IpAddr>,
+    /// Where DNS queries are redirected. With `None`, they go where the application sends them.
+    pub dns: Option<SocketAddr>,
+    pub uses_tproxy: bool,
+    /// Whether inbound IPv6 connections are dropped if they are not redirected.
+    pub refuses_ipv6: bool,
+    /// Whether outgoing packets that bypass the proxy are rejected, except for DNS and what is excluded.
+    pub refuses_unproxied: bool,
+    /// Whether IPv6 is redirected like IPv4.
+    pub has_ipv6: bool,
+}
+
+/// The script that removes the redirection.
+pub fn removal(with_ipv6: bool) -> Script {
+    let mut script = Script::default();
+    script.remove_table(TableId::REDIRECT_IPV4);
+    if with_ipv6 {
+        script.remove_table(TableId::REDIRECT_IPV6);
+    }
+    script
+}
+
+impl Redirection {
+    /// The script that replaces any previous redirection with this one.
+    pub fn script(&self) -> Script {
+        let mut script = removal(self.refuses_ipv6 || self.has_ipv6);
+        script.add_table(Table::new(TableId::REDIRECT_IPV4, self.chains(IpVersion::V4)));
+
+        if self.has_ipv6 {
+            script.add_table(Table::new(TableId::REDIRECT_IPV6, self.chains(IpVersion::V6)));
+        } else if self.refuses_ipv6 {
+            script.add_table(Table::new(TableId::REDIRECT_IPV6, vec![self.drop_inbound_chain()]));
+        }
+
+        if self.refuses_unproxied {
+            script.replace_table(Table::new(TableId::UNPROXIED, vec![self.unproxied_chain()]));
+        }
+        script
+    }
+
+    /// Like [`Self::script`], and also redirects `test_address` to 127.0.0.1. By connecting to that address, a pod without
+    /// privileges can tell that its rules exist.
+    pub fn pod_script(&self, test_address: Ipv4Addr) -> Script {
+        let mut script = self.script();
+        script.insert_rule(TableId::REDIRECT_IPV4, OUTBOUND_CHAIN.into(), packets().daddr(test_address).then(Redirect));
+        script
+    }
+
+    /// The chains that redirect one IP version in both directions.
+    fn chains(&self, version: IpVersion) -> Vec<Chain> {
+        let mut chains =
+            if self.uses_tproxy { self.tproxy_chains(version) } else { vec![self.outbound_chain(version)] };
+        if let Some(inbound_port) = self.inbound_port {
+            chains.push(self.inbound_chain(version, inbound_port));
+        }
+        chains.push(address_swap::source_chain(&[version]));
+        chains.push(self.arriving_chain(version));
+        chains
+    }
+
+    /// Sends outbound connections to the proxy by translating their destination.
+    fn outbound_chain(&self, version: IpVersion) -> Chain {
+        let mut chain = self.output_nat_chain(OUTBOUND_CHAIN, version);
+        self.skip_excluded_destinations(&mut chain, version);
+        chain.add(packets().syn().then(RedirectToPort(self.outbound_port)));
+        chain
+    }
+
+    /// Sends outbound connections to the proxy with TPROXY. That works only on arriving packets, so one chain marks the
+    /// packets, a routing rule sends them through loopback, and a second chain hands them to the proxy.
+    fn tproxy_chains(&self, version: IpVersion) -> Vec<Chain> {
+        let mut marking = Chain::route(OUTBOUND_CHAIN, Priority::Mangle);
+        marking.add(self.sent_by_excluded_users().then(Return));
+        // The application's replies to the proxy look outbound, because they are addressed to the caller.
+        marking.add(packets().conntrack(Conntrack::Reply).conntrack(Conntrack::SourceTranslated).then(Return));
+        self.skip_excluded_destinations(&mut marking, version);
+        marking.add(packets().tcp().then(SetMark(TPROXY_MARK)));
+
+        let proxy = SocketAddr::from((Ipv4Addr::LOCALHOST, self.outbound_port));
+        let mut delivering = Chain::filter("taken", Hook::Prerouting, Priority::Mangle);
+        delivering.add(packets().mark(TPROXY_MARK).tcp().then(Tproxy(proxy)).then(Accept));
+
+        vec![marking, delivering, self.output_nat_chain("translated", version)]
+    }
+
+    /// The translations that are needed with and without TPROXY: the proxy's address swap, and the applications' DNS queries.
+    fn output_nat_chain(&self, name: &'static str, version: IpVersion) -> Chain {
+        let mut chain = Chain::nat(name, Hook::Output, Priority::DNAT);
+        address_swap::swap_destination(&mut chain, &[version], &self.sent_by_excluded_users());
+        chain.add(self.sent_by_excluded_users().then(Return));
+
+        if let Some(dns) = self.dns
+            && version == IpVersion::V4
+        {
+            chain.add(packets().tcp_dport(DNS_PORT).then(DnatTo(dns)));
+            chain.add(packets().udp_dport(DNS_PORT).then(DnatTo(dns)));
+        }
+        chain
+    }
+
+    /// Sends the connections that others open to the proxy.
+    fn inbound_chain(&self, version: IpVersion, inbound_port: u16) -> Chain {
+        let mut chain = Chain::nat("inbound", Hook::Prerouting, Priority::DNAT);
+        // Forwarded connections, such as those of containers, are not for this machine's applications.
+        chain.add(packets().nonlocal_daddr().then(Return));
+        self.skip_excluded_callers(&mut chain, version);
+        chain.add(packets().tcp_dport(any_of(&self.direct_ports(inbound_port))).then(Return));
+
+        for (&application_port, &listener_port) in &self.inbound_ports {
+            chain.add(packets().tcp_dport(application_port).syn().then(RedirectToPort(listener_port)));
+        }
+        chain.add(packets().syn().then(RedirectToPort(inbound_port)));
+        chain
+    }
+
+    /// Marks the application's replies to the proxy, and drops inbound connections that have evaded the redirection.
+    fn arriving_chain(&self, version: IpVersion) -> Chain {
+        let mut chain = Chain::filter("arriving", Hook::Input, Priority::FILTER);
+        address_swap::mark_replies(&mut chain, &[version]);
+
+        if let Some(inbound_port) = self.inbound_port {
+            self.skip_excluded_callers(&mut chain, version);
+            // If another packet has already created the conntrack entry, the `inbound` chain never sees the SYN.
+            let to_application =
+                packets().syn().arriving_from_network().tcp_dport(none_of(&self.direct_ports(inbound_port)));
+            chain.add(to_application.conntrack(Conntrack::ConfirmedWithoutDnat).then(Drop));
+        }
+        chain
+    }
+
+    /// Drops new connections from other machines, except to the excluded ports.
+    fn drop_inbound_chain(&self) -> Chain {
+        let mut chain = Chain::filter("inbound", Hook::Input, Priority::FILTER);
+        chain.add(packets().arriving_on_loopback().then(Return));
+        if !self.excluded_inbound_ports.is_empty() {
+            chain.add(packets().tcp_dport(any_of(&self.excluded_inbound_ports)).then(Return));
+        }
+        chain.add(packets().syn().then(Drop));
+        chain
+    }
+
+    /// Rejects the outgoing packets that are neither redirected nor excluded, such as UDP.
+    fn unproxied_chain(&self) -> Chain {
+        let mut chain = Chain::filter("leaving", Hook::Output, Priority::FILTER);
+        let redirected = if self.has_ipv6 { packets().tcp() } else { packets().ip_version(IpVersion::V4).tcp() };
+        chain.add(redirected.then(Return));
+
+        chain.add(self.sent_by_excluded_users().then(Return));
+        for exempt in egress_exemptions() {
+            chain.add(exempt.then(Return));
+        }
+        for network in &self.excluded_cidrs {
+            chain.add(packets().daddr(network.clone()).then(Return));
+        }
+        if !self.excluded_outbound_ports.is_empty() {
+            chain.add(packets().tcp_or_udp_dport(any_of(&self.excluded_outbound_ports)).then(Return));
+        }
+
+        chain.add(packets().any_user().then(Reject));
+        chain
+    }
+
+    fn sent_by_excluded_users(&self) -> Packets {
+        packets().user(any_of(&self.uids))
+    }
+
+    /// The ports that others reach without redirection: the proxy's own listeners, and the excluded ports.
+    fn direct_ports(&self, inbound_port: u16) -> Vec<u16> {
+        let mut ports = vec![inbound_port];
+        ports.extend(self.inbound_ports.values());
+        ports.extend(&self.excluded_inbound_ports);
+        ports
+    }
+
+    /// Lets packets to loopback, to excluded networks and to excluded ports skip the rest of a chain.
+    fn skip_excluded_destinations(&self, chain: &mut Chain, version: IpVersion) {
+        chain.add(packets().daddr(version.loopback()).then(Return));
+
+        let mut networks = self.excluded_cidrs.clone();
+        networks.retain(|network| network.version() == version);
+        if !networks.is_empty() {
+            chain.add(packets().daddr_is(version, any_of(&networks)).then(Return));
+        }
+
+        if !self.excluded_outbound_ports.is_empty() {
+            chain.add(packets().tcp_dport(any_of(&self.excluded_outbound_ports)).then(Return));
+        }
+    }
+
+    /// Lets packets from excluded callers skip the rest of a chain.
+    fn skip_excluded_callers(&self, chain: &mut Chain, version: IpVersion) {
+        let mut callers: Vec<_> = self.excluded_callers.iter().copied().map(Addresses::from).collect();
+        callers.retain(|caller| caller.version() == version);
+        if !callers.is_empty() {
+            chain.add(packets().saddr_is(version, any_of(&callers)).then(Return));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_proxy_itself_is_not_redirected() {
+        let rules = Redirection {
+            refuses_unproxied: false,
+            uids: vec![5678, 0],
+            outbound_port: 15001,
+            inbound_port: Some(21000),
+            inbound_ports: BTreeMap::from([(9090, 21001)]),
+            excluded_inbound_ports: vec![22],
+            excluded_outbound_ports: vec![5432],
+            excluded_cidrs: vec![Addresses::parse("10.0.0.0/8").unwrap()],
+            excluded_callers: Vec::new(),
+            dns: Some(([127, 0, 0, 1], 8600).into()),
+            uses_tproxy: false,
+            refuses_ipv6: false,
+            has_ipv6: false,
+        };
+        let expected = "\
+table ip weft
+delete table ip weft
+table ip weft {
+  chain outbound {
+    type nat hook output priority -100; policy accept;
+    ip daddr 127.0.0.6 udp dport 9 drop
+    ip ttl 1 meta skuid { 5678, 0 } tcp flags & (syn | ack) == syn dnat ip to ip saddr
+    meta skuid { 5678, 0 } return
+    tcp dport 53 dnat to 127.0.0.1:8600
+    udp dport 53 dnat to 127.0.0.1:8600
+    ip daddr 127.0.0.0/8 return
+    ip daddr { 10.0.0.0/8 } return
+    tcp dport { 5432 } return
+    tcp flags & (syn | ack) == syn redirect to :15001
+  }
+  chain inbound {
+    type nat hook prerouting priority -100; policy accept;
+    fib daddr type != local return
+    tcp dport { 21000, 21001, 22 } return
+    tcp dport 9090 tcp flags & (syn | ack) == syn redirect to :21001
+    tcp flags & (syn | ack) == syn redirect to :21000
+  }
+  chain exchanged {
+    type nat hook postrouting priority 100; policy accept;
+    ip ttl 1 meta l4proto tcp ct original ip daddr 127.0.0.0/8 snat ip to 127.0.0.6
+    ip ttl 1 meta l4proto tcp oif lo ct status dnat snat ip to ct original ip daddr
+  }
+  chain arriving {
+    type filter hook input priority 0; policy accept;
+    iif lo ct direction reply ip ttl set 255
+    tcp flags & (syn | ack) == syn iif != lo tcp dport != { 21000, 21001, 22 } ct status & (confirmed | dnat) == confirmed drop
+  }
+}
+";
+        assert_eq!(rules.script().to_string(), expected);
+    }
+}

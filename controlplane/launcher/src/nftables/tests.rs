@@ -1,0 +1,55 @@
+//! Compares the whole rulesets of redirected namespaces and pods with `testdata/nftables`. `UPDATE_GOLDEN=1` rewrites the files.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use weft_nftables::{Addresses, Script};
+
+use super::{Redirection, removal};
+
+pub(crate) fn assert_golden(name: &str, script: &Script) {
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/nftables/{name}.nft"));
+    let text = script.to_string();
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        fs::write(&golden, &text).unwrap();
+    }
+    assert_eq!(fs::read_to_string(&golden).unwrap_or_default(), text, "{}", golden.display());
+}
+
+fn plain() -> Redirection {
+    Redirection { uids: vec![5995], outbound_port: 15001, inbound_port: Some(20000), ..Redirection::default() }
+}
+
+fn with_exclusions() -> Redirection {
+    Redirection {
+        uids: vec![5995, 0],
+        inbound_ports: [(9090, 20001)].into(),
+        excluded_inbound_ports: vec![22, 20200],
+        excluded_outbound_ports: vec![5432],
+        excluded_cidrs: ["10.0.0.0/8", "192.0.2.1", "fd00::/8"].map(|text| Addresses::parse(text).unwrap()).into(),
+        dns: Some((Ipv4Addr::LOCALHOST, 8600).into()),
+        refuses_unproxied: true,
+        ..plain()
+    }
+}
+
+#[test]
+fn the_rulesets_of_namespaces_are_as_recorded() {
+    assert_golden("redirect_outbound_only", &Redirection { inbound_port: None, ..plain() }.script());
+    assert_golden("redirect_dual_stack", &Redirection { has_ipv6: true, ..with_exclusions() }.script());
+    assert_golden("redirect_refusing_ipv6", &Redirection { refuses_ipv6: true, ..with_exclusions() }.script());
+    assert_golden("redirect_tproxy", &Redirection { uses_tproxy: true, ..with_exclusions() }.script());
+    assert_golden("redirect_removal", &removal(true));
+}
+
+#[test]
+fn the_rulesets_of_pods_are_as_recorded() {
+    let test_address = Ipv4Addr::new(192, 0, 2, 9);
+    let sidecar = Redirection { refuses_ipv6: true, ..plain() };
+    assert_golden("pod_with_sidecar", &sidecar.pod_script(test_address));
+
+    let excluded_callers = ["169.254.119.102", "fd77:6566:7400::1"].map(|text| text.parse().unwrap()).into();
+    let node_proxy = Redirection { uids: vec![1_900_000_001], has_ipv6: true, excluded_callers, ..plain() };
+    assert_golden("pod_with_node_proxy", &node_proxy.pod_script(test_address));
+}
