@@ -1,4 +1,5 @@
-//! Follows the agent's sidecars, and writes what is wrong with the machine's rules into their metadata.
+//! The background tasks that talk to the agent: they follow its sidecars and egress settings, and record faults of the
+//! machine's rules in the sidecars' metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,110 +7,234 @@ use std::time::Duration;
 use futures::future::select_all;
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use weft_client::failure::{Context, Failure};
 use weft_client::{Client, encode_segment};
 use weft_model::names::WILDCARD;
-use weft_model::registration::transparent::RULES_META;
+use weft_model::registration::transparent::{MISSING, RESTORED, RULES_META};
 
-use super::registered::Registered;
+use super::registered::{Registered, Sidecar};
 
-/// The interval between queries of the agent, and their timeout.
-const EVERY: Duration = Duration::from_millis(500);
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a blocking query waits. A service of a new namespace is noticed after that.
-const WAIT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after the egress settings could not be read.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a blocking query waits. A service in a new namespace is noticed only after that.
+const BLOCKING_WAIT: Duration = Duration::from_secs(30);
 
-/// The value for the metadata of each sidecar with a fault, by its ID.
-pub(super) type Report = BTreeMap<String, &'static str>;
+/// What is or was wrong with the rules of a sidecar.
+#[derive(Clone, Copy)]
+pub(super) enum RulesFault {
+    Missing,
+    Restored,
+}
 
-/// `saved` is what the last process knew. The queries begin with the first report, because until then no rule keeps another
-/// user from answering in the agent's place.
-pub(super) async fn run(
+impl RulesFault {
+    /// The value in the sidecar's metadata.
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Missing => MISSING,
+            Self::Restored => RESTORED,
+        }
+    }
+}
+
+/// The fault of each sidecar that has one, by its ID.
+pub(super) type Report = BTreeMap<String, RulesFault>;
+
+/// The handle of the tasks, which stop when it is dropped.
+pub(super) struct Follower {
+    registered: watch::Receiver<Option<Registered>>,
+    outside_denied: watch::Receiver<Option<BTreeSet<String>>>,
+    report: watch::Sender<Report>,
+    _tasks: JoinSet<()>,
+}
+
+impl Follower {
+    /// Starts the tasks. `saved` is what the previous process knew.
+    ///
+    /// They wait for the first [`Self::report`], because until then no rule keeps another user from posing as the agent.
+    pub(super) fn start(client: Client, saved: Registered) -> Self {
+        let (registered_sender, registered) = watch::channel(None);
+        let (denied_sender, outside_denied) = watch::channel(None);
+        let (report, reports) = watch::channel(Report::new());
+
+        let mut tasks = JoinSet::new();
+        weft_tasks::spawn_in(&mut tasks, follow_egress(client.clone(), reports.clone(), denied_sender));
+        weft_tasks::spawn_in(&mut tasks, follow_sidecars(client, saved, reports, registered_sender));
+        Self { registered, outside_denied, report, _tasks: tasks }
+    }
+
+    /// The agent's sidecars; `None` until it has answered.
+    pub(super) fn registered(&self) -> Option<Registered> {
+        self.registered.borrow().clone()
+    }
+
+    /// The services whose egress is denied, with `*` for the whole mesh; `None` until the agent has answered.
+    pub(super) fn outside_denied(&self) -> Option<BTreeSet<String>> {
+        self.outside_denied.borrow().clone()
+    }
+
+    /// Sets the faults that the sidecars' metadata should show.
+    pub(super) fn report(&self, report: Report) {
+        self.report.send_replace(report);
+    }
+}
+
+/// Calls [`sync_sidecars`] forever. An error is logged unless the previous round had the same one.
+async fn follow_sidecars(
     client: Client,
     saved: Registered,
-    found: watch::Sender<Option<Registered>>,
-    mut to_report: watch::Receiver<Report>,
-) {
-    let (mut logged, _) = (None, to_report.changed().await);
-    loop {
-        let (former, wanted) = (found.borrow().clone().unwrap_or_else(|| saved.clone()), to_report.borrow().clone());
-        let ended = timeout(TIMEOUT, round(&client, &former, &found, &wanted)).await;
-        let fault = ended.unwrap_or_else(|_| Err(Failure::new("the agent does not answer"))).err();
-        // Further lines advise a person at a terminal.
-        let fault = fault.and_then(|it| Some(it.to_string().lines().next()?.to_owned()));
-        if let Some(fault) = fault.as_ref().filter(|_| fault != logged) {
-            tracing::warn!("{fault}");
-        }
-        logged = fault;
-        sleep(EVERY).await;
-    }
-}
-
-/// Follows which services may not reach the outside, with blocking queries. `*` stands for the mesh.
-pub(super) async fn outside(
-    client: Client,
     mut reports: watch::Receiver<Report>,
-    denied: watch::Sender<Option<BTreeSet<String>>>,
+    published: watch::Sender<Option<Registered>>,
 ) {
-    let (mut has_failed, _) = (false, reports.changed().await);
+    // The first report means that the rules guard the agent's ports.
+    let _ = reports.changed().await;
+
+    let mut previous_error = None;
     loop {
-        let round = async {
-            let clients = client.clone().with_service_tokens().await?.for_each_namespace()?;
-            let of_services =
-                clients.iter().map(|client| (client, "/v1/config/service-defaults", Some(r#"Outside == "deny""#)));
-            let mut found = BTreeSet::new();
-            let mut waits = Vec::new();
-            for (client, path, filter) in of_services.chain([(&clients[0], "/v1/config/mesh", None)]) {
-                let request = || client.get(path).param_if("filter", filter).param("stale", "");
-                let answer = request().send().await.context(path)?;
-                let entries = answer.read::<Vec<Value>>().context(path)?;
-                let name = |entry: &Value| {
-                    Some(entry["Name"].as_str().filter(|_| entry["Kind"] != "mesh").unwrap_or(WILDCARD).to_owned())
-                };
-                found.extend(entries.iter().filter(|entry| entry["Outside"] == "deny").filter_map(name));
-                waits.push(Box::pin(request().param("index", &answer.index().max(1).to_string()).wait(WAIT).send()));
-            }
-            denied.send_replace(Some(found));
-            select_all(waits).await.0.context("a blocking query")
+        let previous = published.borrow().clone().unwrap_or_else(|| saved.clone());
+        let report = reports.borrow().clone();
+        let error = match timeout(POLL_TIMEOUT, sync_sidecars(&client, &previous, &report, &published)).await {
+            Ok(Ok(())) => None,
+            Ok(Err(failure)) => first_line(&failure),
+            Err(_) => Some("the agent does not answer".to_owned()),
         };
-        let fault = round.await.err().map(|fault: Failure| fault.to_string());
-        if let Some(fault) = fault.as_ref().and_then(|it| it.lines().next()).filter(|_| !has_failed) {
-            tracing::warn!("the rules for UDP stay as they are, because the setting Outside cannot be read: {fault}");
+
+        if error != previous_error
+            && let Some(error) = &error
+        {
+            tracing::warn!("{error}");
         }
-        has_failed = fault.is_some();
-        sleep(if has_failed { TIMEOUT } else { EVERY }).await;
+        previous_error = error;
+
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn round(
+/// Reads and publishes the agent's sidecars, and then corrects the metadata of those that disagree with `report`.
+async fn sync_sidecars(
     client: &Client,
-    former: &Registered,
-    found: &watch::Sender<Option<Registered>>,
-    wanted: &Report,
+    previous: &Registered,
+    report: &Report,
+    published: &watch::Sender<Option<Registered>>,
 ) -> Result<(), Failure> {
     let client = client.clone().with_service_tokens().await?;
-    let mut registered = Registered::read(&client, former).await?;
-    let mut outdated = Vec::new();
-    if registered.sidecars.len() < former.sidecars.len() && client.awaits_restore().await {
+    let mut registered = Registered::read(&client, previous).await?;
+    if registered.sidecars.len() < previous.sidecars.len() && client.awaits_restore().await {
         return Err(Failure::new("the sidecars stay as they are, because the cluster waits for its snapshot"));
     }
+
+    let mut outdated = Vec::new();
     for sidecar in &mut registered.sidecars {
-        if sidecar.reported.take().as_deref() != wanted.get(&sidecar.id).copied() && sidecar.outbound_port.is_some() {
-            outdated.push((sidecar.id.clone(), sidecar.service.clone()));
+        // The reported value is taken out, so that it does not become part of the machine's state.
+        let reported = sidecar.reported.take();
+        let wanted = report.get(&sidecar.id).map(|fault| fault.as_str());
+        if sidecar.is_transparent() && reported.as_deref() != wanted {
+            outdated.push(sidecar.clone());
         }
     }
-    found.send_replace(Some(registered));
-    let key = format!("/Meta/{RULES_META}");
-    let mut outcome = Ok(());
-    for (id, service) in outdated {
-        let patch = wanted.get(&id).map_or_else(|| json!({"Remove": [key]}), |value| json!({"Set": [[key, value]]}));
-        let reporting = async {
-            let client = client.for_service(service.as_str())?;
-            let request = client.put(format!("/v1/agent/service/patch/{}", encode_segment(&id))).json(patch);
-            request.send().await.context(format!("cannot report the state of the rules for {id}"))
-        };
-        outcome = outcome.and(reporting.await.map(drop));
+    published.send_replace(Some(registered));
+
+    // Try every sidecar, and return the first error.
+    let mut result = Ok(());
+    for sidecar in outdated {
+        let patched = patch_metadata(&client, &sidecar, report.get(&sidecar.id).copied()).await;
+        result = result.and(patched);
     }
-    outcome
+    result
+}
+
+/// Sets or clears the fault in a sidecar's metadata.
+async fn patch_metadata(client: &Client, sidecar: &Sidecar, fault: Option<RulesFault>) -> Result<(), Failure> {
+    let key = format!("/Meta/{RULES_META}");
+    let patch = match fault {
+        Some(fault) => json!({"Set": [[key, fault.as_str()]]}),
+        None => json!({"Remove": [key]}),
+    };
+
+    let client = client.for_service(sidecar.service.as_str())?;
+    let request = client.put(format!("/v1/agent/service/patch/{}", encode_segment(&sidecar.id))).json(patch);
+    request.send().await.context(format!("cannot report the state of the rules for {}", sidecar.id))?;
+    Ok(())
+}
+
+/// Calls [`publish_egress_and_wait`] forever. Only the first of a series of errors is logged.
+async fn follow_egress(
+    client: Client,
+    mut reports: watch::Receiver<Report>,
+    published: watch::Sender<Option<BTreeSet<String>>>,
+) {
+    // The first report means that the rules guard the agent's ports.
+    let _ = reports.changed().await;
+
+    let mut is_failing = false;
+    loop {
+        let result = publish_egress_and_wait(&client, &published).await;
+        if !is_failing
+            && let Err(failure) = &result
+            && let Some(error) = first_line(failure)
+        {
+            tracing::warn!("the rules for UDP stay as they are, because the setting Outside cannot be read: {error}");
+        }
+        is_failing = result.is_err();
+
+        sleep(if is_failing { RETRY_INTERVAL } else { POLL_INTERVAL }).await;
+    }
+}
+
+/// A query for config entries that can deny egress.
+struct EgressQuery<'a> {
+    client: &'a Client,
+    path: &'static str,
+    filter: Option<&'static str>,
+}
+
+/// Publishes the services whose egress is denied, and then waits until the config entries may have changed.
+async fn publish_egress_and_wait(
+    client: &Client,
+    published: &watch::Sender<Option<BTreeSet<String>>>,
+) -> Result<(), Failure> {
+    // Each namespace has its own service defaults, but there is only one mesh entry.
+    let clients = client.clone().with_service_tokens().await?.for_each_namespace()?;
+    let mut queries = Vec::new();
+    for client in &clients {
+        queries.push(EgressQuery { client, path: "/v1/config/service-defaults", filter: Some(r#"Outside == "deny""#) });
+    }
+    queries.push(EgressQuery { client: &clients[0], path: "/v1/config/mesh", filter: None });
+
+    let mut denied = BTreeSet::new();
+    let mut blocking_queries = Vec::new();
+    for EgressQuery { client, path, filter } in queries {
+        let request = || client.get(path).param_if("filter", filter).param("stale", "");
+        let answer = request().send().await.context(path)?;
+        let entries: Vec<Value> = answer.read().context(path)?;
+        denied.extend(entries.iter().filter_map(denied_service).map(str::to_owned));
+
+        // A query with index 0 would not block.
+        let index = answer.index().max(1).to_string();
+        blocking_queries.push(Box::pin(request().param("index", &index).wait(BLOCKING_WAIT).send()));
+    }
+    published.send_replace(Some(denied));
+
+    let (first_answer, ..) = select_all(blocking_queries).await;
+    first_answer.context("a blocking query")?;
+    Ok(())
+}
+
+/// The service whose egress a config entry denies, or `*` for the mesh entry.
+fn denied_service(entry: &Value) -> Option<&str> {
+    if entry["Outside"] != "deny" {
+        return None;
+    }
+    if entry["Kind"] == "mesh" {
+        return Some(WILDCARD);
+    }
+    Some(entry["Name"].as_str().unwrap_or(WILDCARD))
+}
+
+/// The part of an error that belongs in the log. Further lines are advice for a person at a terminal.
+fn first_line(failure: &Failure) -> Option<String> {
+    failure.to_string().lines().next().map(str::to_owned)
 }

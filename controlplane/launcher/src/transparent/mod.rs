@@ -1,63 +1,61 @@
-//! The one owner of a transparent machine: it follows the agent's sidecars, and keeps the rules, the names and the proxies
-//! in step with them. It starts from its saved state, without the agent. Only this process has privileges.
+//! Manages a transparent machine: follows the agent's sidecars, and keeps the nftables rules, the DNS cache and the proxies
+//! in sync with them. It can start from its saved state, without the agent. Only this process has privileges.
 //!
 //! ```text
 //! root's settings, the agent's sidecars ─> State ─> rules of each namespace, a proxy for each sidecar
 //! ```
 
 mod follow;
+mod generation;
 mod names;
 mod namespace;
+mod proxies;
 pub mod registered;
 mod rules;
 pub mod settings;
 mod slices;
 pub mod sockets;
 mod state;
-mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::process::{Child, Command};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 use weft_base::secret_file::{self, Durability};
 use weft_client::failure::{Context, Failure};
 use weft_client::{Address, Client};
-use weft_model::registration::transparent::{MISSING, RESTORED};
 use weft_proxy_lite::{Sockets, StateDir};
 
-use follow::Report;
-use names::{Change, Names};
+use follow::{Follower, Report, RulesFault};
+use names::{Change, DnsCache};
 use namespace::Namespace;
-use registered::{Registered, Sidecar};
-use settings::{ProxyProgram, Settings};
+use rules::Processes;
+use settings::Settings;
 use slices::Slices;
-pub use state::State;
+pub use state::{SidecarFault, State};
 
-/// The files in the state directory. While the last one exists, nothing is redirected.
-const STATE: &str = "state.json";
-const RULES: &str = "rules.nft";
-const NAMES: &str = "names";
-const DISABLED: &str = "disabled";
+// The files in the state directory.
+const STATE_FILE: &str = "state.json";
+/// The last rules that the host's namespace has accepted.
+const RULES_FILE: &str = "rules.nft";
+const DNS_CACHE_FILE: &str = "names";
+/// While this file exists, nothing is redirected.
+const DISABLED_FILE: &str = "disabled";
 
-/// The name of the machine's own namespace among the paths of the others.
+/// The key of the host's sockets in a handover. Those of other namespaces have their path.
 const HOST: &str = "host";
 
-/// How long the start of the machine waits for the proxies.
+/// How long a proxy may take to listen, both at startup and before its sidecar is reported as unprotected.
 const READY_MAX: Duration = Duration::from_secs(10);
 /// How long the sidecars report that the rules were restored.
-const REPORTED: Duration = Duration::from_secs(900);
-/// The interval at which other records of known names are saved.
-const SAVE_EVERY: Duration = Duration::from_secs(10);
+const REPORT_RESTORED_FOR: Duration = Duration::from_secs(900);
+/// How often the DNS cache is saved if only the records of known names have changed.
+const SAVE_RECORDS_EVERY: Duration = Duration::from_secs(10);
 
-/// The places and the flags with which the machine runs.
+/// The paths and flags of `weft transparent run`.
 pub struct Options {
     pub settings: PathBuf,
     pub state_dir: PathBuf,
@@ -66,337 +64,411 @@ pub struct Options {
     pub proxy_flags: Vec<OsString>,
 }
 
+/// A running transparent machine. The supervisor of the proxies calls its `reconcile` periodically.
 pub struct Machine {
     options: Options,
     _lock: StateDir,
-    /// The state, the last one that was saved, and the content of the file from which its settings are.
     state: State,
+    /// The state that is on disk.
     saved: Option<State>,
-    written: Vec<u8>,
-    of_agent: watch::Receiver<Option<Registered>>,
-    outside_denied: watch::Receiver<Option<BTreeSet<String>>>,
-    report: watch::Sender<Report>,
-    /// Since when no rule protects each of these sidecars.
-    unprotected: BTreeMap<String, Instant>,
+    /// The content of the settings file when it was last applied; `None` until then.
+    settings_file: Option<Vec<u8>>,
+    /// For each sidecar that no rule protects, since when.
+    unprotected_since: BTreeMap<String, Instant>,
+    /// The port of the agent's HTTP API, unless that is a Unix socket.
     http_port: Option<u16>,
-    names: Names,
+    dns_cache: DnsCache,
     slices: Slices,
     host: Namespace,
+    /// The other network namespaces that own a service.
     namespaces: BTreeMap<PathBuf, Namespace>,
-    /// When the rules were last found missing.
-    lost: Option<Instant>,
-    names_saved: Instant,
-    /// When the start ends at the latest; `None` once it has ended.
-    starts_until: Option<Instant>,
-    faults: BTreeSet<String>,
-    _tasks: JoinSet<()>,
+    /// When the rules were last found missing or changed.
+    rules_lost_at: Option<Instant>,
+    dns_cache_saved_at: Instant,
+    /// When systemd is told "ready" at the latest; `None` once it has been told.
+    startup_deadline: Option<Instant>,
+    /// The faults of the previous round, which are not logged again.
+    logged_faults: BTreeSet<String>,
+    follower: Follower,
 }
 
 impl Machine {
+    /// Locks the state directory, and loads the saved state and the settings. No rules are written yet.
     pub fn start(options: Options, client: Client) -> Result<Self, Failure> {
         let lock = StateDir::open(options.state_dir.clone()).context(options.state_dir.display())?;
         let saved = State::read(&options.state_dir).unwrap_or_else(|error| {
             tracing::warn!("cannot read the saved state: {error}");
             None
         });
-        let names = Names::default();
-        let mut tasks = JoinSet::new();
-        names.restore(&std::fs::read(options.state_dir.join(NAMES)).unwrap_or_default());
-        let (found, of_agent) = watch::channel(None);
-        let (report, to_report) = watch::channel(Report::new());
-        let former = saved.as_ref().map(|saved| saved.registered.clone()).unwrap_or_default();
+        let state = saved.clone().unwrap_or_default();
+
+        let dns_cache = DnsCache::default();
+        dns_cache.restore(&std::fs::read(options.state_dir.join(DNS_CACHE_FILE)).unwrap_or_default());
+
         let http_port = if let Address::Tcp { port, .. } = client.address() { Some(*port) } else { None };
-        let (denied, outside_denied) = watch::channel(None);
-        weft_tasks::spawn_in(&mut tasks, follow::outside(client.clone(), to_report.clone(), denied));
-        weft_tasks::spawn_in(&mut tasks, follow::run(client, former, found, to_report));
+        let follower = Follower::start(client, state.registered.clone());
+
         let mut machine = Self {
             options,
             _lock: lock,
-            state: saved.clone().unwrap_or_default(),
+            state,
             saved,
-            written: vec![0],
-            of_agent,
-            outside_denied,
-            report,
-            unprotected: BTreeMap::new(),
+            settings_file: None,
+            unprotected_since: BTreeMap::new(),
             http_port,
-            names,
+            dns_cache,
             slices: Slices::default(),
-            host: Namespace::default(),
+            host: Namespace::host(),
             namespaces: BTreeMap::new(),
-            lost: None,
-            names_saved: Instant::now(),
-            starts_until: Some(Instant::now() + READY_MAX),
-            faults: BTreeSet::new(),
-            _tasks: tasks,
+            rules_lost_at: None,
+            dns_cache_saved_at: Instant::now(),
+            startup_deadline: Some(Instant::now() + READY_MAX),
+            logged_faults: BTreeSet::new(),
+            follower,
         };
-        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        if !machine.state.redirected.is_empty() && !machine.host.has_rules() {
-            machine.state.closing.clone_from(&machine.state.redirected);
-            machine.lost = (machine.state.boot == boot).then(Instant::now);
+        machine.check_previous_rules();
+
+        // A mistake in the file must not leave the machine open, so it is fatal only if there are no saved settings.
+        if let Err(error) = machine.read_settings()
+            && machine.saved.is_none()
+        {
+            return Err(error);
         }
-        machine.state.boot = boot;
-        // With a saved state, a mistake in the file must not leave the machine open.
-        match machine.read_settings() {
-            Err(error) if machine.saved.is_none() => Err(error),
-            Ok(()) | Err(_) => Ok(machine),
-        }
+        Ok(machine)
     }
 
-    /// Stops reading queries until the guard is dropped, and returns the sockets at which they wait for the next process.
+    /// Notices if the rules have disappeared since the previous process ended.
+    fn check_previous_rules(&mut self) {
+        let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        if !self.state.redirected.is_empty() && !self.host.has_rules() {
+            self.state.close_bypassing_connections();
+            // After a reboot, missing rules are normal and not reported.
+            if self.state.boot == boot_id {
+                self.rules_lost_at = Some(Instant::now());
+            }
+        }
+        self.state.boot = boot_id;
+    }
+
+    /// Stops reading DNS queries until the guard is dropped, and returns the sockets in which they wait for the next process.
     pub(crate) async fn hand_over(&self) -> (impl Sized + use<>, Sockets) {
-        let others = self.namespaces.iter().map(|(path, namespace)| (path.as_path(), namespace));
-        let all = std::iter::once((Path::new(HOST), &self.host)).chain(others);
-        (self.names.pause().await, all.map(|(path, it)| (path.display().to_string(), it.sockets())).collect())
+        let paused = self.dns_cache.pause().await;
+
+        let mut sockets = Sockets::from([(HOST.to_owned(), self.host.dns_sockets())]);
+        for (path, namespace) in &self.namespaces {
+            sockets.insert(path.display().to_string(), namespace.dns_sockets());
+        }
+        (paused, sockets)
     }
 
-    /// Answers the queries at the sockets of [`Self::hand_over`].
+    /// Answers DNS queries on the sockets from the previous process's [`Self::hand_over`].
     pub(crate) fn take_over(&mut self, mut sockets: Sockets) {
-        self.open_namespaces(&mut Vec::new());
-        self.names.set_agent(self.state.agent_dns());
-        let others = self.namespaces.iter_mut().map(|(path, namespace)| (path.as_path(), namespace));
-        for (path, namespace) in std::iter::once((Path::new(HOST), &mut self.host)).chain(others) {
-            let own = sockets.remove(&path.display().to_string()).unwrap_or_default();
-            // The next round opens new sockets.
-            let _ = namespace.serve_at(own.into_iter().map(Into::into).collect(), &self.names);
+        // Errors are ignored here: the next round opens the missing namespaces and sockets, and reports what fails.
+        self.sync_namespaces(&mut Vec::new());
+        self.dns_cache.set_agent(self.state.agent_dns());
+
+        for namespace in std::iter::once(&mut self.host).chain(self.namespaces.values_mut()) {
+            let key = namespace.path().unwrap_or(Path::new(HOST)).display().to_string();
+            let inherited = sockets.remove(&key).unwrap_or_default();
+            let _ = namespace.serve_dns_on(inherited.into_iter().map(Into::into).collect(), &self.dns_cache);
         }
     }
 
-    /// Whether `weft transparent disable` runs, which lets other proxies take over.
+    /// Whether `weft transparent disable` is running, which lets other proxies take over.
     pub(crate) fn is_disabled(&self) -> bool {
-        self.options.state_dir.join(DISABLED).exists()
+        self.options.state_dir.join(DISABLED_FILE).exists()
     }
 
-    /// Whether a new process takes over from a running proxy.
-    pub(crate) fn has_hot_restarts(&self) -> bool {
-        self.state.settings.proxy == ProxyProgram::Weft
-    }
-
-    /// Brings the rules and the names in step, and returns the IDs of the proxies that should run. `running` has the
-    /// process of each one that does.
-    pub(crate) fn reconcile(&mut self, running: &BTreeMap<String, i32>) -> BTreeSet<String> {
-        let mut faults =
-            Vec::from_iter(self.read_settings().err().map(|error| format!("the former settings stay: {error}")));
-        let of_agent = self.of_agent.borrow().clone();
-        let knows_agent = of_agent.is_some() || self.saved.is_some();
-        of_agent.into_iter().for_each(|registered| self.state.registered = registered);
-        self.outside_denied.borrow().iter().for_each(|denied| self.state.outside_denied.clone_from(denied));
-        self.names.set_agent(self.state.agent_dns());
-        let gone = self.open_namespaces(&mut faults);
-        let are_listening = self.find_listening(running);
-        // Without a saved state, the rules of the last process know more than this one.
-        let is_fine = (!knows_agent && self.host.has_rules()) || self.write_rules(&mut faults);
-        self.report(is_fine);
-        self.state.faults = faults.iter().cloned().collect();
-        faults.extend(self.save(knows_agent).err().map(|error| format!("cannot save the state: {error}")));
-        let state = &self.state;
-        faults
-            .extend(state.registered.sidecars.iter().filter_map(|it| Some(format!("{}: {}", it.id, state.fault(it)?))));
-        faults.extend(state.settings.warnings());
-        faults.iter().filter(|fault| !self.faults.contains(*fault)).for_each(|fault| tracing::warn!("{fault}"));
-        self.faults = faults.into_iter().collect();
-        // Envoy cannot start before the agent, which starts after this unit.
-        let is_ready = (knows_agent && are_listening) || (self.saved.is_some() && !self.has_hot_restarts());
-        if self.starts_until.take_if(|until| is_ready || Instant::now() >= *until).is_some() {
-            tracing::info!("the rules are written{}", if are_listening { ", and the proxies listen" } else { "" });
-            let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
-        }
-        let to_agent = self.state.agent_ports(self.http_port);
-        let is_ready = |path: &Path| {
-            self.namespaces.get(path).is_some_and(|it| it.relays(&to_agent)) && !gone.iter().any(|it| it == path)
-        };
-        self.state.proxies().filter(|it| self.state.netns(it).is_none_or(is_ready)).map(|it| it.id.clone()).collect()
-    }
-
-    /// Lets the metadata of the sidecars say what is wrong with their rules. A new sidecar has some time to listen.
-    fn report(&mut self, are_written: bool) {
-        let since = |id: &String| (id.clone(), self.unprotected.get(id).copied().unwrap_or_else(Instant::now));
-        self.unprotected = self.state.unprotected().map(since).collect();
-        let restored = self.lost.filter(|lost| lost.elapsed() < REPORTED).map(|_| RESTORED);
-        let of_sidecar = |id: &String| {
-            let is_open = !are_written || self.unprotected.get(id).is_some_and(|since| since.elapsed() >= READY_MAX);
-            Some((id.clone(), is_open.then_some(MISSING).or(restored)?))
-        };
-        self.report.send_replace(self.state.registered.sidecars.iter().filter_map(|it| of_sidecar(&it.id)).collect());
-    }
-
-    /// Whether the start still waits for proxies, so that they should be looked for often.
+    /// Whether startup is still waiting for the proxies, so that [`Self::reconcile`] should be called more often.
     pub(crate) const fn is_starting(&self) -> bool {
-        self.starts_until.is_some()
+        self.startup_deadline.is_some()
     }
 
+    /// Brings the machine in line with the settings and the agent, and returns the IDs of the proxies that should run.
+    /// `running` has the process ID of each proxy that does. A step that fails adds a fault, and the others still run.
+    pub(crate) fn reconcile(&mut self, running: &BTreeMap<String, i32>) -> BTreeSet<String> {
+        let mut faults = Vec::new();
+        if let Err(error) = self.read_settings() {
+            faults.push(format!("the former settings stay: {error}"));
+        }
+        let has_agent_answered = self.apply_agent_answers();
+        let knows_sidecars = has_agent_answered || self.saved.is_some();
+
+        let closed_namespaces = self.sync_namespaces(&mut faults);
+        let are_listening = self.redirect_listening_sidecars(running);
+
+        // Until the sidecars are known, the previous process's rules protect more than new ones would.
+        let keeps_previous_rules = !knows_sidecars && self.host.has_rules();
+        let are_rules_in_force = if keeps_previous_rules { true } else { self.configure_namespaces(&mut faults) };
+        self.report(are_rules_in_force);
+
+        self.state.faults = faults.iter().cloned().collect();
+        if let Err(error) = self.save(knows_sidecars) {
+            faults.push(format!("cannot save the state: {error}"));
+        }
+        self.log_new_faults(faults);
+
+        self.notify_when_ready(knows_sidecars, are_listening);
+        self.wanted_proxies(&closed_namespaces)
+    }
+
+    /// Applies the settings file if it has changed. After an error, the previous settings stay.
     fn read_settings(&mut self) -> Result<(), Failure> {
         let path = &self.options.settings;
-        let written = std::fs::read(path).context(path.display())?;
+        let content = std::fs::read(path).context(path.display())?;
+
         // An editor empties the file before it writes it.
-        if written != self.written && !(written.is_empty() && self.saved.is_some()) {
-            let settings = Settings::parse(&written).context(path.display())?;
-            self.state.users = settings.users().context(path.display())?;
-            (self.state.settings, self.written) = (settings, written);
+        let is_being_written = content.is_empty() && self.saved.is_some();
+        if is_being_written || self.settings_file.as_ref() == Some(&content) {
+            return Ok(());
         }
+
+        let settings = Settings::parse(&content).context(path.display())?;
+        self.state.users = settings.users().context(path.display())?;
+        self.state.settings = settings;
+        self.settings_file = Some(content);
         Ok(())
     }
 
-    /// Opens the namespaces of the owners. Returns the paths of those that were replaced, whose proxies have to end.
-    fn open_namespaces(&mut self, faults: &mut Vec<String>) -> Vec<PathBuf> {
-        let wanted = Vec::from_iter(self.state.settings.service.values().filter_map(|owner| owner.netns.as_ref()));
-        let gone = self.namespaces.extract_if(.., |path, namespace| !wanted.contains(&path) || !namespace.is_at(path));
-        let gone = Vec::from_iter(gone.map(|(path, mut namespace)| {
-            faults.extend(namespace.remove_rules().err().map(|error| error.to_string()));
-            path
-        }));
+    /// Copies the agent's latest answers into the state. Returns whether the agent has listed its sidecars yet.
+    fn apply_agent_answers(&mut self) -> bool {
+        let registered = self.follower.registered();
+        let has_answered = registered.is_some();
+        if let Some(registered) = registered {
+            self.state.registered = registered;
+        }
+        if let Some(services) = self.follower.outside_denied() {
+            self.state.outside_denied = services;
+        }
+
+        self.dns_cache.set_agent(self.state.agent_dns());
+        has_answered
+    }
+
+    /// Opens the network namespaces that the settings name, after closing those that were replaced or are no longer named.
+    /// Returns the paths of the closed ones, whose proxies have to stop.
+    fn sync_namespaces(&mut self, faults: &mut Vec<String>) -> Vec<PathBuf> {
+        let wanted: Vec<_> = self.state.settings.namespaces().collect();
+
+        let mut closed = Vec::new();
+        let stale = self.namespaces.extract_if(.., |path, namespace| !wanted.contains(&path) || !namespace.is_at(path));
+        for (path, mut namespace) in stale {
+            if let Err(error) = namespace.remove_rules() {
+                faults.push(error.to_string());
+            }
+            closed.push(path);
+        }
+
         for path in wanted {
-            if !self.namespaces.contains_key(path) {
-                match Namespace::open(path) {
-                    Ok(namespace) => drop(self.namespaces.insert(path.clone(), namespace)),
-                    Err(error) => {
-                        faults.push(format!("cannot enter the network namespace {}: {error}", path.display()))
+            if self.namespaces.contains_key(path) {
+                continue;
+            }
+            match Namespace::open(path) {
+                Ok(namespace) => {
+                    self.namespaces.insert(path.clone(), namespace);
+                }
+                Err(error) => faults.push(format!("cannot enter the network namespace {}: {error}", path.display())),
+            }
+        }
+        closed
+    }
+
+    /// Gives each network namespace its rules, its DNS listener and its relays to the agent. Returns whether the services
+    /// are protected in all of them, which is never so while the machine is being disabled.
+    fn configure_namespaces(&mut self, faults: &mut Vec<String>) -> bool {
+        let is_disabled = self.is_disabled();
+        let rules_file = self.options.state_dir.join(RULES_FILE);
+        let slices = self.sync_slices(faults);
+
+        let mut are_all_written = true;
+        for namespace in std::iter::once(&mut self.host).chain(self.namespaces.values_mut()) {
+            if namespace.detect_lost_rules() {
+                tracing::warn!("somebody has removed or changed the rules of nftables: they are written again");
+                self.rules_lost_at = Some(Instant::now());
+                self.state.close_bypassing_connections();
+            }
+
+            let mut rules = self.state.rules(namespace.path(), self.http_port, &slices);
+            if is_disabled {
+                rules.workloads.clear();
+            }
+            let script = rules.script().to_string();
+
+            match namespace.write_rules(&script) {
+                Ok(has_changed) => {
+                    if has_changed && namespace.is_host() && !is_disabled {
+                        save_rules(&rules_file, &script, faults);
                     }
                 }
-            }
-        }
-        gone
-    }
-
-    /// Notes the sidecars that listen for the first time. Returns whether all that were looked for do.
-    fn find_listening(&mut self, running: &BTreeMap<String, i32>) -> bool {
-        // The unit that creates a namespace may start only after this one.
-        let is_absent = |it: &&Sidecar| self.state.netns(it).is_some_and(|path| !self.namespaces.contains_key(path));
-        let absent = Vec::from_iter(self.state.registered.sidecars.iter().filter(is_absent).map(|it| it.id.clone()));
-        let is_starting = self.starts_until.is_some();
-        let State { registered, redirected, closing, users, .. } = &mut self.state;
-        let transparent = || registered.sidecars.iter().filter(|it| it.outbound_port.is_some());
-        redirected.retain(|id| transparent().any(|it| it.id == *id));
-        closing.retain(|id| redirected.contains(id));
-        let mut are_listening = true;
-        for sidecar in transparent().filter(|it| !absent.contains(&it.id)) {
-            if is_starting || !redirected.contains(&sidecar.id) {
-                let open = running
-                    .get(&sidecar.id)
-                    .map(|process| sockets::listening(&process.to_string()))
-                    .unwrap_or_default();
-                let listens = sidecar.listeners().all(|port| open.contains(&(port, users.proxy)));
-                redirected.extend(listens.then(|| sidecar.id.clone()));
-                are_listening &= listens;
-            }
-        }
-        are_listening
-    }
-
-    /// Returns whether the rules of all namespaces are in force.
-    fn write_rules(&mut self, faults: &mut Vec<String>) -> bool {
-        let is_disabled = self.is_disabled();
-        let last = self.options.state_dir.join(RULES);
-        let mut is_fine = !is_disabled;
-        let named = Vec::from_iter(self.state.settings.service.values().filter_map(|owner| owner.slice.as_ref()));
-        self.slices.retain(|name| named.contains(&name));
-        let slices = named.iter().filter_map(|name| {
-            let found = self.slices.processes(name).map_err(|error| faults.push(format!("{name}: {error}")));
-            Some(((*name).clone(), found.ok()?))
-        });
-        let slices = slices.collect();
-        let others = self.namespaces.iter_mut().map(|(path, namespace)| (Some(path.as_path()), namespace));
-        for (path, namespace) in std::iter::once((None, &mut self.host)).chain(others) {
-            if namespace.has_lost_rules() {
-                tracing::warn!("somebody has removed or changed the rules of nftables: they are written again");
-                (self.lost, self.state.closing) = (Some(Instant::now()), self.state.redirected.clone());
-            }
-            let mut rules = self.state.rules(path, self.http_port, &slices);
-            rules.workloads.retain(|_| !is_disabled);
-            let script = rules.script();
-            match namespace.write(&script) {
-                Ok(true) if path.is_none() && !is_disabled => {
-                    let saved = secret_file::replace(&last, script.as_bytes(), Durability::Synced);
-                    faults.extend(saved.err().map(|error| format!("cannot save the rules: {error}")));
-                }
-                Ok(_) => {}
                 Err(error) => {
                     faults.push(format!("cannot write the rules: {error}"));
-                    is_fine = false;
-                    if path.is_none() && !namespace.has_rules() {
-                        // The fault above is the one to correct.
-                        let _ = std::fs::read_to_string(&last).map(|last| namespace.write(&last));
+                    are_all_written = false;
+                    if namespace.is_host() && !namespace.has_rules() {
+                        fall_back_on_saved_rules(namespace, &rules_file);
                     }
                 }
             }
-            faults.extend(
-                namespace.serve_names(&self.names).err().map(|error| format!("cannot answer for names: {error}")),
-            );
-            let relayed = rules.agent.ports.iter().filter(|_| rules.agent.is_relayed);
-            let relays = relayed.filter_map(|port| Some((port, namespace.relay(*port).err()?)));
-            faults.extend(relays.map(|(port, error)| format!("cannot lead the port {port} to the agent: {error}")));
+
+            start_listeners(namespace, &self.dns_cache, &rules.agent, faults);
         }
-        is_fine
+        are_all_written && !is_disabled
     }
 
-    fn save(&mut self, knows_agent: bool) -> io::Result<()> {
-        let dir = &self.options.state_dir;
-        if knows_agent && self.saved.as_ref() != Some(&self.state) {
-            secret_file::replace(&dir.join(STATE), &weft_codec::json::to_vec(&self.state)?, Durability::Synced)?;
+    /// Pins the cgroups of the slices that the settings name, and releases the others. Returns the processes of each slice.
+    fn sync_slices(&mut self, faults: &mut Vec<String>) -> BTreeMap<String, Processes> {
+        let wanted: Vec<_> = self.state.settings.service.values().filter_map(|owner| owner.slice.as_ref()).collect();
+        self.slices.release_except(&wanted);
+
+        let mut slices = BTreeMap::new();
+        for name in wanted {
+            match self.slices.pin(name) {
+                Ok(processes) => {
+                    slices.insert(name.clone(), processes);
+                }
+                Err(error) => faults.push(format!("{name}: {error}")),
+            }
+        }
+        slices
+    }
+
+    /// Publishes, for the metadata of each sidecar, whether its rules are missing or were recently restored.
+    fn report(&mut self, are_rules_in_force: bool) {
+        let previous = std::mem::take(&mut self.unprotected_since);
+        for id in self.state.unprotected() {
+            let since = previous.get(id).copied().unwrap_or_else(Instant::now);
+            self.unprotected_since.insert(id.clone(), since);
+        }
+
+        let were_restored = self.rules_lost_at.is_some_and(|lost_at| lost_at.elapsed() < REPORT_RESTORED_FOR);
+        let mut report = Report::new();
+        for sidecar in &self.state.registered.sidecars {
+            // A new sidecar gets some time to start listening.
+            let is_overdue = self.unprotected_since.get(&sidecar.id).is_some_and(|since| since.elapsed() >= READY_MAX);
+            if !are_rules_in_force || is_overdue {
+                report.insert(sidecar.id.clone(), RulesFault::Missing);
+            } else if were_restored {
+                report.insert(sidecar.id.clone(), RulesFault::Restored);
+            }
+        }
+        self.follower.report(report);
+    }
+
+    /// Saves the state and the DNS cache if they have changed.
+    fn save(&mut self, knows_sidecars: bool) -> io::Result<()> {
+        if knows_sidecars && self.saved.as_ref() != Some(&self.state) {
+            let content = weft_codec::json::to_vec(&self.state)?;
+            secret_file::replace(&self.options.state_dir.join(STATE_FILE), &content, Durability::Synced)?;
             self.saved = Some(self.state.clone());
         }
-        let least = if self.names_saved.elapsed() < SAVE_EVERY { Change::Names } else { Change::Records };
-        let Some(answers) = self.names.to_save(least) else { return Ok(()) };
-        self.names_saved = Instant::now();
-        secret_file::replace(&dir.join(NAMES), &answers, Durability::Synced)
+
+        let are_records_due = self.dns_cache_saved_at.elapsed() >= SAVE_RECORDS_EVERY;
+        self.save_dns_cache(if are_records_due { Change::Records } else { Change::Names })
     }
 
-    /// Starts the proxy of a sidecar as the user of the proxies, which has no privileges.
-    pub(crate) fn spawn(&self, program: &Path, id: &str) -> io::Result<Child> {
-        let State { users, registered, .. } = &self.state;
-        let mut command = Command::new(program);
-        command.args(if self.has_hot_restarts() {
-            &["connect", "proxy", "--hot-restart"][..]
-        } else {
-            &["connect", "envoy"]
-        });
-        command.uid(users.proxy).gid(users.proxy_group).env("STATE_DIRECTORY", &self.options.proxy_state_dir);
-        command.env_remove("NOTIFY_SOCKET").env_remove(crate::supervisor::FORMER);
-        let path = registered.sidecars.iter().find(|it| it.id == id).and_then(|it| self.state.netns(it));
-        let namespace = path.map_or(Some(&self.host), |path| self.namespaces.get(path));
-        namespace.ok_or(io::ErrorKind::NotFound)?.enter(|| {
-            // Envoy's listener for metrics has to know the port.
-            let any = SocketAddr::from((rules::ADMIN, 0));
-            let admin = if self.has_hot_restarts() { any } else { TcpListener::bind(any)?.local_addr()? };
-            command.args([format!("--proxy-id={id}"), format!("--admin-bind={admin}")]);
-            command.args(&self.options.proxy_flags).spawn()
-        })
+    /// Saves the DNS cache if it has changed by at least `threshold`.
+    fn save_dns_cache(&mut self, threshold: Change) -> io::Result<()> {
+        let Some(content) = self.dns_cache.take_unsaved(threshold) else { return Ok(()) };
+        self.dns_cache_saved_at = Instant::now();
+        secret_file::replace(&self.options.state_dir.join(DNS_CACHE_FILE), &content, Durability::Synced)
+    }
+
+    /// Logs this round's faults with those of the sidecars and the settings, unless the previous round had them too.
+    fn log_new_faults(&mut self, mut faults: Vec<String>) {
+        for sidecar in &self.state.registered.sidecars {
+            if let Some(fault) = self.state.fault(sidecar) {
+                faults.push(format!("{}: {fault}", sidecar.id));
+            }
+        }
+        faults.extend(self.state.settings.warnings());
+
+        for fault in &faults {
+            if !self.logged_faults.contains(fault) {
+                tracing::warn!("{fault}");
+            }
+        }
+        self.logged_faults = faults.into_iter().collect();
+    }
+
+    /// Tells systemd once that the unit is ready: when the proxies listen, or at the deadline.
+    fn notify_when_ready(&mut self, knows_sidecars: bool, are_listening: bool) {
+        let Some(deadline) = self.startup_deadline else { return };
+
+        // Envoy cannot listen without the agent, which starts after this unit.
+        let is_waiting_futile = self.saved.is_some() && !self.has_hot_restarts();
+        if (knows_sidecars && are_listening) || is_waiting_futile || Instant::now() >= deadline {
+            self.startup_deadline = None;
+            tracing::info!("the rules are written{}", if are_listening { ", and the proxies listen" } else { "" });
+            let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
+        }
     }
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        if let Some(answers) = self.names.to_save(Change::Records) {
-            // The names that were saved before stay.
-            let _ = secret_file::replace(&self.options.state_dir.join(NAMES), &answers, Durability::Synced);
+        // After an error, the previously saved answers stay.
+        let _ = self.save_dns_cache(Change::Records);
+    }
+}
+
+fn save_rules(rules_file: &Path, script: &str, faults: &mut Vec<String>) {
+    if let Err(error) = secret_file::replace(rules_file, script.as_bytes(), Durability::Synced) {
+        faults.push(format!("cannot save the rules: {error}"));
+    }
+}
+
+/// Writes the last rules that worked, because outdated rules protect more than none.
+fn fall_back_on_saved_rules(host: &mut Namespace, rules_file: &Path) {
+    if let Ok(script) = std::fs::read_to_string(rules_file) {
+        // The caller has reported the failure of the current rules, which is the one to fix.
+        let _ = host.write_rules(&script);
+    }
+}
+
+/// Starts the DNS listener and the relays that a namespace does not have yet.
+fn start_listeners(namespace: &mut Namespace, dns_cache: &DnsCache, agent: &rules::Agent, faults: &mut Vec<String>) {
+    if let Err(error) = namespace.serve_dns(dns_cache) {
+        faults.push(format!("cannot answer for names: {error}"));
+    }
+
+    if agent.is_relayed {
+        for &port in &agent.ports {
+            if let Err(error) = namespace.relay(port) {
+                faults.push(format!("cannot lead the port {port} to the agent: {error}"));
+            }
         }
     }
 }
 
-/// Lets a running machine stop redirecting connections.
+/// Tells a running machine to stop redirecting connections, or to resume.
 pub fn mark_disabled(state_dir: &Path, is_disabled: bool) -> io::Result<()> {
-    let path = state_dir.join(DISABLED);
+    let path = state_dir.join(DISABLED_FILE);
     if is_disabled && state_dir.is_dir() { std::fs::write(path, "") } else { secret_file::remove(&path) }
 }
 
-/// Removes the rules of a machine that does not run, and its saved state.
+/// Removes the rules and the saved state of a machine that is not running.
 pub fn remove(state_dir: &Path) -> Result<(), Failure> {
     let state = State::read(state_dir).ok().flatten().unwrap_or_default();
-    let others = state.settings.service.values().filter_map(|owner| Namespace::open(owner.netns.as_ref()?).ok());
-    std::iter::once(Namespace::default()).chain(others).try_for_each(|mut namespace| namespace.remove_rules())?;
-    [STATE, RULES, NAMES]
-        .iter()
-        .try_for_each(|name| secret_file::remove(&state_dir.join(name)))
-        .context(state_dir.display())
+
+    Namespace::host().remove_rules()?;
+    for path in state.settings.namespaces() {
+        if let Ok(mut namespace) = Namespace::open(path) {
+            namespace.remove_rules()?;
+        }
+    }
+
+    for name in [STATE_FILE, RULES_FILE, DNS_CACHE_FILE] {
+        secret_file::remove(&state_dir.join(name)).context(state_dir.display())?;
+    }
+    Ok(())
 }
 
-/// Whether a process runs the machine with this state directory.
+/// Whether a process is running the machine with this state directory.
 #[must_use]
 pub fn is_running(state_dir: &Path) -> bool {
     StateDir::is_locked(state_dir)
 }
 
-/// Whether the machine's own namespace has the rules.
+/// Whether the host's network namespace has the rules.
 pub fn has_rules() -> bool {
-    Namespace::default().has_rules()
+    Namespace::host().has_rules()
 }

@@ -13,6 +13,8 @@ use weft_model::catalog::TransparentProxy;
 use weft_model::registration::transparent::RULES_META;
 use weft_state::wire::service::MachineAddresses;
 
+use super::sockets::Listener;
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Registered {
@@ -34,81 +36,101 @@ pub struct Sidecar {
     pub public_port: u16,
     /// The port of the public listener for each port of the application.
     pub ports: BTreeMap<u16, u16>,
-    /// Whether the proxy connects to its application at an address of loopback.
+    /// Whether the proxy connects to its application at a loopback address.
     pub is_on_loopback: bool,
     /// The listeners of the declared upstreams.
     pub upstreams: Vec<SocketAddr>,
     /// The ports of exposed paths and of metrics.
     pub exposed_ports: Vec<u16>,
-    /// What the metadata says about the rules.
+    /// The fault of the rules that the metadata currently shows.
     pub reported: Option<String>,
 }
 
 impl Registered {
-    /// Asks the agent. A `former` sidecar stays until the agent says that it is gone: a list lacks what its token may not read.
-    pub async fn read(client: &Client, former: &Self) -> Result<Self, Failure> {
-        let mut services = Map::new();
-        for client in client.for_each_namespace()? {
-            services.append(
-                &mut client.get("/v1/agent/services").read().await.context("cannot list the agent's services")?,
-            );
+    /// Asks the agent for its sidecars and its addresses. `previous` is the last result, which fills in what the token may
+    /// not read.
+    pub async fn read(client: &Client, previous: &Self) -> Result<Self, Failure> {
+        let sidecars = read_sidecars(client, &previous.sidecars).await?;
+
+        let agent = client.get("/v1/agent/xds").fetch().await;
+        if agent.is_err() && sidecars.is_empty() {
+            // The token of a machine without services may not ask for this.
+            return Ok(Self { sidecars, ..previous.clone() });
         }
-        let services = Value::Object(services);
-        let mut sidecars =
-            Vec::from_iter(services.as_object().into_iter().flatten().filter_map(|(id, _)| Sidecar::of(id, &services)));
-        for missing in former.sidecars.iter().filter(|sidecar| services[&sidecar.id].is_null()) {
-            let answer = client.get(format!("/v1/agent/service/{}", encode_segment(&missing.id))).send_optional().await;
-            sidecars.extend((!matches!(answer, Ok(None))).then(|| missing.clone()));
-        }
-        sidecars.sort_by(|one, other| one.id.cmp(&other.id));
-        let agent = match client.get("/v1/agent/xds").fetch().await {
-            // Without a service, the token of a machine may not ask for this.
-            Err(_) if sidecars.is_empty() => return Ok(Self { sidecars, ..former.clone() }),
-            agent => agent.context("cannot query the agent")?,
-        };
+        let agent = agent.context("cannot query the agent")?;
+
         Ok(Self {
             sidecars,
             agent: weft_codec::json::from_value(&agent["Machine"]).unwrap_or_default(),
             xds_ports: ["Plaintext", "TLS"].iter().filter_map(|kind| port(&agent["xDS"]["Ports"][kind])).collect(),
         })
     }
+
+    pub(super) fn transparent_sidecars(&self) -> impl Iterator<Item = &Sidecar> {
+        self.sidecars.iter().filter(|sidecar| sidecar.is_transparent())
+    }
+}
+
+/// The agent's sidecars in all namespaces, sorted by ID.
+async fn read_sidecars(client: &Client, previous: &[Sidecar]) -> Result<Vec<Sidecar>, Failure> {
+    let mut services = Map::new();
+    for client in client.for_each_namespace()? {
+        let mut listed = client.get("/v1/agent/services").read().await.context("cannot list the agent's services")?;
+        services.append(&mut listed);
+    }
+    let ids: Vec<String> = services.keys().cloned().collect();
+    let services = Value::Object(services);
+    let mut sidecars: Vec<_> = ids.iter().filter_map(|id| Sidecar::of(id, &services)).collect();
+
+    // A list omits what the token may not read. So a known sidecar keeps its rules until the agent says "not found".
+    for unlisted in previous.iter().filter(|sidecar| services[&sidecar.id].is_null()) {
+        let answer = client.get(format!("/v1/agent/service/{}", encode_segment(&unlisted.id))).send_optional().await;
+        let is_deregistered = matches!(answer, Ok(None));
+        if !is_deregistered {
+            sidecars.push(unlisted.clone());
+        }
+    }
+
+    sidecars.sort_by(|left, right| left.id.cmp(&right.id));
+    Ok(sidecars)
 }
 
 impl Sidecar {
-    /// The sidecar with this ID among the services of `/v1/agent/services`.
+    /// Reads the service with this ID from an answer of `/v1/agent/services`. Returns `None` unless it is a sidecar.
     pub fn of(id: &str, services: &Value) -> Option<Self> {
-        let own = Some(&services[id]).filter(|own| own["Kind"] == "connect-proxy")?;
-        let proxy = &own["Proxy"];
-        let config = &own["Proxy"]["Config"];
+        let registration = &services[id];
+        if registration["Kind"] != "connect-proxy" {
+            return None;
+        }
+        let proxy = &registration["Proxy"];
         let application = &services[proxy["DestinationServiceID"].as_str().unwrap_or_default()];
-        let bind_port = config.as_object().and_then(|config| ConfigKey::BindPort.port(config));
-        let public_port = bind_port.filter(|port| *port != 0).or_else(|| port(&own["Port"])).unwrap_or_default();
-        let named = list(&application["Ports"]).filter(|named| named["Default"] != true).filter_map(|named| {
-            let listener = list(&own["Ports"]).find(|listener| listener["Name"] == named["Name"])?;
-            port(&named["Port"]).zip(port(&listener["Port"]))
-        });
-        let default = port(&proxy["LocalServicePort"]).zip(Some(public_port).filter(|port| *port != 0));
-        let of_metrics = ["envoy_prometheus_bind_addr", "envoy_stats_bind_addr", "envoy_ready_bind_addr"];
-        let of_metrics = of_metrics.iter().filter_map(|key| config[key].as_str()?.rsplit(':').next()?.parse().ok());
-        let upstream =
-            |it: &Value| Some(SocketAddr::new(local_address(&it["LocalBindAddress"]), port(&it["LocalBindPort"])?));
-        let is_transparent = proxy["Mode"] == "transparent" && proxy["TransparentProxy"]["TPROXY"] != true;
-        let outbound_port = port(&proxy["TransparentProxy"]["OutboundListenerPort"]).unwrap_or(TransparentProxy::PORT);
+
+        // Each named port of the application has its own listener, and the default port has the public one.
+        let public_port = public_port(registration);
+        let mut ports = named_ports(application, registration);
+        if let Some(default_port) = port(&proxy["LocalServicePort"])
+            && let Some(public_port) = public_port
+        {
+            ports.insert(default_port, public_port);
+        }
+
         Some(Self {
             id: id.to_owned(),
             service: proxy["DestinationServiceName"].as_str()?.into(),
-            address: own["Address"].as_str().and_then(|address| address.parse().ok()),
-            outbound_port: is_transparent.then_some(outbound_port),
-            public_port,
-            ports: named.chain(default).collect(),
+            address: registration["Address"].as_str().and_then(|address| address.parse().ok()),
+            outbound_port: outbound_port(proxy),
+            public_port: public_port.unwrap_or_default(),
+            ports,
             is_on_loopback: local_address(&proxy["LocalServiceAddress"]).is_loopback(),
-            upstreams: list(&proxy["Upstreams"]).filter_map(upstream).collect(),
-            exposed_ports: list(&proxy["Expose"]["Paths"])
-                .filter_map(|path| port(&path["ListenerPort"]))
-                .chain(of_metrics)
-                .collect(),
-            reported: own["Meta"][RULES_META].as_str().map(str::to_owned),
+            upstreams: list(&proxy["Upstreams"]).filter_map(upstream_listener).collect(),
+            exposed_ports: exposed_ports(proxy),
+            reported: registration["Meta"][RULES_META].as_str().map(str::to_owned),
         })
+    }
+
+    /// Whether the proxy accepts redirected connections.
+    pub const fn is_transparent(&self) -> bool {
+        self.outbound_port.is_some()
     }
 
     /// The ports on which the proxy listens once it has its configuration.
@@ -116,32 +138,69 @@ impl Sidecar {
         self.ports.values().copied().chain(self.outbound_port)
     }
 
-    /// Whether a listener at this place could be that of the application.
-    pub(super) fn is_at(&self, place: SocketAddr) -> bool {
-        let is_localhost = place.ip() == Ipv4Addr::LOCALHOST || place.ip() == Ipv6Addr::LOCALHOST;
-        self.ports.contains_key(&place.port()) && (!place.ip().is_loopback() || (is_localhost && self.is_on_loopback))
+    /// Whether the proxy user has opened all of [`Self::listeners`].
+    pub fn is_listening(&self, open: &[Listener], proxy_user: u32) -> bool {
+        self.listeners().all(|port| open.contains(&Listener { port, user: proxy_user }))
+    }
+
+    /// Whether a listener at this address could be the application's.
+    pub(super) fn application_may_listen_at(&self, address: SocketAddr) -> bool {
+        if !self.ports.contains_key(&address.port()) {
+            return false;
+        }
+        let is_localhost = address.ip() == Ipv4Addr::LOCALHOST || address.ip() == Ipv6Addr::LOCALHOST;
+        !address.ip().is_loopback() || (is_localhost && self.is_on_loopback)
     }
 
     /// The ports of the application and of the proxy.
     pub fn all_ports(&self) -> impl Iterator<Item = u16> {
         self.ports.keys().copied().chain(self.listeners()).chain(self.upstreams.iter().map(SocketAddr::port))
     }
-}
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
-/// An address that is 127.0.0.1 by default. A host name may stand for any address.
-fn local_address(value: &Value) -> IpAddr {
-    match value.as_str().unwrap_or_default() {
-        "" | "localhost" => Ipv4Addr::LOCALHOST.into(),
-        text => text.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+    pub(super) fn uses_port(&self, port: u16) -> bool {
+        self.all_ports().any(|used| used == port)
     }
 }
 
-fn port(value: &Value) -> Option<u16> {
-    u16::try_from(weft_model::catalog::as_whole_number(value)?).ok().filter(|port| *port != 0)
+/// The port of a sidecar's public listener: `bind_port` in its configuration, or else the registered port.
+fn public_port(sidecar: &Value) -> Option<u16> {
+    let bind_port = sidecar["Proxy"]["Config"].as_object().and_then(|config| ConfigKey::BindPort.port(config));
+    bind_port.filter(|port| *port != 0).or_else(|| port(&sidecar["Port"]))
+}
+
+/// The port for redirected connections. A proxy in TPROXY mode has none, because a machine's rules do not use TPROXY.
+fn outbound_port(proxy: &Value) -> Option<u16> {
+    let settings = &proxy["TransparentProxy"];
+    if proxy["Mode"] != "transparent" || settings["TPROXY"] == true {
+        return None;
+    }
+    Some(port(&settings["OutboundListenerPort"]).unwrap_or(TransparentProxy::PORT))
+}
+
+/// Maps each port of an application, except its default port, to the sidecar's port of the same name.
+fn named_ports(application: &Value, sidecar: &Value) -> BTreeMap<u16, u16> {
+    let mut ports = BTreeMap::new();
+    for named in list(&application["Ports"]).filter(|named| named["Default"] != true) {
+        if let Some(listener) = list(&sidecar["Ports"]).find(|listener| listener["Name"] == named["Name"])
+            && let Some(application_port) = port(&named["Port"])
+            && let Some(listener_port) = port(&listener["Port"])
+        {
+            ports.insert(application_port, listener_port);
+        }
+    }
+    ports
+}
+
+fn upstream_listener(upstream: &Value) -> Option<SocketAddr> {
+    Some(SocketAddr::new(local_address(&upstream["LocalBindAddress"]), port(&upstream["LocalBindPort"])?))
+}
+
+fn exposed_ports(proxy: &Value) -> Vec<u16> {
+    let mut ports: Vec<_> = list(&proxy["Expose"]["Paths"]).filter_map(|path| port(&path["ListenerPort"])).collect();
+    if let Some(config) = proxy["Config"].as_object() {
+        ports.extend(monitoring_ports(config));
+    }
+    ports
 }
 
 /// The ports on which a proxy with this configuration serves its metrics, statistics and readiness.
@@ -151,4 +210,21 @@ pub fn monitoring_ports(config: &Map<String, Value>) -> impl Iterator<Item = u16
         let address = config.get(key)?.as_str()?;
         address.rsplit(':').next()?.parse().ok()
     })
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+/// Reads an address that defaults to 127.0.0.1. A host name may stand for any address.
+fn local_address(value: &Value) -> IpAddr {
+    match value.as_str().unwrap_or_default() {
+        "" | "localhost" => Ipv4Addr::LOCALHOST.into(),
+        text => text.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+    }
+}
+
+/// Reads a port. In a registration, 0 means that there is none.
+fn port(value: &Value) -> Option<u16> {
+    u16::try_from(weft_model::catalog::as_whole_number(value)?).ok().filter(|port| *port != 0)
 }

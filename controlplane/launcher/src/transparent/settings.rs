@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use weft_model::{ServiceName, decode, hcl};
+use weft_nftables::Addresses;
 
-use super::text::is_network;
+const SSH_PORT: u16 = 22;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -34,7 +35,7 @@ pub struct Settings {
 pub struct Owner {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<String>,
-    /// A slice of systemd.
+    /// The name of a systemd slice.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slice: Option<String>,
     /// The file of a network namespace.
@@ -61,7 +62,7 @@ impl Default for Settings {
         Self {
             service: BTreeMap::new(),
             other_ports: Access::Open,
-            open_ports: vec![22],
+            open_ports: vec![SSH_PORT],
             loopback: Access::Open,
             excluded_networks: Vec::new(),
             proxy: ProxyProgram::Weft,
@@ -71,104 +72,214 @@ impl Default for Settings {
     }
 }
 
+/// Why a settings file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    #[error("{0}")]
+    Encoding(decode::TextError),
+    #[error("{0}")]
+    Syntax(hcl::HclError),
+    #[error("{0}")]
+    Fields(decode::DecodeError),
+    #[error("excluded_networks: expected a network such as 10.0.0.0/8, found {0:?}")]
+    InvalidNetwork(String),
+    #[error("{setting}: there is no user {user:?}")]
+    UnknownUser { setting: &'static str, user: String },
+    #[error("service {service:?}: {error}")]
+    Owner { service: String, error: OwnerError },
+}
+
+/// What is wrong with the owner of one service.
+#[derive(Debug, thiserror::Error)]
+pub enum OwnerError {
+    #[error("slice: expected a name such as shop.slice, found {0:?}")]
+    InvalidSlice(String),
+    #[error("netns: expected an absolute path, and neither users nor a slice beside it")]
+    InvalidNamespace,
+    #[error("{owner} is already the service {other_service:?}: give each its own user or slice")]
+    AlreadyTaken { owner: String, other_service: String },
+    #[error("users: there is no user {0:?}")]
+    UnknownUser(String),
+    #[error("users: {user} is also the user of {holder}")]
+    SharedUid { user: String, holder: String },
+}
+
+impl OwnerError {
+    fn in_service(self, service: &str) -> SettingsError {
+        SettingsError::Owner { service: service.to_owned(), error: self }
+    }
+}
+
 impl Settings {
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let text = decode::text(bytes).map_err(|error| error.to_string())?;
-        let mut document = hcl::parse(&text).map_err(|error| error.to_string())?.value;
-        let settings: Self = decode::from_file(&mut document).map_err(|error| error.to_string())?;
-        settings.check().map(|()| settings)
+    /// Parses and validates a settings file. [`Self::users`] checks that its users exist.
+    pub fn parse(bytes: &[u8]) -> Result<Self, SettingsError> {
+        let text = decode::text(bytes).map_err(SettingsError::Encoding)?;
+        let mut document = hcl::parse(&text).map_err(SettingsError::Syntax)?.value;
+        let settings: Self = decode::from_file(&mut document).map_err(SettingsError::Fields)?;
+        settings.validate()?;
+        Ok(settings)
     }
 
+    /// The owner of a service, which the file may name with or without the prefix `default/`.
     pub fn owner(&self, service: &ServiceName) -> Option<&Owner> {
         self.service.get(service.as_str()).or_else(|| self.service.get(&format!("default/{service}")))
     }
 
-    /// What is allowed, but probably not meant.
-    pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let is_shared = |user: &&String| ["root", "0", &self.agent_user].contains(&user.as_str());
-        let shared = self.service.iter().filter_map(move |(name, owner)| {
-            let user = owner.users.iter().find(is_shared)?;
-            Some(format!("all processes of {user} have the identity of {name}: a slice would be narrower"))
-        });
-        let closes_ssh = self.other_ports == Access::Closed && !self.open_ports.contains(&22);
-        shared
-            .chain(closes_ssh.then(|| "the port 22 is closed: add it to open_ports if you log in with SSH".to_owned()))
+    /// The network namespaces that own a service.
+    pub(super) fn namespaces(&self) -> impl Iterator<Item = &PathBuf> {
+        self.service.values().filter_map(|owner| owner.netns.as_ref())
     }
 
-    fn check(&self) -> Result<(), String> {
-        if let Some(wrong) = self.excluded_networks.iter().find(|network| !is_network(network)) {
-            return Err(format!("excluded_networks: expected a network such as 10.0.0.0/8, found {wrong:?}"));
+    /// Describes the settings that are valid, but probably not intended.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+
+        let shared_users = ["root", "0", &self.agent_user];
+        for (service, owner) in &self.service {
+            if let Some(user) = owner.users.iter().find(|user| shared_users.contains(&user.as_str())) {
+                warnings
+                    .push(format!("all processes of {user} have the identity of {service}: a slice would be narrower"));
+            }
         }
-        let mut owners = BTreeMap::new();
-        for (name, Owner { users, slice, netns }) in &self.service {
-            let refuse = |why: String| Err(format!("service {name:?}: {why}"));
-            if let Some(slice) = slice.as_ref().filter(|slice| cgroup(slice).is_none()) {
-                return refuse(format!("slice: expected a name such as shop.slice, found {slice:?}"));
-            }
-            if netns.as_ref().is_some_and(|path| !path.is_absolute() || !users.is_empty() || slice.is_some()) {
-                return refuse("netns: expected an absolute path, and neither users nor a slice beside it".to_owned());
-            }
-            let all = users.iter().map(|user| format!("the user {user}"));
-            let all = all.chain(slice.clone()).chain(netns.iter().map(|path| path.display().to_string()));
-            for owner in all {
-                if let Some(other) = owners.insert(owner.clone(), name).filter(|other| *other != name) {
-                    return refuse(format!(
-                        "{owner} is already the service {other:?}: give each its own user or slice"
-                    ));
+
+        if self.other_ports == Access::Closed && !self.open_ports.contains(&SSH_PORT) {
+            warnings.push("the port 22 is closed: add it to open_ports if you log in with SSH".to_owned());
+        }
+        warnings
+    }
+
+    /// Checks the networks and the owners, and that no two services have the same owner.
+    fn validate(&self) -> Result<(), SettingsError> {
+        if let Some(invalid) = self.excluded_networks.iter().find(|network| Addresses::parse(network).is_none()) {
+            return Err(SettingsError::InvalidNetwork(invalid.clone()));
+        }
+
+        let mut service_by_owner = BTreeMap::new();
+        for (service, owner) in &self.service {
+            owner.validate().map_err(|error| error.in_service(service))?;
+
+            for description in owner.descriptions() {
+                if let Some(other) = service_by_owner.insert(description.clone(), service)
+                    && other != service
+                {
+                    let error = OwnerError::AlreadyTaken { owner: description, other_service: other.clone() };
+                    return Err(error.in_service(service));
                 }
             }
         }
         Ok(())
     }
 
-    /// The numbers of the users. It fails for an unknown user, and for one who would be two services.
-    pub fn users(&self) -> Result<Users, String> {
-        let (proxy, proxy_group) = user(&self.proxy_user).map_err(|why| format!("proxy_user: {why}"))?;
+    /// Resolves all user names to IDs. Fails for an unknown user, and for an ID that a service shares with another service
+    /// or with the proxies.
+    pub fn users(&self) -> Result<Users, SettingsError> {
+        let proxy = Account::for_setting("proxy_user", &self.proxy_user)?;
+
         let mut ids = BTreeMap::new();
-        let mut known = BTreeMap::from([(proxy, "the proxies")]);
+        let mut holder_by_uid = BTreeMap::from([(proxy.uid, "the proxies")]);
         for (service, owner) in &self.service {
-            for name in &owner.users {
-                let (id, _) = user(name).map_err(|why| format!("service {service:?}: users: {why}"))?;
-                if let Some(other) = known.insert(id, service).filter(|other| other != service) {
-                    return Err(format!("service {service:?}: users: {name} is also the user of {other}"));
+            for user in &owner.users {
+                let Some(account) = Account::find(user) else {
+                    return Err(OwnerError::UnknownUser(user.clone()).in_service(service));
+                };
+                if let Some(holder) = holder_by_uid.insert(account.uid, service)
+                    && holder != service
+                {
+                    let error = OwnerError::SharedUid { user: user.clone(), holder: holder.to_owned() };
+                    return Err(error.in_service(service));
                 }
-                ids.insert(name.clone(), id);
+                ids.insert(user.clone(), account.uid);
             }
         }
-        let (agent, _) = user(&self.agent_user).map_err(|why| format!("agent_user: {why}"))?;
-        Ok(Users { proxy, proxy_group, agent, ids })
+
+        let agent = Account::for_setting("agent_user", &self.agent_user)?;
+        Ok(Users { proxy: proxy.uid, proxy_group: proxy.gid, agent: agent.uid, ids })
     }
 }
 
-/// The users of [`Settings`] as numbers. They are saved, because a name service may be missing at boot.
+impl Owner {
+    fn validate(&self) -> Result<(), OwnerError> {
+        if let Some(slice) = &self.slice
+            && cgroup_path(slice).is_none()
+        {
+            return Err(OwnerError::InvalidSlice(slice.clone()));
+        }
+        if let Some(path) = &self.netns
+            && (!path.is_absolute() || !self.users.is_empty() || self.slice.is_some())
+        {
+            return Err(OwnerError::InvalidNamespace);
+        }
+        Ok(())
+    }
+
+    /// Each user, the slice and the namespace, as an error message names them.
+    fn descriptions(&self) -> Vec<String> {
+        let mut descriptions: Vec<_> = self.users.iter().map(|user| format!("the user {user}")).collect();
+        if let Some(slice) = &self.slice {
+            descriptions.push(slice.clone());
+        }
+        if let Some(path) = &self.netns {
+            descriptions.push(path.display().to_string());
+        }
+        descriptions
+    }
+}
+
+/// The IDs of the users in [`Settings`]. They are saved, because the name service may be unavailable at boot.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Users {
     pub proxy: u32,
     pub proxy_group: u32,
     pub agent: u32,
+    /// The ID of each user who owns a service, by name.
     pub ids: BTreeMap<String, u32>,
 }
 
-/// The numbers of a user and of its group. A number needs no account.
-fn user(name: &str) -> Result<(u32, u32), String> {
-    let number = name.parse::<u32>().ok().filter(|number| *number != u32::MAX);
-    let found = number.map_or_else(|| User::from_name(name), |number| User::from_uid(Uid::from_raw(number)));
-    let found = found.ok().flatten().map(|user| (user.uid.as_raw(), user.gid.as_raw()));
-    found.or(number.map(|number| (number, number))).ok_or_else(|| format!("there is no user {name:?}"))
+struct Account {
+    uid: u32,
+    gid: u32,
 }
 
-/// The name of a user, or else its number.
+impl Account {
+    /// Looks up a user by name or ID. An ID needs no account, and then it is also the group's ID.
+    fn find(user: &str) -> Option<Self> {
+        // To the kernel, the highest ID means "no user".
+        let numeric_id = user.parse::<u32>().ok().filter(|id| *id != u32::MAX);
+        let entry = match numeric_id {
+            Some(id) => User::from_uid(Uid::from_raw(id)),
+            None => User::from_name(user),
+        };
+
+        match entry {
+            Ok(Some(entry)) => Some(Self { uid: entry.uid.as_raw(), gid: entry.gid.as_raw() }),
+            Ok(None) | Err(_) => numeric_id.map(|id| Self { uid: id, gid: id }),
+        }
+    }
+
+    fn for_setting(setting: &'static str, user: &str) -> Result<Self, SettingsError> {
+        Self::find(user).ok_or_else(|| SettingsError::UnknownUser { setting, user: user.to_owned() })
+    }
+}
+
+/// The name of a user, or else the ID as text.
 pub fn user_name(id: u32) -> String {
-    User::from_uid(Uid::from_raw(id)).ok().flatten().map_or_else(|| id.to_string(), |user| user.name)
+    match User::from_uid(Uid::from_raw(id)) {
+        Ok(Some(user)) => user.name,
+        Ok(None) | Err(_) => id.to_string(),
+    }
 }
 
-/// The path of a slice below the root of the cgroups: each dash of its name begins another level.
-pub(super) fn cgroup(slice: &str) -> Option<String> {
+/// The path of a slice in the cgroup hierarchy; `None` if the name is invalid. Each dash begins another level, so
+/// `a-b.slice` is at `a.slice/a-b.slice`.
+pub(super) fn cgroup_path(slice: &str) -> Option<String> {
     let name = slice.strip_suffix(".slice")?;
-    let is_part =
-        |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || "_.:\\".contains(c));
-    let ends = name.match_indices('-').map(|(end, _)| end).chain([name.len()]);
-    name.split('-').all(is_part).then(|| Vec::from_iter(ends.map(|end| format!("{}.slice", &name[..end]))).join("/"))
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || "_.:\\".contains(character);
+    if !name.split('-').all(|part| !part.is_empty() && part.chars().all(is_allowed)) {
+        return None;
+    }
+
+    let ancestors: String = name.match_indices('-').map(|(dash, _)| format!("{}.slice/", &name[..dash])).collect();
+    Some(ancestors + slice)
 }
 
 #[cfg(test)]
@@ -182,7 +293,7 @@ mod tests {
         assert_eq!((settings.other_ports, &settings.open_ports[..]), (Access::Closed, &[22][..]));
         assert_eq!(settings.owner(&"db".into()).unwrap().users, ["root"]);
         assert_eq!(
-            cgroup(settings.owner(&"a/shop".into()).unwrap().slice.as_ref().unwrap()).unwrap(),
+            cgroup_path(settings.owner(&"a/shop".into()).unwrap().slice.as_ref().unwrap()).unwrap(),
             "a.slice/a-b.slice"
         );
     }
@@ -203,7 +314,7 @@ mod tests {
             ("proxy_user = \"7\"\nservice \"a\" { users = [\"7\"] }", "also the user of the proxies"),
             ("proxy_user = \"7\"\nservice \"a\" { users = [\"no such\"] }", "there is no user"),
         ] {
-            let error = Settings::parse(text.as_bytes()).and_then(|settings| settings.users()).unwrap_err();
+            let error = Settings::parse(text.as_bytes()).and_then(|settings| settings.users()).unwrap_err().to_string();
             assert!(error.contains(reason), "{text}: {error}");
         }
     }

@@ -1,5 +1,7 @@
-//! The cgroups of the slices that own services. A rule refers to a cgroup by its number, and systemd would create one with
-//! another number when a slice is restarted. An idle process in each slice prevents that the cgroup is removed.
+//! Pins the cgroups of the systemd slices that own services.
+//!
+//! A rule refers to a cgroup by its inode, and systemd would create a new cgroup when a slice is restarted. An idle process
+//! in each slice keeps the cgroup from being removed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,40 +9,74 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{ChildStdin, Command, Stdio};
 
+use weft_nftables::Cgroup;
+
 use super::rules::Processes;
-use super::settings;
+use super::settings::cgroup_path;
 
-/// Joins the cgroup `$0`, and leaves a process there that ends with its input.
-const IDLE: &str = r#"exec 3<&0; echo 0 >"$0/cgroup.procs" && { cat <&3 & }"#;
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// The input of the idle process in each slice, with the number of the slice's cgroup.
+/// A shell script that joins the cgroup `$0`, and leaves a process there that runs until its input is closed.
+const IDLE_SCRIPT: &str = r#"exec 3<&0; echo 0 >"$0/cgroup.procs" && { cat <&3 & }"#;
+
+/// The idle process of each slice, by the slice's name.
 #[derive(Default)]
-pub(super) struct Slices(BTreeMap<String, (u64, ChildStdin)>);
+pub(super) struct Slices(BTreeMap<String, IdleProcess>);
+
+struct IdleProcess {
+    slice_inode: u64,
+    /// Dropping this ends the process.
+    _input: ChildStdin,
+}
 
 impl Slices {
-    /// The processes of a slice. Its cgroup is created if the slice has not started yet.
-    pub(super) fn processes(&mut self, name: &str) -> io::Result<Processes> {
-        let root = Path::new("/sys/fs/cgroup");
-        let own = settings::cgroup(name).ok_or(io::ErrorKind::InvalidInput)?;
-        let place = ["", "unified/"].into_iter().find(|place| root.join(place).join("cgroup.controllers").exists());
-        let place = place.ok_or_else(|| io::Error::other("the machine has no cgroups of version 2"))?;
-        let path = format!("{place}{own}");
-        let inner = root.join(&path).join("weft-transparent");
-        std::fs::create_dir_all(&inner)?;
-        let number = root.join(&path).metadata()?.ino();
-        if self.0.get(name).is_none_or(|(known, _)| *known != number) {
-            let mut shell =
-                Command::new("sh").args(["-c", IDLE]).arg(inner).stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
-            self.0.extend(shell.stdin.take().map(|input| (name.to_owned(), (number, input))));
-            // Without the process, the rules follow a new cgroup within a second.
-            if !shell.wait()?.success() {
-                tracing::warn!("{name}: cannot keep its cgroup: after a restart, it has no identity for a second");
-            }
+    /// Pins the cgroup of a slice, creating it if the slice has not started yet. Returns how rules recognize its processes.
+    pub(super) fn pin(&mut self, name: &str) -> io::Result<Processes> {
+        let path_in_hierarchy = cgroup_path(name).ok_or(io::ErrorKind::InvalidInput)?;
+        let path = format!("{}{path_in_hierarchy}", hierarchy_prefix()?);
+
+        let slice_dir = Path::new(CGROUP_ROOT).join(&path);
+        let idle_dir = slice_dir.join("weft-transparent");
+        std::fs::create_dir_all(&idle_dir)?;
+
+        let inode = slice_dir.metadata()?.ino();
+        if self.0.get(name).is_none_or(|idle| idle.slice_inode != inode) {
+            self.start_idle_process(name, inode, &idle_dir)?;
         }
-        Ok(Processes::Cgroup { level: own.split('/').count(), number, path })
+
+        let level = path_in_hierarchy.split('/').count();
+        let cgroup = Cgroup::new(level, path).ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(Processes::Cgroup { cgroup, inode })
     }
 
-    pub(super) fn retain(&mut self, is_wanted: impl Fn(&String) -> bool) {
-        self.0.retain(|name, _| is_wanted(name));
+    fn start_idle_process(&mut self, name: &str, slice_inode: u64, cgroup_dir: &Path) -> io::Result<()> {
+        let mut shell = Command::new("sh")
+            .args(["-c", IDLE_SCRIPT])
+            .arg(cgroup_dir)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .spawn()?;
+        if let Some(input) = shell.stdin.take() {
+            self.0.insert(name.to_owned(), IdleProcess { slice_inode, _input: input });
+        }
+
+        // This is no error: without the process, the rules follow a new cgroup within a second.
+        if !shell.wait()?.success() {
+            tracing::warn!("{name}: cannot keep its cgroup: after a restart, it has no identity for a second");
+        }
+        Ok(())
     }
+
+    /// Ends the idle processes of all other slices.
+    pub(super) fn release_except(&mut self, wanted: &[&String]) {
+        self.0.retain(|name, _| wanted.contains(&name));
+    }
+}
+
+/// Where cgroup v2 is mounted below [`CGROUP_ROOT`]. On a machine that has both versions, it is in `unified/`.
+fn hierarchy_prefix() -> io::Result<&'static str> {
+    ["", "unified/"]
+        .into_iter()
+        .find(|prefix| Path::new(CGROUP_ROOT).join(prefix).join("cgroup.controllers").exists())
+        .ok_or_else(|| io::Error::other("the machine has no cgroups of version 2"))
 }

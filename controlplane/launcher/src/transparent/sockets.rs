@@ -1,67 +1,51 @@
-//! The TCP sockets of a network namespace, from the kernel's tables in `/proc`.
+//! What the TCP sockets of a network namespace show: who listens, and who bypasses the proxies.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::fmt::Display;
+use std::net::IpAddr;
 
-const ESTABLISHED: &str = "01";
-const LISTENING: &str = "0A";
+use weft_base::tcp_sockets::{self, TcpSocket, TcpState};
 
-#[derive(Debug, PartialEq)]
-struct Socket {
-    local: SocketAddr,
-    remote: SocketAddr,
-    user: u32,
+/// A listening port, and the user who has opened it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Listener {
+    pub port: u16,
+    pub user: u32,
 }
 
-/// The listening ports in the namespace of a process, each with the user of its socket.
-pub fn listening(process: &str) -> Vec<(u16, u32)> {
-    parse(&read(process), LISTENING).iter().map(|socket| (socket.local.port(), socket.user)).collect()
+/// The listeners in the network namespace of a process, given by its ID or as `self`.
+pub fn listening(process: impl Display) -> Vec<Listener> {
+    tcp_sockets::read(process)
+        .iter()
+        .filter(|socket| socket.state == TcpState::Listen)
+        .map(|socket| Listener { port: socket.local.port(), user: socket.user })
+        .collect()
 }
 
-/// The other machines with connections to these ports that do not pass a proxy, because they are older than the rules.
+/// The machines whose connections to these ports bypass the proxy, because they are older than the rules.
 pub fn bypassing(ports: &[u16], proxy_user: u32) -> Vec<IpAddr> {
-    without_proxy(&parse(&read("self"), ESTABLISHED), ports, proxy_user)
+    without_proxy(&tcp_sockets::read("self"), ports, proxy_user)
 }
 
-/// For each connection that an application has from its sidecar, the sidecar has one to the caller's address.
-fn without_proxy(sockets: &[Socket], ports: &[u16], proxy_user: u32) -> Vec<IpAddr> {
-    let mut surplus = BTreeMap::<IpAddr, i64>::new();
-    for Socket { local, remote, user } in
-        sockets.iter().filter(|it| !it.remote.ip().is_loopback() && it.remote.ip() != it.local.ip())
-    {
-        let (port, change) = if *user == proxy_user { (remote.port(), -1) } else { (local.port(), 1) };
-        *surplus.entry(remote.ip()).or_default() += if ports.contains(&port) { change } else { 0 };
+/// An application's socket shows the caller's address with and without a proxy. But for each proxied connection, the proxy
+/// also has a socket to the caller's address. So a caller with more sockets of the first kind bypasses the proxy.
+fn without_proxy(sockets: &[TcpSocket], ports: &[u16], proxy_user: u32) -> Vec<IpAddr> {
+    let mut unmatched = BTreeMap::<IpAddr, i64>::new();
+    for socket in sockets {
+        if socket.state != TcpState::Established || !socket.has_remote_peer() {
+            continue;
+        }
+
+        let count = unmatched.entry(socket.remote.ip()).or_default();
+        if socket.user != proxy_user && ports.contains(&socket.local.port()) {
+            *count += 1;
+        } else if socket.user == proxy_user && ports.contains(&socket.remote.port()) {
+            *count -= 1;
+        }
     }
-    surplus.into_iter().filter(|(_, count)| *count > 0).map(|(address, _)| address).collect()
-}
 
-fn read(process: &str) -> String {
-    ["tcp", "tcp6"]
-        .map(|name| std::fs::read_to_string(format!("/proc/{process}/net/{name}")).unwrap_or_default())
-        .concat()
-}
-
-fn parse(table: &str, wanted: &str) -> Vec<Socket> {
-    let socket = |line: &str| {
-        let [_, local, remote, state, _, _, _, user, ..] = Vec::from_iter(line.split_whitespace())[..] else {
-            return None;
-        };
-        (state == wanted)
-            .then(|| Some(Socket { local: address(local)?, remote: address(remote)?, user: user.parse().ok()? }))?
-    };
-    table.lines().filter_map(socket).collect()
-}
-
-/// The kernel prints an address as words of 32 bits in the machine's byte order.
-fn address(text: &str) -> Option<SocketAddr> {
-    let (ip, port) = text.split_once(':')?;
-    let word = |start: usize| Some(u32::from_str_radix(ip.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
-    let ip = match ip.len() {
-        8 => IpAddr::from(Ipv4Addr::from(word(0)?)),
-        _ => Ipv6Addr::from(<[u8; 16]>::try_from([word(0)?, word(8)?, word(16)?, word(24)?].as_flattened()).ok()?)
-            .to_canonical(),
-    };
-    Some((ip, u16::from_str_radix(port, 16).ok()?).into())
+    unmatched.retain(|_, count| *count > 0);
+    unmatched.into_keys().collect()
 }
 
 #[cfg(test)]
@@ -78,6 +62,7 @@ mod tests {
             row(&format!("{mapped}0100000A:1538"), &format!("{mapped}0300000A:9001"), 7),
             row("0100000A:0016", "0400000A:9002", 0),
         ];
-        assert_eq!(without_proxy(&parse(&table.concat(), ESTABLISHED), &[5432], 99), [IpAddr::from([10, 0, 0, 3])]);
+        let sockets = table.map(|row| TcpSocket::parse(&row).unwrap());
+        assert_eq!(without_proxy(&sockets, &[5432], 99), [IpAddr::from([10, 0, 0, 3])]);
     }
 }

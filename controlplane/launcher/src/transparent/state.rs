@@ -1,19 +1,20 @@
-//! The saved state of a transparent machine, and the rules that follow from it.
+//! The saved state of a transparent machine, and the rules and proxies that follow from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use weft_client::failure::{Context, Failure};
+use weft_model::ServiceName;
 use weft_model::names::WILDCARD;
 
 use super::registered::{Registered, Sidecar};
-use super::rules::{Agent, Processes, Rules, Workload};
+use super::rules::{Agent, Processes, ROOT, Rules, Workload};
 use super::settings::{Owner, Settings, Users};
 
-/// All that the rules and the proxies depend on.
+/// Everything that the rules and the proxies depend on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct State {
@@ -22,139 +23,212 @@ pub struct State {
     pub registered: Registered,
     /// The IDs of the sidecars whose connections are redirected.
     pub redirected: BTreeSet<String>,
-    /// Those of them whose rules were missing for a while, so that strangers may have connected.
+    /// The redirected sidecars whose rules were missing for a while. Anybody may have connected to their applications in
+    /// that time, so the rules reset established connections too.
     pub(super) closing: BTreeSet<String>,
     /// The services with `Outside = "deny"`, and `*` for the mesh.
     pub(super) outside_denied: BTreeSet<String>,
-    /// The faults that are not those of one sidecar.
+    /// The faults that concern the whole machine rather than one sidecar.
     pub faults: BTreeSet<String>,
-    /// The kernel's ID of the last boot.
+    /// The kernel's ID of the boot in which the state was saved.
     pub(super) boot: String,
+}
+
+/// Why the processes of a service cannot call others through its sidecar.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum SidecarFault {
+    #[error("it has no owner, and a port of {other_id}, so its proxy does not run")]
+    Displaced { other_id: String },
+    #[error("its upstream at {upstream} has the port of {service}, so its proxy does not run")]
+    UpstreamOnApplicationPort { upstream: SocketAddr, service: ServiceName },
+    #[error("no process is its owner, so none has its identity")]
+    NoOwner,
+    #[error("it is not transparent")]
+    NotTransparent,
+    #[error("{other_id} also has its outbound_listener_port, so no process has its identity")]
+    SharedOutboundPort { other_id: String },
 }
 
 impl State {
     /// The state that a machine has saved; `None` if it has never run.
     pub fn read(dir: &Path) -> Result<Option<Self>, Failure> {
-        let path = dir.join(super::STATE);
-        match std::fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => weft_codec::json::from_slice(&read.context(path.display())?).context(path.display()),
-        }
+        let path = dir.join(super::STATE_FILE);
+        let content = match std::fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            result => result.context(path.display())?,
+        };
+        weft_codec::json::from_slice(&content).context(path.display())
     }
 
+    /// Makes the next rules reset all connections that bypass a proxy. For when the rules have been missing.
+    pub(super) fn close_bypassing_connections(&mut self) {
+        self.closing.clone_from(&self.redirected);
+    }
+
+    /// Ends the redirection of the sidecars that are no longer registered or no longer transparent.
+    pub(super) fn forget_removed_sidecars(&mut self) {
+        self.redirected.retain(|id| self.registered.transparent_sidecars().any(|sidecar| sidecar.id == *id));
+        self.closing.retain(|id| self.redirected.contains(id));
+    }
+
+    /// The owner of a sidecar's service. An empty block in the settings counts as none.
     fn owner(&self, sidecar: &Sidecar) -> Option<&Owner> {
         self.settings.owner(&sidecar.service).filter(|owner| **owner != Owner::default())
     }
 
-    /// The network namespace of a sidecar, unless it is that of the machine.
+    /// The network namespace of a sidecar; `None` for the host's.
     pub(super) fn netns(&self, sidecar: &Sidecar) -> Option<&Path> {
         self.owner(sidecar)?.netns.as_deref()
     }
 
-    /// The sidecars of other services with an owner in the same namespace.
-    fn neighbours<'a>(&'a self, sidecar: &'a Sidecar) -> impl Iterator<Item = &'a Sidecar> {
-        let others = self.registered.sidecars.iter().filter(|other| other.service != sidecar.service);
-        others.filter(move |other| self.owner(other).is_some() && self.netns(other) == self.netns(sidecar))
+    /// The sidecars of other services that have an owner and are in the same network namespace.
+    fn owned_neighbours<'a>(&'a self, sidecar: &'a Sidecar) -> impl Iterator<Item = &'a Sidecar> {
+        self.registered.sidecars.iter().filter(move |other| {
+            other.service != sidecar.service && self.owner(other).is_some() && self.netns(other) == self.netns(sidecar)
+        })
     }
 
-    /// The sidecar with an owner that has a port of this one without an owner. Root has only agreed to the former.
-    fn displacing<'a>(&'a self, sidecar: &'a Sidecar) -> Option<&'a Sidecar> {
-        let has_port = |other: &&Sidecar| other.all_ports().any(|port| sidecar.all_ports().any(|own| own == port));
-        self.neighbours(sidecar).find(has_port).filter(|_| self.owner(sidecar).is_none())
+    /// If this sidecar has no owner, finds one with an owner that uses one of its ports. That sidecar wins, because root
+    /// has approved it by naming its owner.
+    fn displaced_by<'a>(&'a self, sidecar: &'a Sidecar) -> Option<&'a Sidecar> {
+        if self.owner(sidecar).is_some() {
+            return None;
+        }
+        self.owned_neighbours(sidecar).find(|neighbour| neighbour.all_ports().any(|port| sidecar.uses_port(port)))
     }
 
-    /// The sidecars that get rules.
-    fn sidecars(&self) -> impl Iterator<Item = &Sidecar> {
-        self.registered.sidecars.iter().filter(|sidecar| self.displacing(sidecar).is_none())
+    fn sidecars_with_rules(&self) -> impl Iterator<Item = &Sidecar> {
+        self.registered.sidecars.iter().filter(|sidecar| self.displaced_by(sidecar).is_none())
     }
 
-    /// An upstream in the place of an application, with that one's sidecar. No rule could keep other users from it.
-    fn misplaced_upstream(&self, sidecar: &Sidecar) -> Option<(SocketAddr, &Sidecar)> {
-        let mut others = self.sidecars().filter(|other| self.netns(other) == self.netns(sidecar));
-        others.find_map(|other| Some((*sidecar.upstreams.iter().find(|at| other.is_at(**at))?, other)))
+    /// Finds an upstream of this sidecar at an address where an application may listen. No rule could keep other users
+    /// from such an upstream without blocking the application too.
+    fn upstream_conflict(&self, sidecar: &Sidecar) -> Option<SidecarFault> {
+        for other in self.sidecars_with_rules().filter(|other| self.netns(other) == self.netns(sidecar)) {
+            for &upstream in &sidecar.upstreams {
+                if other.application_may_listen_at(upstream) {
+                    return Some(SidecarFault::UpstreamOnApplicationPort { upstream, service: other.service.clone() });
+                }
+            }
+        }
+        None
     }
 
     /// The sidecars that get a proxy.
     pub(super) fn proxies(&self) -> impl Iterator<Item = &Sidecar> {
-        self.sidecars().filter(|sidecar| self.misplaced_upstream(sidecar).is_none())
+        self.sidecars_with_rules().filter(|sidecar| self.upstream_conflict(sidecar).is_none())
     }
 
-    /// The IDs of the transparent sidecars whose applications no rule protects.
+    /// The IDs of the transparent sidecars whose application has a port that no rule protects.
     pub(super) fn unprotected(&self) -> impl Iterator<Item = &String> {
-        let all = self.registered.sidecars.iter().filter(|it| it.outbound_port.is_some() && !it.ports.is_empty());
-        let is_open = |it: &Sidecar| self.displacing(it).is_some() || self.open_port(it).is_some();
-        all.filter(move |it| !self.redirected.contains(&it.id) || is_open(it)).map(|it| &it.id)
+        self.registered
+            .transparent_sidecars()
+            .filter(|sidecar| !sidecar.ports.is_empty() && !self.is_protected(sidecar))
+            .map(|sidecar| &sidecar.id)
+    }
+
+    fn is_protected(&self, sidecar: &Sidecar) -> bool {
+        self.redirected.contains(&sidecar.id)
+            && self.displaced_by(sidecar).is_none()
+            && self.open_port(sidecar).is_none()
     }
 
     /// A port of a transparent sidecar's application that root has exempted from the rules.
     pub fn open_port(&self, sidecar: &Sidecar) -> Option<u16> {
-        sidecar.outbound_port?;
+        if !sidecar.is_transparent() {
+            return None;
+        }
         sidecar.ports.keys().copied().find(|port| self.settings.open_ports.contains(port))
     }
 
-    /// Why the processes of a sidecar's service cannot call others through it.
-    pub fn fault(&self, sidecar: &Sidecar) -> Option<String> {
-        if let Some(other) = self.displacing(sidecar) {
-            return Some(format!("it has no owner, and a port of {}, so its proxy does not run", other.id));
+    /// The first reason why the processes of a sidecar's service cannot call others through it.
+    pub fn fault(&self, sidecar: &Sidecar) -> Option<SidecarFault> {
+        if let Some(other) = self.displaced_by(sidecar) {
+            return Some(SidecarFault::Displaced { other_id: other.id.clone() });
         }
-        if let Some((at, other)) = self.misplaced_upstream(sidecar) {
-            return Some(format!("its upstream at {at} has the port of {}, so its proxy does not run", other.service));
+        if let Some(conflict) = self.upstream_conflict(sidecar) {
+            return Some(conflict);
         }
         if self.owner(sidecar).is_none() {
-            return Some("no process is its owner, so none has its identity".to_owned());
+            return Some(SidecarFault::NoOwner);
         }
-        let Some(port) = sidecar.outbound_port else { return Some("it is not transparent".to_owned()) };
-        let other = self.neighbours(sidecar).find(|other| other.all_ports().any(|other| other == port))?;
-        Some(format!("{} also has its outbound_listener_port, so no process has its identity", other.id))
+
+        let Some(outbound_port) = sidecar.outbound_port else { return Some(SidecarFault::NotTransparent) };
+        let other = self.owned_neighbours(sidecar).find(|neighbour| neighbour.uses_port(outbound_port))?;
+        Some(SidecarFault::SharedOutboundPort { other_id: other.id.clone() })
     }
 
+    /// The agent's TCP ports that proxies use.
     pub(super) fn agent_ports(&self, http_port: Option<u16>) -> Vec<u16> {
         http_port.into_iter().chain(self.registered.xds_ports.iter().copied()).collect()
     }
 
+    /// Where to send DNS queries for the agent: to loopback, if it listens on all addresses.
     pub(super) fn agent_dns(&self) -> Option<SocketAddr> {
-        let loopback =
-            |ip: IpAddr| if ip.is_ipv4() { IpAddr::from(Ipv4Addr::LOCALHOST) } else { Ipv6Addr::LOCALHOST.into() };
-        let dns = self.registered.agent.dns?;
-        Some(SocketAddr::new(if dns.ip().is_unspecified() { loopback(dns.ip()) } else { dns.ip() }, dns.port()))
+        let bound = self.registered.agent.dns?;
+        let mut ip = bound.ip();
+        if ip.is_unspecified() {
+            ip = if ip.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+        }
+        Some(SocketAddr::new(ip, bound.port()))
     }
 
-    /// The rules of a network namespace, or of the machine's own.
+    /// The rules of the network namespace at `netns`, or of the host's. `slices` has the processes of each slice.
     pub(super) fn rules(
         &self,
         netns: Option<&Path>,
         http_port: Option<u16>,
         slices: &BTreeMap<String, Processes>,
     ) -> Rules<'_> {
-        let sidecars = self.sidecars().filter(|sidecar| self.netns(sidecar) == netns);
+        let ports = self.agent_ports(http_port);
+        let agent = match netns {
+            None => Agent { user: self.users.agent, ports, dns: self.agent_dns(), is_relayed: false },
+            // In another namespace, this process listens in the agent's place.
+            Some(_) => Agent { user: ROOT, ports, dns: None, is_relayed: true },
+        };
+
+        let sidecars = self.sidecars_with_rules().filter(|sidecar| self.netns(sidecar) == netns);
         Rules {
             settings: &self.settings,
             workloads: sidecars.map(|sidecar| self.workload(sidecar, slices)).collect(),
             proxy_user: self.users.proxy,
-            addresses: &self.registered.agent.addresses,
+            node_addresses: &self.registered.agent.addresses,
             dns_domains: &self.registered.agent.dns_domains,
-            agent: Agent {
-                user: netns.map_or(self.users.agent, |_| 0),
-                ports: self.agent_ports(http_port),
-                dns: self.agent_dns().filter(|_| netns.is_none()),
-                is_relayed: netns.is_some(),
-            },
+            agent,
         }
     }
 
     fn workload<'a>(&self, sidecar: &'a Sidecar, slices: &BTreeMap<String, Processes>) -> Workload<'a> {
-        let has_clash = sidecar.outbound_port.is_some() && self.fault(sidecar).is_some();
-        let Owner { users, slice, netns } = self.owner(sidecar).filter(|_| !has_clash).cloned().unwrap_or_default();
-        let ids = Vec::from_iter(users.iter().filter_map(|name| self.users.ids.get(name).copied()));
-        let slice = slice.and_then(|name| slices.get(&name).cloned());
-        let owners = [(!ids.is_empty()).then_some(Processes::Users(ids)), slice, netns.map(|_| Processes::All)];
         Workload {
             sidecar,
-            owners: owners.into_iter().flatten().collect(),
+            owners: self.owning_processes(sidecar, slices),
             is_redirected: self.redirected.contains(&sidecar.id),
-            denies_outside: [sidecar.service.as_str(), WILDCARD].iter().any(|name| self.outside_denied.contains(*name)),
-            closes_older: self.closing.contains(&sidecar.id),
+            resets_established: self.closing.contains(&sidecar.id),
+            denies_outside: self.outside_denied.contains(sidecar.service.as_str())
+                || self.outside_denied.contains(WILDCARD),
         }
+    }
+
+    /// The processes that get the identity of a sidecar.
+    fn owning_processes(&self, sidecar: &Sidecar, slices: &BTreeMap<String, Processes>) -> Vec<Processes> {
+        let Some(owner) = self.owner(sidecar) else { return Vec::new() };
+        // With a conflict of ports, their connections might reach the proxy of another service.
+        if sidecar.is_transparent() && self.fault(sidecar).is_some() {
+            return Vec::new();
+        }
+
+        let mut processes = Vec::new();
+        let uids: Vec<_> = owner.users.iter().filter_map(|name| self.users.ids.get(name).copied()).collect();
+        if !uids.is_empty() {
+            processes.push(Processes::Users(uids));
+        }
+        if let Some(slice) = owner.slice.as_ref().and_then(|name| slices.get(name)) {
+            processes.push(slice.clone());
+        }
+        if owner.netns.is_some() {
+            processes.push(Processes::All);
+        }
+        processes
     }
 }
 
@@ -186,7 +260,7 @@ mod tests {
     }
 
     fn script(sidecars: &[Sidecar]) -> String {
-        state(sidecars).rules(None, Some(8500), &BTreeMap::new()).script()
+        state(sidecars).rules(None, Some(8500), &BTreeMap::new()).script().to_string()
     }
 
     #[test]
@@ -207,7 +281,7 @@ mod tests {
             let both = with(upstream);
             let state = state(&with(upstream));
             assert!(state.proxies().eq(&both[1..]) && state.unprotected().next().is_none());
-            assert!(state.fault(&both[0]).unwrap().contains("has the port of blog"));
+            assert!(state.fault(&both[0]).unwrap().to_string().contains("has the port of blog"));
         }
     }
 

@@ -1,0 +1,254 @@
+//! `weft transparent enable`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags};
+use weft_launcher::transparent::registered::{Registered, Sidecar};
+use weft_launcher::transparent::settings::{Owner, ProxyProgram, Settings, user_name};
+use weft_launcher::transparent::sockets::{self, Listener};
+use weft_launcher::transparent::{self, State};
+
+use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
+use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, require_root, status};
+use crate::output;
+
+/// How long the agent and the proxies may take to apply a change.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Redirect the connections of this machine's services to their sidecars, from now on and after each boot
+///
+/// The command needs root and the Debian package. It writes /etc/weft-transparent.hcl and /etc/weft.d/transparent.hcl,
+/// reloads the agent, and starts weft-transparent.service. Run it again to add services.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft transparent enable
+  weft transparent enable --owner mail=mail.slice --owner worker=www-data
+  weft transparent enable --owner cache=/run/netns/cache")]
+pub(crate) struct Enable {
+    /// Processes that have the identity of a service: users separated by commas, a slice of systemd, or the file of a
+    /// network namespace; may be given several times [default: the user that listens on the service's port]
+    #[arg(long, value_name = "SERVICE=OWNER", value_parser = parse_owner)]
+    owner: Vec<(String, Owner)>,
+    /// Run Envoy instead of the built-in proxy
+    #[arg(long)]
+    envoy: bool,
+}
+
+impl Enable {
+    /// Writes the settings, makes the agent's sidecars transparent, starts the unit, and prints the resulting status.
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        require_root()?;
+        systemctl(&["cat", TRANSPARENT_UNIT])
+            .context("this needs weft's Debian package; without it, use `weft transparent run`")?;
+
+        // Let the agent read the definitions of new services before they are listed.
+        reload_agent()?;
+        sleep(SETTLING_TIME / 2).await;
+        let client = HttpFlags::default().client(env)?.with_service_tokens().await?;
+        let sidecars = read_sidecars(&client).await?;
+        if sidecars.is_empty() {
+            return Err(Failure::new(
+                "the agent has no sidecar: register each service with connect { sidecar_service {} }",
+            ));
+        }
+
+        let settings = self.write_settings(&sidecars)?;
+        make_sidecars_transparent(&client).await?;
+        start_unit(settings.proxy).await?;
+
+        wait_until_redirected(&settings, &sidecars).await?;
+        status::print(Path::new(STATE_DIR))
+    }
+
+    /// Adds the missing owners to the settings file. The file changes only if the result is valid.
+    fn write_settings(&self, sidecars: &[Sidecar]) -> Result<Settings, Failure> {
+        let existing = match fs::read(SETTINGS) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+            result => result.context(SETTINGS)?,
+        };
+        let existing = weft_model::decode::text(&existing).context(SETTINGS)?;
+        let text = self.extend_settings(&existing, sidecars, &sockets::listening("self"))?;
+
+        let settings = Settings::parse(text.as_bytes()).map_err(Failure::new)?;
+        settings.users().map_err(Failure::new)?;
+
+        write_readable(SETTINGS, &text)?;
+        Ok(settings)
+    }
+
+    /// Appends the choice of Envoy, and an owner for each sidecar that lacks one, to the text of the settings file.
+    /// Appending keeps the user's comments and layout.
+    fn extend_settings(
+        &self,
+        existing_text: &str,
+        sidecars: &[Sidecar],
+        listeners: &[Listener],
+    ) -> Result<String, Failure> {
+        let existing = Settings::parse(existing_text.as_bytes()).context(SETTINGS)?;
+
+        let mut added = self.owners_from_flags(&existing, sidecars)?;
+        for sidecar in sidecars {
+            if existing.owner(&sidecar.service).is_none() && added.owner(&sidecar.service).is_none() {
+                added.service.insert(sidecar.service.to_string(), owner_from_listeners(sidecar, listeners)?);
+            }
+        }
+
+        let mut text = if existing_text.is_empty() {
+            "# The processes that have the identity of each service.\n".to_owned()
+        } else {
+            format!("{}\n", existing_text.trim_end())
+        };
+        if self.envoy && existing.proxy != ProxyProgram::Envoy {
+            text += "proxy = \"envoy\"\n";
+        }
+        for (service, owner) in &added.service {
+            text += &service_block(service, owner)?;
+        }
+        Ok(text)
+    }
+
+    /// Settings with only those owners from `--owner` that are new. A flag may repeat an existing owner, but not change it.
+    fn owners_from_flags(&self, existing: &Settings, sidecars: &[Sidecar]) -> Result<Settings, Failure> {
+        let mut added = Settings::default();
+        for (service, owner) in &self.owner {
+            let service = service.strip_prefix("default/").unwrap_or(service);
+            if !sidecars.iter().any(|sidecar| sidecar.service.as_str() == service) {
+                return Err(Failure::new(format!("--owner: the agent has no sidecar of the service {service:?}")));
+            }
+
+            match existing.owner(&service.into()) {
+                None => {
+                    added.service.insert(service.to_owned(), owner.clone());
+                }
+                Some(existing_owner) if existing_owner == owner => {}
+                Some(_) => return Err(Failure::new(format!("--owner: {service} has another owner: edit {SETTINGS}"))),
+            }
+        }
+        Ok(added)
+    }
+}
+
+/// Takes the user who listens on an application's port as its owner, unless that is root.
+fn owner_from_listeners(sidecar: &Sidecar, listeners: &[Listener]) -> Result<Owner, Failure> {
+    let reason = match listeners.iter().find(|listener| sidecar.ports.contains_key(&listener.port)) {
+        None => "nothing listens on its ports".to_owned(),
+        Some(Listener { port, user: 0 }) => {
+            format!("root has opened its port {port}, and all of root's processes would be this service")
+        }
+        Some(listener) => return Ok(Owner { users: vec![user_name(listener.user)], ..Owner::default() }),
+    };
+
+    let service = &sidecar.service;
+    Err(Failure::new(format!("cannot find the owner of {service}: {reason}. Give --owner {service}=OWNER")))
+}
+
+/// Formats a line such as `service "db" { users = ["postgres"] }`. JSON strings and lists are valid HCL.
+fn service_block(service: &str, owner: &Owner) -> Result<String, Failure> {
+    let quoted_service = serde_json::Value::from(service);
+    let owner = weft_codec::json::to_value(owner).map_err(Failure::new)?;
+    let fields = owner.as_object().into_iter().flatten().map(|(key, value)| format!("{key} = {value}"));
+    Ok(format!("service {quoted_service} {{ {} }}\n", output::joined(fields, " ")))
+}
+
+async fn read_sidecars(client: &Client) -> Result<Vec<Sidecar>, Failure> {
+    Ok(Registered::read(client, &Registered::default()).await?.sidecars)
+}
+
+/// Turns on `transparent_sidecars` in the agent, and waits until a sidecar is transparent.
+async fn make_sidecars_transparent(client: &Client) -> Result<(), Failure> {
+    write_readable(AGENT_FILE, "# `weft transparent disable` removes this file.\ntransparent_sidecars = true\n")?;
+    reload_agent()?;
+
+    let deadline = Instant::now() + APPLY_TIMEOUT;
+    while Instant::now() < deadline {
+        if read_sidecars(client).await?.iter().any(Sidecar::is_transparent) {
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Err(Failure::new(format!("the agent has not applied {AGENT_FILE}: `journalctl -u weft` says why")))
+}
+
+/// Starts the transparent unit in place of the unit for ordinary sidecars, and notes whether that was enabled.
+async fn start_unit(proxy: ProxyProgram) -> Result<(), Failure> {
+    // An interrupted `disable` may have left its mark.
+    transparent::mark_disabled(Path::new(STATE_DIR), false).context(STATE_DIR)?;
+
+    if systemctl(&["is-enabled", "--quiet", PROXIES_UNIT]).is_ok() {
+        fs::create_dir_all(STATE_DIR).context(STATE_DIR)?;
+        fs::write(HAD_PROXIES_UNIT, "").context(STATE_DIR)?;
+        systemctl(&["disable", "--quiet", PROXIES_UNIT])?;
+    }
+    replace_unit(PROXIES_UNIT, TRANSPARENT_UNIT, proxy).await
+}
+
+/// Waits until the unit has applied the settings and redirects all sidecars. A timeout is not an error, because the status
+/// that follows says what is missing.
+async fn wait_until_redirected(settings: &Settings, sidecars: &[Sidecar]) -> Result<(), Failure> {
+    let deadline = Instant::now() + APPLY_TIMEOUT;
+    while Instant::now() < deadline {
+        if let Some(state) = State::read(Path::new(STATE_DIR))?
+            && state.settings == *settings
+            && sidecars.iter().all(|sidecar| state.redirected.contains(&sidecar.id))
+        {
+            break;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Replaces a file atomically, and lets the agent's user read it regardless of this process's umask.
+fn write_readable(path: &str, text: &str) -> Result<(), Failure> {
+    let temporary = format!("{path}.tmp");
+    fs::write(&temporary, text).context(path)?;
+    fs::set_permissions(&temporary, fs::Permissions::from_mode(0o644)).context(path)?;
+    fs::rename(&temporary, path).context(path)
+}
+
+/// Parses `SERVICE=OWNER`.
+fn parse_owner(text: &str) -> Result<(String, Owner), &'static str> {
+    let (service, owner) = text
+        .split_once('=')
+        .filter(|(service, owner)| !service.is_empty() && !owner.is_empty())
+        .ok_or("expected a service and its owner, such as db=postgres")?;
+
+    let owner = match owner {
+        path if path.starts_with('/') => Owner { netns: Some(path.into()), ..Owner::default() },
+        slice if slice.ends_with(".slice") => Owner { slice: Some(slice.to_owned()), ..Owner::default() },
+        users => Owner { users: users.split(',').map(str::to_owned).collect(), ..Owner::default() },
+    };
+    Ok((service.to_owned(), owner))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn owners_come_from_the_file_the_flags_and_the_sockets() {
+        let sidecar =
+            |name: &str, port| Sidecar { service: name.into(), ports: [(port, 1)].into(), ..Sidecar::default() };
+        let sidecars = [sidecar("db", 5432), sidecar("mail", 25), sidecar("web", 80)];
+        let former = "# mine\nservice \"web\" { users = [\"a\"] }";
+        let with = |flags: &[&str], listening: &[(u16, u32)]| {
+            let listeners: Vec<_> = listening.iter().map(|&(port, user)| Listener { port, user }).collect();
+            let enable = Enable { owner: flags.iter().map(|flag| parse_owner(flag).unwrap()).collect(), envoy: false };
+            enable.extend_settings(former, &sidecars, &listeners).map_err(|failure| failure.to_string())
+        };
+        let added = "service \"db\" { users = [\"54321\"] }\nservice \"mail\" { slice = \"mail.slice\" }";
+        assert_eq!(with(&["mail=mail.slice"], &[(5432, 54321)]).unwrap(), format!("{former}\n{added}\n"));
+        assert!(with(&[], &[(5432, 7), (25, 0)]).unwrap_err().contains("all of root's processes"));
+        assert!(with(&["mail=m"], &[]).unwrap_err().contains("Give --owner db=OWNER"));
+        assert!(with(&["web=b"], &[]).unwrap_err().contains("has another owner"));
+        assert!(with(&["shop=b"], &[]).unwrap_err().contains("no sidecar of the service"));
+    }
+}

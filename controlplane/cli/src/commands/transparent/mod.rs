@@ -1,0 +1,98 @@
+//! `weft transparent`: moves all services of a machine into the mesh, without a change of their programs.
+
+mod disable;
+mod enable;
+mod status;
+mod units;
+
+use std::ffi::OsString;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Failure};
+use weft_launcher::supervisor::{self, Sidecars};
+use weft_launcher::transparent::{Machine, Options};
+
+use enable::Enable;
+use status::Status;
+
+const SETTINGS: &str = "/etc/weft-transparent.hcl";
+const STATE_DIR: &str = "/var/lib/weft-transparent";
+/// The agent's configuration file that makes its sidecars transparent.
+const AGENT_FILE: &str = "/etc/weft.d/transparent.hcl";
+
+/// How long the proxies of other machines take to learn of a change, and this machine to remove its rules.
+const SETTLING_TIME: Duration = Duration::from_secs(2);
+
+/// Move the services of this machine into the mesh, without a change of their programs
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Transparent {
+    Enable(Enable),
+    /// Remove the rules, the proxies and the settings of `weft transparent enable`
+    #[command(after_help = "Examples:\n  weft transparent disable")]
+    Disable,
+    Status(Status),
+    Run(Run),
+}
+
+/// Keep the rules, the names and the proxies of this machine synced with its agent
+///
+/// weft-transparent.service runs this command as root. It finds the agent by the variables of the other commands, such as
+/// WEFT_HTTP_ADDR. The rules stay when it ends. SIGUSR2 upgrades it to the installed binary.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft transparent run
+  weft transparent run --config machine.hcl -- --concurrency 1")]
+pub(crate) struct Run {
+    /// File with the owners of the services
+    #[arg(long, value_name = "FILE", default_value = SETTINGS)]
+    config: PathBuf,
+    /// Directory of the saved state
+    #[arg(long, value_name = "DIR", default_value = STATE_DIR)]
+    state_dir: PathBuf,
+    /// Directory for the state of the proxies, which belongs to their user
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/weft-proxy")]
+    proxy_state_dir: PathBuf,
+    /// Further flags of each proxy
+    #[arg(last = true, value_name = "FLAGS")]
+    proxy_flags: Vec<OsString>,
+}
+
+impl Transparent {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        match self {
+            Self::Enable(enable) => enable.run(env).await,
+            Self::Disable => disable::run().await,
+            Self::Status(status) => status.run(),
+            Self::Run(run) => run.run(env).await,
+        }
+    }
+}
+
+impl Run {
+    async fn run(&self, env: &Env) -> CommandResult {
+        let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
+        // This fails only if another subscriber is already installed, which then gets the log.
+        let _ = log.try_init();
+
+        let options = Options {
+            settings: self.config.clone(),
+            state_dir: self.state_dir.clone(),
+            proxy_state_dir: self.proxy_state_dir.clone(),
+            proxy_flags: self.proxy_flags.clone(),
+        };
+        let machine = Machine::start(options, HttpFlags::default().client(env)?)?;
+        supervisor::run(Sidecars::Machine(Box::new(machine)), env).await
+    }
+}
+
+fn require_root() -> Result<(), Failure> {
+    if !rustix::process::geteuid().is_root() {
+        return Err(Failure::new("this command needs root"));
+    }
+    Ok(())
+}

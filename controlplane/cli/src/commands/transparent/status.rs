@@ -1,0 +1,131 @@
+//! `weft transparent status`.
+
+use std::path::{Path, PathBuf};
+
+use weft_client::failure::{CommandResult, DONE, Failure};
+use weft_launcher::transparent::registered::Sidecar;
+use weft_launcher::transparent::settings::Owner;
+use weft_launcher::transparent::sockets::{self, Listener};
+use weft_launcher::transparent::{self, State};
+
+use super::units::TRANSPARENT_UNIT;
+use super::{STATE_DIR, require_root};
+use crate::output;
+
+/// The exit code if the machine or one of its services has a fault.
+const UNHEALTHY: u8 = 2;
+
+/// Show the owner and the state of each service of this machine
+///
+/// The exit code is 2 if the rules are missing, the unit has a fault, or a service is not in the mesh.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  weft transparent status")]
+pub(crate) struct Status {
+    /// Directory of the saved state
+    #[arg(long, value_name = "DIR", default_value = STATE_DIR)]
+    state_dir: PathBuf,
+}
+
+impl Status {
+    pub(super) fn run(&self) -> CommandResult {
+        print(&self.state_dir)
+    }
+}
+
+/// Prints a row for each sidecar, and then the machine's faults and warnings. Fails if there is any fault.
+pub(super) fn print(state_dir: &Path) -> CommandResult {
+    require_root()?;
+    let machine = MachineStatus::read(state_dir)?;
+    let state = &machine.state;
+
+    let mut is_healthy = state.faults.is_empty();
+    let mut rows = Vec::new();
+    for sidecar in &state.registered.sidecars {
+        let owner = state.settings.owner(&sidecar.service).cloned().unwrap_or_default();
+        let fault = machine.fault(sidecar, &owner);
+        is_healthy &= fault.is_none();
+
+        let summary = fault.unwrap_or_else(|| machine.healthy_summary(sidecar, &owner));
+        let ports = output::joined(sidecar.ports.keys(), ",");
+        rows.push([sidecar.service.to_string(), owner_column(owner), ports, summary]);
+    }
+    output::print(&output::table_with_heading(["Service", "Owner", "Ports", "State"], rows.into_iter()))?;
+
+    let notes = state.faults.iter().cloned().chain(state.settings.warnings());
+    let lines: String = notes.map(|note| output::printable(&note) + "\n").collect();
+    output::print(&lines)?;
+
+    if !is_healthy {
+        return Err(Failure::new(format!("`journalctl -u {TRANSPARENT_UNIT}` has the reasons")).with_code(UNHEALTHY));
+    }
+    Ok(DONE)
+}
+
+fn owner_column(owner: Owner) -> String {
+    let netns = owner.netns.map(|path| path.display().to_string());
+    output::joined(owner.users.into_iter().chain(owner.slice).chain(netns), ",")
+}
+
+/// The unit's saved state, and what the kernel shows right now.
+struct MachineStatus {
+    state: State,
+    has_rules: bool,
+    is_unit_running: bool,
+    /// The listeners in the host's network namespace. Those of other namespaces are not checked.
+    listeners: Vec<Listener>,
+}
+
+impl MachineStatus {
+    fn read(state_dir: &Path) -> Result<Self, Failure> {
+        let Some(state) = State::read(state_dir)? else {
+            return Err(Failure::new("the machine is not transparent: run `weft transparent enable`"));
+        };
+        Ok(Self {
+            state,
+            has_rules: transparent::has_rules(),
+            is_unit_running: transparent::is_running(state_dir),
+            listeners: sockets::listening("self"),
+        })
+    }
+
+    /// The most basic reason why a service is not in the mesh; `None` if it is.
+    fn fault(&self, sidecar: &Sidecar, owner: &Owner) -> Option<String> {
+        if !self.has_rules {
+            return Some("the rules are missing".to_owned());
+        }
+        if !self.is_unit_running {
+            return Some(format!("{TRANSPARENT_UNIT} does not run"));
+        }
+
+        if let Some(fault) = self.state.fault(sidecar) {
+            return Some(fault.to_string());
+        }
+        if let Some(port) = self.state.open_port(sidecar) {
+            return Some(format!("open to everybody: its port {port} is one of open_ports"));
+        }
+
+        if !self.state.redirected.contains(&sidecar.id) {
+            return Some("its proxy does not listen yet".to_owned());
+        }
+        let is_on_host = owner.netns.is_none();
+        if is_on_host && !sidecar.is_listening(&self.listeners, self.state.users.proxy) {
+            return Some("closed: its proxy does not listen".to_owned());
+        }
+
+        // A fault of the machine may affect any service.
+        if !self.state.faults.is_empty() {
+            return Some("not known: see below".to_owned());
+        }
+        None
+    }
+
+    /// Says that a service is in the mesh, and names the callers whose connections still bypass its proxy.
+    fn healthy_summary(&self, sidecar: &Sidecar, owner: &Owner) -> String {
+        let ports: Vec<_> = sidecar.ports.keys().copied().collect();
+        let callers = sockets::bypassing(&ports, self.state.users.proxy);
+        if callers.is_empty() || owner.netns.is_some() {
+            return "in the mesh".to_owned();
+        }
+        format!("in the mesh, except for older connections from {}", output::joined(callers, ", "))
+    }
+}

@@ -1,0 +1,146 @@
+//! The filters on outgoing packets. They keep local users from borrowing a service's identity, from posing as a part of the
+//! mesh, and from bypassing egress rules.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use weft_nftables::Statement::{Accept, Drop, Goto, Jump, Reject, RejectWithReset};
+use weft_nftables::{Chain, Conntrack, Hook, IpVersion, Name, Priority, Protocol, Side, any_of, none_of, not, packets};
+
+use super::dns::MESH_QUERY_ZONE;
+use super::{ADMIN_ADDRESS, DNS_CACHE_PORT, ROOT, Rules, Workload, tcp_socket, to_socket, virtual_network};
+use crate::nftables::egress_exemptions;
+
+const IMPOSTORS_CHAIN: &str = "impostors";
+const UPSTREAMS_CHAIN: &str = "upstreams";
+
+impl Rules<'_> {
+    /// Filters the packets that local processes send, after their destinations have been translated.
+    pub(super) fn leaving_chain(&self) -> Chain {
+        let mut chain = Chain::filter("leaving", Hook::Output, Priority::FILTER);
+        self.guard_mesh_sockets(&mut chain);
+
+        chain.add(packets().conntrack(Conntrack::Established).then(Accept));
+        self.accept_excluded_networks(&mut chain);
+
+        // Without "port unreachable", a query waits instead of failing while the cache's process is replaced.
+        let icmp = any_of(&[Protocol::Icmp, Protocol::IcmpV6]);
+        chain.add(packets().conntrack(Conntrack::Zone(MESH_QUERY_ZONE)).protocol(icmp).then(Drop));
+
+        // A packet that still has a virtual address was not redirected, and leads nowhere.
+        let to_virtual = packets().daddr(virtual_network()).daddr_is(IpVersion::V4, not(Ipv4Addr::BROADCAST.into()));
+        chain.add(to_virtual.user(not(self.proxy_user)).then(Reject));
+        chain
+    }
+
+    /// Restricts who may answer from, and who may connect to, the sockets of the proxies, the DNS cache and the agent.
+    fn guard_mesh_sockets(&self, chain: &mut Chain) {
+        // Check the user of each listener that accepts a connection. The DNS cache runs as root.
+        chain.add(packets().syn_ack().then(Jump(IMPOSTORS_CHAIN.into())));
+        chain.add(packets().udp_sport(DNS_CACHE_PORT).leaving_on_loopback().user(not(ROOT)).then(Drop));
+
+        // Only root and the proxies may use the admin interfaces.
+        chain.add(packets().daddr(ADMIN_ADDRESS).syn().user(none_of(&[ROOT, self.proxy_user])).then(RejectWithReset));
+
+        // Only root and the agent may answer from the agent's DNS port.
+        if let Some(dns) = self.agent.dns {
+            let answers = packets().udp_sport(dns.port()).saddr(dns.ip()).leaving_on_loopback();
+            chain.add(answers.user(none_of(&[ROOT, self.agent.user])).then(Drop));
+        }
+
+        // Only a sidecar's owners may use its upstreams.
+        for listener in self.upstream_listeners() {
+            chain.add(to_socket(listener.address).then(Goto(UPSTREAMS_CHAIN.into())));
+        }
+
+        // Only the proxies may use the relays to the agent.
+        if self.agent.is_relayed {
+            for &port in &self.agent.ports {
+                let to_relay = packets().tcp_dport(port).daddr(Ipv4Addr::LOCALHOST);
+                chain.add(to_relay.user(not(self.proxy_user)).then(RejectWithReset));
+            }
+        }
+    }
+
+    /// Drops the SYN-ACKs of a user who has taken the port of a proxy or of the agent while that was not running.
+    pub(super) fn impostors_chain(&self) -> Chain {
+        let mut chain = Chain::regular(IMPOSTORS_CHAIN);
+        for workload in &self.workloads {
+            if !workload.is_redirected || workload.owners.is_empty() {
+                continue;
+            }
+            for port in workload.sidecar.listeners().filter(|port| !self.is_reserved(*port)) {
+                chain.add(packets().tcp_sport(port).user(not(self.proxy_user)).then(Drop));
+            }
+        }
+
+        for listener in self.upstream_listeners() {
+            chain.add(tcp_socket(Side::Source, listener.address).user(not(self.proxy_user)).then(Drop));
+        }
+
+        for &port in &self.agent.ports {
+            let answers = packets().tcp_sport(port).leaving_on_loopback();
+            chain.add(answers.user(none_of(&[ROOT, self.agent.user])).then(Drop));
+        }
+        chain
+    }
+
+    /// Sorts the packets to upstream listeners by their sender. Those of a service's owner continue in its
+    /// [`Self::workload_upstreams_chain`], and those of other processes are rejected.
+    pub(super) fn upstreams_chain(&self) -> Chain {
+        let mut chain = Chain::regular(UPSTREAMS_CHAIN);
+        chain.add(self.sent_by_proxies().tcp().then(RejectWithReset));
+        for (index, owner) in self.owners_by_precedence() {
+            chain.add(owner.packets().then(Goto(Name::numbered(UPSTREAMS_CHAIN, index))));
+        }
+        chain.add(packets().any_user().tcp().then(RejectWithReset));
+        chain
+    }
+
+    /// Lets a workload's processes reach the upstream listeners of their own service, and no others.
+    pub(super) fn workload_upstreams_chain(&self, index: usize, workload: &Workload<'_>) -> Chain {
+        let service = &workload.sidecar.service;
+        let (service_listeners, foreign_listeners): (Vec<_>, Vec<_>) =
+            self.upstream_listeners().into_iter().partition(|listener| listener.sidecar.service == *service);
+
+        let mut chain = Chain::regular(Name::numbered(UPSTREAMS_CHAIN, index));
+        for listener in service_listeners {
+            // If two services declare the same listener, either proxy may have bound it, so neither service may use it.
+            let is_contested = foreign_listeners.iter().any(|foreign| overlap(listener.address, foreign.address));
+            if !is_contested {
+                chain.add(to_socket(listener.address).then(Accept));
+            }
+        }
+        chain.add(packets().tcp().then(RejectWithReset));
+        chain
+    }
+
+    /// Rejects protocols other than TCP for the services whose egress is denied, because these protocols bypass the proxy.
+    /// Returns `None` if there is no such service.
+    pub(super) fn unproxied_chain(&self) -> Option<Chain> {
+        let is_restricted = |workload: &Workload<'_>| workload.denies_outside && workload.is_redirected;
+        if !self.workloads.iter().any(is_restricted) {
+            return None;
+        }
+
+        let mut chain = Chain::filter("unproxied", Hook::Output, Priority::FILTER);
+        chain.add(packets().tcp().then(Accept));
+        chain.add(self.sent_by_proxies().then(Accept));
+        for exempt in egress_exemptions() {
+            chain.add(exempt.then(Accept));
+        }
+        self.accept_excluded_networks(&mut chain);
+
+        // Unrestricted owners need a rule too, because their processes may also match a later, restricted owner.
+        for (index, owner) in self.owners_by_precedence() {
+            let verdict = if is_restricted(&self.workloads[index]) { Reject } else { Accept };
+            chain.add(owner.packets().then(verdict));
+        }
+        Some(chain)
+    }
+}
+
+/// Whether listeners at these two addresses would compete for the same connections.
+fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
+    let has_wildcard = first.ip().is_unspecified() || second.ip().is_unspecified();
+    first.port() == second.port() && (has_wildcard || first.ip() == second.ip())
+}

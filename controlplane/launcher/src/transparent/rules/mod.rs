@@ -1,0 +1,232 @@
+//! The nftables rules for one network namespace of a transparent machine. No IO. `testdata/nftables/machine_*.nft` shows
+//! whole rulesets.
+//!
+//! ```text
+//! process of an owner ─> its sidecar's outbound port        other machine ─> port of a service ─> its public listener
+//! query for a mesh name ─> the DNS cache                    sidecar ─swapped addresses─> application
+//! ```
+
+mod dns;
+mod guards;
+mod inbound;
+mod outbound;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use weft_nftables::Statement::Accept;
+use weft_nftables::{
+    Addresses, Cgroup, Chain, Family, IpVersion, Packets, Priority, Script, Side, Table, TableId, any_of, packets,
+};
+
+use super::registered::Sidecar;
+use super::settings::Settings;
+use crate::nftables::address_swap;
+
+pub(super) const TABLE: TableId = TableId { family: Family::Inet, name: "weft_machine" };
+
+/// The loopback port of the DNS cache.
+pub(super) const DNS_CACHE_PORT: u16 = 8653;
+
+/// The address of the proxies' admin interfaces, which reveal tokens and can close listeners.
+pub(super) const ADMIN_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 7);
+
+pub(super) const ROOT: u32 = 0;
+
+/// Other programs, such as Docker, translate destinations at priority -100.
+const BEFORE_OTHER_DNAT: Priority = Priority::Number(-110);
+
+/// The virtual addresses that the mesh assigns to services.
+pub(super) fn virtual_network() -> Addresses {
+    Addresses::network(Ipv4Addr::new(240, 0, 0, 0), 4)
+}
+
+/// Everything that the rules of one network namespace depend on.
+pub(super) struct Rules<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) workloads: Vec<Workload<'a>>,
+    pub(super) proxy_user: u32,
+    pub(super) node_addresses: &'a [IpAddr],
+    pub(super) dns_domains: &'a [String],
+    pub(super) agent: Agent,
+}
+
+/// A sidecar, with the processes that have its identity.
+pub(super) struct Workload<'a> {
+    pub(super) sidecar: &'a Sidecar,
+    pub(super) owners: Vec<Processes>,
+    /// Whether the proxy has ever listened. Until then, the service's connections are left alone.
+    pub(super) is_redirected: bool,
+    /// Whether established connections that bypass the proxy are reset too, and not only new ones.
+    pub(super) resets_established: bool,
+    /// Whether the service may call only the allowed hosts outside the mesh.
+    pub(super) denies_outside: bool,
+}
+
+/// A group of processes that a rule can recognize.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Processes {
+    Users(Vec<u32>),
+    Cgroup {
+        cgroup: Cgroup,
+        inode: u64,
+    },
+    /// All processes of the network namespace.
+    All,
+}
+
+/// Where the proxies and the DNS cache expect the agent. Only `user` and root may answer there.
+pub(super) struct Agent {
+    pub(super) user: u32,
+    pub(super) ports: Vec<u16>,
+    pub(super) dns: Option<SocketAddr>,
+    /// Whether the ports are relayed to the agent in another namespace. Then only the proxies may use them.
+    pub(super) is_relayed: bool,
+}
+
+/// A port of an application whose callers have to go through its sidecar.
+struct ProtectedPort<'a> {
+    sidecar: &'a Sidecar,
+    port: u16,
+    /// The sidecar's public listener for this port.
+    listener_port: u16,
+}
+
+/// A sidecar's listener for a declared upstream. Whoever connects to it calls with the sidecar's identity.
+struct UpstreamListener<'a> {
+    sidecar: &'a Sidecar,
+    address: SocketAddr,
+}
+
+/// The script that removes the rules.
+pub(super) fn removal() -> Script {
+    let mut script = Script::default();
+    script.remove_table(TABLE);
+    script
+}
+
+impl Processes {
+    /// The packets that these processes send.
+    fn packets(&self) -> Packets {
+        match self {
+            Self::Users(uids) => packets().user(any_of(uids)),
+            Self::Cgroup { cgroup, .. } => packets().cgroup(cgroup.clone()),
+            Self::All => packets().any_user(),
+        }
+    }
+
+    fn cgroup_level(&self) -> Option<usize> {
+        match self {
+            Self::Cgroup { cgroup, .. } => Some(cgroup.level()),
+            Self::Users(_) | Self::All => None,
+        }
+    }
+}
+
+impl Rules<'_> {
+    /// The script that replaces the rules atomically.
+    pub(super) fn script(&self) -> Script {
+        let mut script = Script::default();
+
+        // The kernel stores a cgroup's inode, not its path. These comments change the script when a cgroup has been
+        // recreated, so that the rules are written again.
+        for owner in self.workloads.iter().flat_map(|workload| &workload.owners) {
+            if let Processes::Cgroup { inode, .. } = owner {
+                script.comment(format!("cgroup {inode}"));
+            }
+        }
+
+        script.replace_table(Table::new(TABLE, self.chains()));
+        script
+    }
+
+    fn chains(&self) -> Vec<Chain> {
+        let mut chains = vec![dns::domains_chain(self.dns_domains), dns::names_chain()];
+        for (index, workload) in self.workloads.iter().enumerate() {
+            chains.push(self.calls_chain(index, workload));
+            chains.push(self.workload_upstreams_chain(index, workload));
+        }
+
+        chains.extend([self.upstreams_chain(), self.impostors_chain(), self.outbound_chain(), self.leaving_chain()]);
+        chains.extend(self.unproxied_chain());
+        chains.extend([address_swap::source_chain(&IpVersion::BOTH), self.inbound_chain(), self.arriving_chain()]);
+        chains
+    }
+
+    /// Each owner with the index of its workload. A process may match several, so the innermost slice comes first, and
+    /// users come last.
+    fn owners_by_precedence(&self) -> Vec<(usize, &Processes)> {
+        let mut owners = Vec::new();
+        for (index, workload) in self.workloads.iter().enumerate() {
+            owners.extend(workload.owners.iter().map(|owner| (index, owner)));
+        }
+        owners.sort_by_key(|(_, owner)| Reverse(owner.cgroup_level()));
+        owners
+    }
+
+    fn sidecars(&self) -> impl Iterator<Item = &Sidecar> {
+        self.workloads.iter().map(|workload| workload.sidecar)
+    }
+
+    /// The addresses by which the mesh knows an instance: the one in its registration, or else those of the node.
+    fn addresses_of<'a>(&'a self, sidecar: &'a Sidecar) -> &'a [IpAddr] {
+        match &sidecar.address {
+            Some(address) => std::slice::from_ref(address),
+            None => self.node_addresses,
+        }
+    }
+
+    fn sent_by_proxies(&self) -> Packets {
+        packets().user(self.proxy_user)
+    }
+
+    /// Whether a port is the agent's or always open. No registration may change what happens at such a port.
+    fn is_reserved(&self, port: u16) -> bool {
+        self.settings.open_ports.contains(&port) || self.agent.ports.contains(&port)
+    }
+
+    fn protected_ports(&self) -> Vec<ProtectedPort<'_>> {
+        let mut ports = Vec::new();
+        for workload in self.workloads.iter().filter(|workload| workload.is_redirected) {
+            for (&port, &listener_port) in &workload.sidecar.ports {
+                if !self.is_reserved(port) {
+                    ports.push(ProtectedPort { sidecar: workload.sidecar, port, listener_port });
+                }
+            }
+        }
+        ports
+    }
+
+    /// The upstream listeners that get rules: all but those whose rules would block a reserved port or an application.
+    fn upstream_listeners(&self) -> Vec<UpstreamListener<'_>> {
+        let mut listeners = Vec::new();
+        for sidecar in self.sidecars() {
+            for &address in &sidecar.upstreams {
+                let may_be_application = self.sidecars().any(|other| other.application_may_listen_at(address));
+                if !self.is_reserved(address.port()) && !may_be_application {
+                    listeners.push(UpstreamListener { sidecar, address });
+                }
+            }
+        }
+        listeners
+    }
+
+    fn accept_excluded_networks(&self, chain: &mut Chain) {
+        // `Settings::parse` has refused invalid networks.
+        for network in self.settings.excluded_networks.iter().filter_map(|text| Addresses::parse(text)) {
+            chain.add(packets().daddr(network).then(Accept));
+        }
+    }
+}
+
+/// The TCP packets from or to a socket. An unspecified address stands for every address of the machine.
+fn tcp_socket(side: Side, socket: SocketAddr) -> Packets {
+    let at_port = packets().tcp_port(side, socket.port());
+    if socket.ip().is_unspecified() { at_port.local_address(side) } else { at_port.address(side, socket.ip()) }
+}
+
+fn to_socket(socket: SocketAddr) -> Packets {
+    tcp_socket(Side::Destination, socket)
+}

@@ -1,0 +1,94 @@
+//! Compares the whole rulesets of transparent machines with `testdata/nftables`. `UPDATE_GOLDEN=1` rewrites the files.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use weft_nftables::{Cgroup, Script};
+
+use super::Processes;
+use crate::nftables::tests::assert_golden;
+use crate::transparent::State;
+use crate::transparent::registered::Sidecar;
+use crate::transparent::settings::Settings;
+
+const OWNERS: &str = r#"
+    proxy_user = "900"
+    agent_user = "800"
+    service "shop" { users = ["1001", "1002"] }
+    service "blog" { users = ["1003"] }
+    service "mail" { slice = "apps-mail.slice" }
+    service "cache" { netns = "/run/netns/cache" }
+"#;
+
+fn sidecar(service: &str, number: u16, port: u16) -> Sidecar {
+    Sidecar {
+        id: service.to_owned(),
+        service: service.into(),
+        outbound_port: Some(15000 + number),
+        public_port: 21000 + number,
+        ports: [(port, 21000 + number)].into(),
+        is_on_loopback: true,
+        upstreams: vec![([127, 0, 0, 1], 5000 + number).into()],
+        ..Sidecar::default()
+    }
+}
+
+/// A machine on which all of these sidecars listen.
+fn machine(more_settings: &str, sidecars: Vec<Sidecar>) -> State {
+    let settings = Settings::parse(format!("{OWNERS}{more_settings}").as_bytes()).unwrap();
+    let redirected = sidecars.iter().map(|sidecar| sidecar.id.clone()).collect();
+
+    let mut state = State { users: settings.users().unwrap(), settings, redirected, ..State::default() };
+    state.registered.sidecars = sidecars;
+    state.registered.xds_ports = vec![8502];
+    state.registered.agent.addresses = vec!["10.0.0.1".parse().unwrap(), "fd00::1".parse().unwrap()];
+    state.registered.agent.dns = "0.0.0.0:8600".parse().ok();
+    state
+}
+
+fn script(state: &State, netns: Option<&Path>) -> Script {
+    let cgroup = Cgroup::new(2, "apps.slice/apps-mail.slice".to_owned()).unwrap();
+    let slices = BTreeMap::from([("apps-mail.slice".to_owned(), Processes::Cgroup { cgroup, inode: 4711 })]);
+    state.rules(netns, Some(8500), &slices).script()
+}
+
+#[test]
+fn two_services_with_default_settings() {
+    let state = machine("", vec![sidecar("shop", 1, 80), sidecar("blog", 2, 81)]);
+    assert_golden("machine_default", &script(&state, None));
+}
+
+#[test]
+fn no_services_but_a_dns_domain() {
+    let mut state = machine("", Vec::new());
+    state.registered.agent.dns_domains = vec!["mesh-1.test.".to_owned()];
+    assert_golden("machine_dns", &script(&state, None));
+}
+
+#[test]
+fn closed_ports_denied_egress_and_a_proxy_that_has_not_listened_yet() {
+    let settings = r#"other_ports = "closed" loopback = "closed" excluded_networks = ["192.0.2.0/24", "fd01::/64"]"#;
+    let shop = Sidecar { exposed_ports: vec![20200], ..sidecar("shop", 1, 80) };
+    let mut state = machine(settings, vec![shop, sidecar("blog", 2, 81), sidecar("mail", 3, 25)]);
+    state.redirected.remove("blog");
+    state.closing.insert("shop".to_owned());
+    state.outside_denied.insert("shop".to_owned());
+    assert_golden("machine_closed", &script(&state, None));
+}
+
+#[test]
+fn two_services_with_the_same_port() {
+    let blog = Sidecar {
+        address: "10.0.0.2".parse().ok(),
+        is_on_loopback: false,
+        upstreams: vec!["0.0.0.0:5001".parse().unwrap()],
+        ..sidecar("blog", 2, 80)
+    };
+    assert_golden("machine_shared_port", &script(&machine("", vec![sidecar("shop", 1, 80), blog]), None));
+}
+
+#[test]
+fn a_service_in_its_own_namespace() {
+    let state = machine("", vec![sidecar("shop", 1, 80), sidecar("cache", 2, 6379)]);
+    assert_golden("machine_namespace", &script(&state, Some(Path::new("/run/netns/cache"))));
+}
