@@ -1,10 +1,11 @@
 //! The open connections of a gateway by client address, and the decisions about which of them are refused or closed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnet::Ipv6Net;
 use tokio::sync::Notify;
 
 /// An address may use the handshakes of this time at once.
@@ -166,7 +167,7 @@ impl Table {
 /// One machine can use all addresses of an IPv6 network, so they count as one.
 fn network(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        IpAddr::V6(ip) => Ipv6Net::new_assert(ip, 64).network().into(),
         ip @ IpAddr::V4(_) => ip,
     }
 }

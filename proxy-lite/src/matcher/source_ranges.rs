@@ -2,13 +2,13 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use weft_proto::envoy::listener::FilterChainMatch;
 
 use crate::decode::Fault;
 
-/// Networks, each with the length of its prefix.
 #[derive(Clone, Debug)]
-pub(crate) struct SourceRanges(Vec<(IpAddr, u32)>);
+pub(crate) struct SourceRanges(Vec<IpNet>);
 
 impl SourceRanges {
     pub(crate) fn read(wire: &FilterChainMatch) -> Result<Self, Fault> {
@@ -18,19 +18,25 @@ impl SourceRanges {
         {
             return Err("expected one filter chain whose filter_chain_match has only source_prefix_ranges".to_owned());
         }
-        let read = ranges.iter().map(|range| {
+
+        let mut networks = Vec::new();
+        for range in ranges {
             let text = &range.address_prefix;
-            let ip = text.parse().map_err(|_| format!("source_prefix_ranges has the address {text:?}"))?;
-            Ok((ip, range.prefix_len.map_or(0, |length| length.value)))
-        });
-        read.collect::<Result<_, Fault>>().map(Self)
+            let address = text.parse().map_err(|_| format!("source_prefix_ranges has the address {text:?}"))?;
+
+            // A prefix that is longer than its address matches no client.
+            let prefix_length = range.prefix_len.map_or(0, |length| length.value);
+            if let Ok(prefix_length) = u8::try_from(prefix_length)
+                && let Ok(network) = IpNet::new(address, prefix_length)
+            {
+                networks.push(network);
+            }
+        }
+        Ok(Self(networks))
     }
 
     pub(crate) fn contain(&self, client: IpAddr) -> bool {
-        self.0.iter().any(|(network, length)| match (network, client.to_canonical()) {
-            (IpAddr::V4(network), IpAddr::V4(ip)) => (network.to_bits() ^ ip.to_bits()).leading_zeros() >= *length,
-            (IpAddr::V6(network), IpAddr::V6(ip)) => (network.to_bits() ^ ip.to_bits()).leading_zeros() >= *length,
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
-        })
+        let client = client.to_canonical();
+        self.0.iter().any(|network| network.contains(&client))
     }
 }

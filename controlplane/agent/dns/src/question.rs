@@ -162,8 +162,7 @@ fn reverse(name: &Name) -> Option<IpAddr> {
     }
 
     let net = name.parse_arpa_name().ok()?;
-    let whole = if net.addr().is_ipv4() { 32 } else { 128 };
-    (net.prefix_len() == whole).then(|| net.addr())
+    (net.prefix_len() == net.max_prefix_len()).then(|| net.addr())
 }
 
 /// The labels that determine what a DNS name in weft's domain refers to.

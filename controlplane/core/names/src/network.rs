@@ -1,7 +1,9 @@
 //! CIDR blocks.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 
 /// A CIDR block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,21 +16,18 @@ impl Network {
     /// The network of the first `bits` bits of an address, or of all that it has.
     #[must_use]
     pub fn around(address: IpAddr, bits: u32) -> Self {
-        let bits = bits.min(if address.is_ipv4() { 32 } else { 128 });
-        let address = match address {
-            IpAddr::V4(own) => Ipv4Addr::from(own.to_bits() & !u32::MAX.unbounded_shr(bits)).into(),
-            IpAddr::V6(own) => Ipv6Addr::from(own.to_bits() & !u128::MAX.unbounded_shr(bits)).into(),
-        };
-        Self { address, bits }
+        let prefix_length = u8::try_from(bits).unwrap_or(u8::MAX);
+        let network = IpNet::new(address, prefix_length).unwrap_or_else(|_| IpNet::from(address));
+        Self { address: network.network(), bits: network.prefix_len().into() }
     }
 
-    /// Parses `ADDRESS/BITS`.
+    /// Parses `ADDRESS/BITS`, and clears the host bits of the address.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
+        // The parser of `IpNet` would accept octets with leading zeros, which other programs read as octal.
         let (address, bits) = text.split_once('/')?;
-        let address = address.parse().ok()?;
-        let bits = bits.parse().ok()?;
-        Some(Self::around(address, bits)).filter(|network| network.bits == bits)
+        let network = IpNet::new(address.parse().ok()?, bits.parse().ok()?).ok()?;
+        Some(Self { address: network.network(), bits: network.prefix_len().into() })
     }
 
     /// The first address.

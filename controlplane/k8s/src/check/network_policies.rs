@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use crate::cni::proxies::rules::PROBE_SOURCES;
@@ -143,10 +144,7 @@ pub(super) fn patches(
 
 /// The peers from which the kubelet probes a pod with a node proxy.
 fn probe_peers() -> WithJson<Vec<NetworkPeer>> {
-    let blocks = PROBE_SOURCES.map(|source| {
-        let bits = if source.is_ipv4() { 32 } else { 128 };
-        json!({"ipBlock": {"cidr": format!("{source}/{bits}")}})
-    });
+    let blocks = PROBE_SOURCES.map(|source| json!({"ipBlock": {"cidr": IpNet::from(source).to_string()}}));
     lenient::decode(&json!(blocks))
 }
 

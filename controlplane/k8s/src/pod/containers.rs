@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::num::NonZero;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use serde_json::{Value, json};
 use weft_model::GoDuration;
 use weft_model::names::namespace;
@@ -354,8 +355,7 @@ fn check_limit(name: &str, value: &str) -> Result<(), &'static str> {
 fn is_network(text: &str) -> bool {
     let (address, length) = text.split_once('/').unwrap_or((text, "0"));
     let Ok(address) = address.parse::<IpAddr>() else { return false };
-    let bits = if address.is_ipv4() { 32 } else { 128 };
-    length.parse::<u8>().is_ok_and(|length| length <= bits)
+    length.parse().is_ok_and(|length| IpNet::new(address, length).is_ok())
 }
 
 /// The ports that an annotation lists by number or by name.

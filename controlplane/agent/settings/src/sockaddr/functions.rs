@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use regex::Regex;
 use weft_model::decode::spelling_hint;
 use weft_names::Network;
@@ -338,21 +339,24 @@ fn unique(mut interfaces: Vec<Interface>, by: &str) -> Result<Vec<Interface>, St
 /// The `math` function: adds an offset to the address, or to the start (negative: the end) of its network.
 fn moved(interface: Interface, what: &str, by: &str) -> Result<Interface, String> {
     let by: i128 = by.parse().map_err(|_| format!("{by:?} is not a whole number with a sign"))?;
-    let width = if interface.address.is_ipv4() { 32 } else { 128 };
-    let of_host = u128::MAX.checked_shr(128 - width + u32::from(interface.bits)).unwrap_or(0);
-    let bits = match interface.address {
-        IpAddr::V4(address) => u128::from(address.to_bits()),
-        IpAddr::V6(address) => address.to_bits(),
-    };
+    let network = IpNet::new(interface.address, interface.bits).unwrap_or_else(|_| IpNet::from(interface.address));
+
     let moved = match what.to_ascii_lowercase().as_str() {
-        "address" => bits.wrapping_add_signed(by),
+        "address" => to_number(network.addr()).wrapping_add_signed(by),
         // Negative numbers count from the last address of the network.
-        "network" => (bits & !of_host) | (0_u128.wrapping_add_signed(by) & of_host),
+        "network" => to_number(network.network()) | (by.cast_unsigned() & to_number(network.hostmask())),
         _ => return Err(format!("{what:?} is neither address nor network")),
     };
     #[allow(clippy::cast_possible_truncation)] // it wraps, as in go-sockaddr
-    let address = if width == 32 { IpAddr::V4((moved as u32).into()) } else { IpAddr::V6(moved.into()) };
+    let address = if network.addr().is_ipv4() { IpAddr::V4((moved as u32).into()) } else { IpAddr::V6(moved.into()) };
     Ok(Interface { address, ..interface })
+}
+
+fn to_number(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(address) => address.to_bits().into(),
+        IpAddr::V6(address) => address.to_bits(),
+    }
 }
 
 fn join(interfaces: &[Interface], what: &str, between: &str) -> Result<String, String> {

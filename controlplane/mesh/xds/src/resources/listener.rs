@@ -2,6 +2,7 @@
 
 use std::net::Ipv6Addr;
 
+use ipnet::IpNet;
 use weft_mesh::address::Bind;
 use weft_mesh::authz::Authorization;
 use weft_mesh::names;
@@ -180,7 +181,7 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPort, settings: &Settings) ->
     if let Some(sources) = &exposed.sources {
         let range = |ip: &str, length| CidrRange { address_prefix: ip.to_owned(), prefix_len: Some(uint(length)) };
         let single = sources.iter().filter(|ip| !ip.is_loopback());
-        let single = single.map(|ip| range(&ip.to_string(), if ip.is_ipv4() { 32 } else { 128 }));
+        let single = single.map(|ip| range(&ip.to_string(), IpNet::from(*ip).prefix_len().into()));
         let source_prefix_ranges = single.chain([range("127.0.0.0", 8), range("::1", 128)]).collect();
         let from = FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() };
         for chain in &mut listener.filter_chains {
