@@ -107,6 +107,6 @@ pub(super) fn head(bytes: &[u8]) -> usize {
 }
 
 fn split_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    let (split_u32, rest) = bytes.split_first_chunk()?;
-    Some((u32::from_be_bytes(*split_u32), rest))
+    let (number, rest) = bytes.split_first_chunk()?;
+    Some((u32::from_be_bytes(*number), rest))
 }

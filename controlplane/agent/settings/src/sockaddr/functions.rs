@@ -194,8 +194,8 @@ fn usable(all: &[Interface], private: bool) -> Result<Vec<Interface>, String> {
 
 fn rfc(number: &str) -> Result<&'static [&'static str], String> {
     let known = || RFCS.iter().map(|(number, _)| *number).collect::<Vec<_>>().join(", ");
-    let interfaces = RFCS.iter().find(|(known, _)| *known == number).map(|(_, networks)| *networks);
-    interfaces.ok_or_else(|| format!("RFC {number:?} is not supported: choose from {}", known()))
+    let networks = RFCS.iter().find(|(known, _)| *known == number).map(|(_, networks)| *networks);
+    networks.ok_or_else(|| format!("RFC {number:?} is not supported: choose from {}", known()))
 }
 
 fn is_in(interface: &Interface, networks: &[&str]) -> bool {
