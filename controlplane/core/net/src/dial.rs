@@ -108,7 +108,7 @@ mod tests {
             "dial tcp 127.0.0.1:1: connect: connection refused"
         );
         for secret in ["169.254.169.254:80", "[fd00:ec2::254]:80", "[::ffff:169.254.169.254]:80"] {
-            let refused = tcp(secret).await.unwrap_err().to_string();
+            let refused = resolve("tcp", secret).await.unwrap_err().to_string();
             assert!(refused.ends_with("link-local addresses are not probed"), "{refused}");
         }
     }
