@@ -2,7 +2,7 @@
 
 use weft_api::wire::agent::Member;
 use weft_api::wire::datacenters::Overview;
-use weft_api::wire::peering::PeeringRow;
+use weft_api::wire::peering::{PeeringRow, PeeringState};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
 use weft_client::{ClientError, HttpFlags};
@@ -65,10 +65,10 @@ fn disconnected(members: &[Member], overview: &Overview, peerings: &[PeeringRow]
 
     // Only a peer that dials this cluster verifies its servers.
     for peering in peerings.iter().filter(|peering| peering.peer_id.is_none()) {
-        match &*peering.state {
-            "PENDING" => parties.push(format!("the peer {}, which has not used its token", peering.name)),
-            "ESTABLISHING" | "FAILING" => parties.push(format!("the peer {}", peering.name)),
-            _ => {}
+        if peering.state.is(PeeringState::Pending) {
+            parties.push(format!("the peer {}, which has not used its token", peering.name));
+        } else if peering.state.is(PeeringState::Establishing) || peering.state.is(PeeringState::Failing) {
+            parties.push(format!("the peer {}", peering.name));
         }
     }
     parties
