@@ -240,7 +240,6 @@ impl<'r> ForwardedRequest<'r> {
         named.filter(goes_on).map(|header| header.value)
     }
 
-    /// Appends the head of the request for the endpoint to `out`, as HTTP/1.1. `upgrades` asks for a WebSocket.
     /// The value of a header that the proxy adds if no such header of the client is forwarded.
     #[inline]
     fn added_header(&self, name: &str) -> Option<Cow<'_, [u8]>> {
@@ -257,6 +256,7 @@ impl<'r> ForwardedRequest<'r> {
         }
     }
 
+    /// Appends the head of the request for the endpoint to `out`, as HTTP/1.1. `upgrades` asks for a WebSocket.
     pub(crate) fn write(&self, upgrades: bool, out: &mut Vec<u8>) {
         let Request { method, authority, headers, fields, length, .. } = self.request;
         out.reserve(length + 256);
