@@ -46,7 +46,7 @@ pub struct GatewayRule {
     pub tokens: Vec<TokenRequirement>,
 }
 
-/// The place of an [`Disposition`] in its route.
+/// The place of a [`Disposition`] in its route.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Choice {
     Answer(u32),
