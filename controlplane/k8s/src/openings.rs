@@ -28,10 +28,14 @@ impl Opening {
     /// Calls that no intention decides are allowed.
     pub const DEFAULT_ALLOW: Self = Self { annotation: "weft.internal/default-policy", values: ["allow", "deny"] };
 
-    /// A value that is misspelled closes.
+    /// Whether a namespace has this opening. A misspelled value counts as closed. Without the annotation, a mirrored namespace
+    /// follows `switch`, and any other is closed.
     fn is_open(self, settings: &Settings, namespace: &Object, switch: &Setting<bool>) -> bool {
-        let by_default = || Mirroring::of(settings, namespace) != Mirroring::Off && settings.get(switch);
-        namespace.annotation(self.annotation).map_or_else(by_default, |value| value == self.values[0])
+        let [open, _closed] = self.values;
+        match namespace.annotation(self.annotation) {
+            Some(value) => value == open,
+            None => Mirroring::of(settings, namespace) != Mirroring::Off && settings.get(switch),
+        }
     }
 }
 
@@ -62,24 +66,34 @@ pub fn default_rule(service: &str) -> String {
 /// Adds an intention with the source `*/*` for the services of each namespace that allows by default.
 pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let mut in_default = None;
+    // Computed only if a namespace needs it.
+    let mut services_in_default = None;
     for namespace in cluster.namespaces.values().filter(|namespace| settings.is_in_mesh(namespace)) {
-        let misspelled =
-            [Opening::PLAIN_TEXT, Opening::DEFAULT_ALLOW].into_iter().filter_map(|Opening { annotation, values }| {
-                let found = namespace.annotation(annotation).filter(|found| !values.contains(found))?;
-                Some(format!("annotation {annotation}: expected {}, found {found:?}", values.join(" or ")))
-            });
-        let names = match mirror(settings, namespace) {
-            _ if !allows_by_default(settings, namespace) => Vec::new(),
-            DEFAULT => {
-                let all = in_default.get_or_insert_with(|| cluster.owners.run_by_namespace());
-                all.remove(namespace.name()).unwrap_or_default()
+        for Opening { annotation, values } in [Opening::PLAIN_TEXT, Opening::DEFAULT_ALLOW] {
+            if let Some(value) = namespace.annotation(annotation)
+                && !values.contains(&value)
+            {
+                let why = format!("annotation {annotation}: expected {}, found {value:?}", values.join(" or "));
+                problems.push(Problem::of(NAMESPACE, namespace, why));
             }
-            own => vec![join(own, "*")],
+        }
+        if !allows_by_default(settings, namespace) {
+            continue;
+        }
+
+        // One wildcard covers a mirrored namespace. `default` is shared, so each service there needs its own entry.
+        let destinations = match mirror(settings, namespace) {
+            DEFAULT => {
+                let by_namespace = services_in_default.get_or_insert_with(|| cluster.owners.run_by_namespace());
+                by_namespace.remove(namespace.name()).unwrap_or_default()
+            }
+            mirrored => vec![join(mirrored, "*")],
         };
-        let refusals = names.into_iter().filter_map(|name| allow(namespace, name, entries).err());
-        let refusals = refusals.map(|why| format!("calls are not allowed by default: {why}"));
-        problems.extend(misspelled.chain(refusals).map(|why| Problem::of(NAMESPACE, namespace, why)));
+        for destination in destinations {
+            if let Err(why) = allow(namespace, destination, entries) {
+                problems.push(Problem::of(NAMESPACE, namespace, format!("calls are not allowed by default: {why}")));
+            }
+        }
     }
     problems
 }

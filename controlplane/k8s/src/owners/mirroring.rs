@@ -30,9 +30,13 @@ impl Mirroring {
         }
     }
 
+    /// Reads a namespace's label, with the installation's setting as the default.
     pub(crate) fn of(settings: &Settings, namespace: &Object) -> Self {
+        if namespace.name() == settings.namespace {
+            return Self::Off;
+        }
+
         match namespace.label(NAMESPACE_KEY).and_then(Self::parse) {
-            _ if namespace.name() == settings.namespace => Self::Off,
             Some(chosen) => chosen,
             None if settings.mirrors_namespaces() => Self::On,
             None => Self::Off,
@@ -50,19 +54,32 @@ impl Owners {
         self.mirrored.get(namespace).copied().unwrap_or(Mirroring::Off)
     }
 
-    /// Finds the namespaces that move. One that has lost its label moves back while it has pods with new names.
+    /// Recomputes which namespaces are moving. Only a namespace with a claim in `default` can be.
     pub(super) fn find_moves(&mut self) {
-        let has_new_names = |namespace: &str| {
-            let mut names = self.claims.range(format!("{namespace}/")..).map(|(name, _)| namespace::split(name).0);
-            namespace != DEFAULT && names.next() == Some(namespace)
-        };
-        let former = self.claims.iter().filter(|(name, _)| is_in_default(name)).flat_map(|(_, claims)| claims);
-        let moving = former.map(|claim| &claim.namespace).filter(|namespace| match self.mirroring(namespace) {
-            Mirroring::Off => has_new_names(namespace),
-            Mirroring::On => true,
-            Mirroring::Only => false,
-        });
-        self.moving = moving.cloned().collect();
+        self.moving.clear();
+        for (name, claims) in &self.claims {
+            if !is_in_default(name) {
+                continue;
+            }
+
+            for claim in claims {
+                let is_moving = match self.mirroring(&claim.namespace) {
+                    // A namespace that has lost its label moves back for as long as it has pods with new names.
+                    Mirroring::Off => self.has_new_names(&claim.namespace),
+                    Mirroring::On => true,
+                    Mirroring::Only => false,
+                };
+                if is_moving {
+                    self.moving.insert(claim.namespace.clone());
+                }
+            }
+        }
+    }
+
+    /// Whether any claimed name begins with `NAMESPACE/`.
+    fn has_new_names(&self, namespace: &str) -> bool {
+        let first = self.claims.range(format!("{namespace}/")..).next();
+        namespace != DEFAULT && first.is_some_and(|(name, _)| namespace::split(name).0 == namespace)
     }
 
     /// The former names of the services that a moving namespace has run.
@@ -83,13 +100,19 @@ impl Owners {
 
     /// The other names of a service that moves: its former one first, and its new one in each namespace that has run it.
     pub(crate) fn other_names(&self, service: &str) -> Vec<String> {
-        let (own, name) = namespace::split(service);
-        if self.moving.is_empty() || (own != DEFAULT && !self.is_moved(own, name)) {
+        let (service_namespace, name) = namespace::split(service);
+        if self.moving.is_empty() || (service_namespace != DEFAULT && !self.is_moved(service_namespace, name)) {
             return Vec::new();
         }
-        let new =
-            self.moving.iter().filter(|moving| self.is_moved(moving, name)).map(|moving| namespace::join(moving, name));
-        std::iter::once(name.to_owned()).chain(new).filter(|other| other != service).collect()
+
+        let mut names = vec![name.to_owned()];
+        for moving in &self.moving {
+            if self.is_moved(moving, name) {
+                names.push(namespace::join(moving, name));
+            }
+        }
+        names.retain(|other| other != service);
+        names
     }
 
     /// The full name that a name means in the objects of a mirrored namespace. During a move, a name that the namespace

@@ -66,9 +66,11 @@ impl Owners {
         let is_synced = |name: &str| settings.sync.to_catalog && settings.sync.namespaces.contains(name);
         let mut lists = Vec::new();
         let mut mirrored = BTreeMap::new();
-        for namespace in
-            namespaces.filter(|namespace| settings.watches(namespace.name()) || is_synced(namespace.name()))
-        {
+        for namespace in namespaces {
+            if !settings.watches(namespace.name()) && !is_synced(namespace.name()) {
+                continue;
+            }
+
             if mirror(settings, namespace) != DEFAULT {
                 mirrored.insert(namespace.name().to_owned(), Mirroring::of(settings, namespace));
             }
@@ -84,17 +86,30 @@ impl Owners {
         if !is_in_default(name) {
             return vec![split(name).0];
         }
-        // The list of a mirrored namespace has its new names.
-        let counts = |of: &str| self.adopts || !self.mirrored.contains_key(of) || self.claim(of, name).is_some();
-        let rank = |pattern: &str| (!pattern.ends_with('*'), pattern.len());
-        let fitting = || self.lists.iter().filter(|(pattern, of)| pattern_fits(pattern, name) && counts(of));
-        match fitting().map(|(pattern, _)| rank(pattern)).max() {
-            Some(best) => fitting()
-                .filter(|(pattern, _)| rank(pattern) == best)
-                .map(|(_, namespace)| namespace.as_str())
-                .collect(),
-            None => self.claims.get(name).into_iter().flatten().take(1).map(|claim| claim.namespace.as_str()).collect(),
+
+        let mut matching = Vec::new();
+        for (pattern, namespace) in &self.lists {
+            if pattern_fits(pattern, name) && self.list_applies(namespace, name) {
+                // An exact name overrides a wildcard, and a longer pattern overrides a shorter one.
+                let specificity = (!pattern.ends_with('*'), pattern.len());
+                matching.push((specificity, namespace.as_str()));
+            }
         }
+
+        let Some(highest) = matching.iter().map(|(specificity, _)| *specificity).max() else {
+            return match self.claims.get(name).and_then(|claims| claims.first()) {
+                Some(oldest) => vec![oldest.namespace.as_str()],
+                None => Vec::new(),
+            };
+        };
+        matching.retain(|(specificity, _)| *specificity == highest);
+        matching.into_iter().map(|(_, namespace)| namespace).collect()
+    }
+
+    /// Whether a namespace's annotation applies to a name in `default`. A mirrored namespace lists its new names there, so its
+    /// list applies only to names that it has already claimed or may still adopt.
+    fn list_applies(&self, namespace: &str, name: &str) -> bool {
+        self.adopts || !self.mirrored.contains_key(namespace) || self.claim(namespace, name).is_some()
     }
 
     fn claim(&self, namespace: &str, name: &str) -> Option<&Claim> {
@@ -168,36 +183,51 @@ impl Owners {
         ))
     }
 
-    /// Whether a use of a name should be recorded, and is not yet.
+    /// Whether a use of a name still has to be recorded. `runs` is false if the namespace only configures the service.
     fn lacks(&self, settings: &Settings, namespace: &str, name: &str, runs: bool) -> bool {
-        let is_allowed = || {
-            let owners = self.of(name);
-            let is_mirrored = self.mirrored.contains_key(namespace);
-            if !is_in_default(name) {
-                let is_new = runs || self.former_name(name).is_none();
-                let is_own = owners == [namespace] && !name.ends_with('*');
-                return is_mirrored && self.moving.contains(namespace) && is_own && is_new;
-            }
-            (!is_mirrored || self.adopts)
-                && (!settings.enforces_owners() || owners.is_empty() || owners.contains(&namespace))
-        };
         // Administrators write the intentions of a service before it runs in another namespace.
-        (runs || namespace != settings.namespace)
-            && self.claim(namespace, name).is_none_or(|claim| runs && !claim.runs)
-            && is_allowed()
+        if !runs && namespace == settings.namespace {
+            return false;
+        }
+
+        let is_recorded = self.claim(namespace, name).is_some_and(|claim| claim.runs || !runs);
+        !is_recorded && self.may_claim(settings, namespace, name, runs)
+    }
+
+    /// Whether a namespace may get a claim to a name.
+    fn may_claim(&self, settings: &Settings, namespace: &str, name: &str, runs: bool) -> bool {
+        let owners = self.of(name);
+        let is_mirrored = self.mirrored.contains_key(namespace);
+
+        // Names outside `default` are claimed only while their namespace moves.
+        if !is_in_default(name) {
+            let is_new = runs || self.former_name(name).is_none();
+            let is_owner = owners == [namespace] && !name.ends_with('*');
+            return is_mirrored && self.moving.contains(namespace) && is_owner && is_new;
+        }
+
+        if is_mirrored && !self.adopts {
+            return false;
+        }
+        !settings.enforces_owners() || owners.is_empty() || owners.contains(&namespace)
     }
 
     /// The owners in a cluster, without the claims of namespaces that are gone or have lost the name.
     fn remaining(settings: &Settings, cluster: &Cluster, mut claims: Claims) -> Self {
-        for all in claims.values_mut() {
-            all.retain(|claim| claim.namespace.is_empty() || cluster.namespace(&claim.namespace).is_some());
+        for name_claims in claims.values_mut() {
+            name_claims.retain(|claim| claim.namespace.is_empty() || cluster.namespace(&claim.namespace).is_some());
         }
-        let owners = Self::new(settings, claims.clone(), cluster.namespaces.values().map(|namespace| &**namespace));
-        claims.retain(|name, all| {
-            all.retain(|claim| !settings.enforces_owners() || owners.of(name).contains(&claim.namespace.as_str()));
-            !all.is_empty()
-        });
-        let mut owners = Self { claims, ..owners };
+
+        // The surviving claims and the annotations decide who owns each name now.
+        let mut owners = Self::new(settings, claims.clone(), cluster.namespaces.values().map(|namespace| &**namespace));
+        if settings.enforces_owners() {
+            for (name, name_claims) in &mut claims {
+                name_claims.retain(|claim| owners.of(name).contains(&claim.namespace.as_str()));
+            }
+        }
+        claims.retain(|_, name_claims| !name_claims.is_empty());
+
+        owners.claims = claims;
         owners.find_moves();
         owners
     }
@@ -242,14 +272,19 @@ impl Owners {
         self.find_moves();
     }
 
-    /// Sets the generation of the owners that follow `former`. A new claim concerns only the new object that has made it,
-    /// except during a move.
+    /// Takes over the generation of `former`, and increments it if existing objects have to be checked again.
     fn follow(&mut self, former: &Self) {
-        let stays = |(name, claims): (&String, &Vec<Claim>)| {
-            claims.iter().all(|claim| self.claim(&claim.namespace, name).is_some())
-        };
-        let is_same = (&self.lists, &self.moving) == (&former.lists, &former.moving)
-            && if self.moving.is_empty() { former.claims.iter().all(stays) } else { self.claims == former.claims };
-        self.generation = former.generation + u64::from(!is_same);
+        // A new claim affects only the object that made it, except during a move.
+        let claims_changed =
+            if self.moving.is_empty() { !self.has_all_claims_of(former) } else { self.claims != former.claims };
+        let has_changed = claims_changed || self.lists != former.lists || self.moving != former.moving;
+        self.generation = former.generation + u64::from(has_changed);
+    }
+
+    fn has_all_claims_of(&self, other: &Self) -> bool {
+        other
+            .claims
+            .iter()
+            .all(|(name, claims)| claims.iter().all(|claim| self.claim(&claim.namespace, name).is_some()))
     }
 }
