@@ -19,9 +19,16 @@ use crate::settings::Settings;
 #[derive(Clone)]
 pub(crate) struct Servers {
     connect: Arc<dyn Fn(usize) -> Result<Http, Error> + Send + Sync>,
-    /// The number of changes of the address, and the client of the current one.
-    current: Arc<Mutex<(usize, Http)>>,
+    current: Arc<Mutex<CurrentServer>>,
     token: Option<Secret>,
+}
+
+/// The server that gets the requests.
+#[derive(Clone)]
+struct CurrentServer {
+    /// How often the client has changed to the next address.
+    failovers: usize,
+    client: Http,
 }
 
 /// An operation that a transaction has refused.
@@ -57,11 +64,13 @@ impl Servers {
         let name = settings.tls.as_ref().map(|tls| tls.server_name.clone());
         let ca = ca.map(str::to_owned);
         let urls = settings.server_urls(settings.servers.http_port);
-        let connect = move |number: usize| {
-            let url = urls.iter().cycle().nth(number % urls.len().max(1));
+        let connect = move |failovers: usize| {
+            let url = urls.get(failovers % urls.len().max(1));
             Http::of(url.map_or("", String::as_str), ca.as_deref(), name.as_deref())
         };
-        Ok(Self { current: Arc::new(Mutex::new((0, connect(0)?))), connect: Arc::new(connect), token: None })
+
+        let current = CurrentServer { failovers: 0, client: connect(0)? };
+        Ok(Self { current: Arc::new(Mutex::new(current)), connect: Arc::new(connect), token: None })
     }
 
     pub(crate) fn with_token(&self, token: Option<Secret>) -> Self {
@@ -114,17 +123,21 @@ impl Servers {
         struct Failed {
             errors: Vec<Refusal>,
         }
+
         let path = format!("/v1/txn?note={}", encode(note));
         let body = format!("[{}]", operations.join(","));
-        match self.write(&Method::PUT, &path, body.as_bytes()).await {
-            Ok(results) => Ok(Ok(results)),
-            Err(error) => match &error {
-                Error::Status { status: StatusCode::CONFLICT, text, .. } => {
-                    weft_codec::json::from_str(text).map(|failed: Failed| Err(failed.errors)).map_err(|_| error.clone())
-                }
-                Error::Status { .. } | Error::Unreachable(_) | Error::Invalid(_) => Err(error),
-            },
+        let error = match self.write(&Method::PUT, &path, body.as_bytes()).await {
+            Ok(results) => return Ok(Ok(results)),
+            Err(error) => error,
+        };
+
+        // With status 409, the body lists the refused operations.
+        if let Error::Status { status: StatusCode::CONFLICT, text, .. } = &error
+            && let Ok(failed) = weft_codec::json::from_str::<Failed>(text)
+        {
+            return Ok(Err(failed.errors));
         }
+        Err(error)
     }
 
     /// Whether the error of a transaction or a deletion is due to its content, so that other writes may succeed.
@@ -133,39 +146,47 @@ impl Servers {
         error.is(StatusCode::INTERNAL_SERVER_ERROR) || (error.is_refusal() && !error.is(StatusCode::FORBIDDEN))
     }
 
-    /// Sends a write that may be repeated. Like Consul, the servers answer with status 500 both when they are unavailable
-    /// and when they refuse some writes. This function returns that status only if servers that work have repeated it.
+    /// Sends a write that is safe to retry. Like Consul, the servers use status 500 both for outages and for some refusals.
+    /// That status is returned only if healthy servers give the same error twice; otherwise it becomes `Unreachable`.
     async fn write<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
         let first = match self.send(method, path, body).await {
             Err(error) if error.is(StatusCode::INTERNAL_SERVER_ERROR) => error,
             outcome => return outcome,
         };
+
+        // A consistent read succeeds only if the servers have a leader.
         let has_timed_out = first.has(ErrorCode::TimedOut);
-        let first = first.to_string();
+        let first_message = first.to_string();
         if has_timed_out || self.get::<IgnoredAny>("/v1/catalog/service/consul?consistent").await.is_err() {
-            return Err(Error::Unreachable(first));
+            return Err(Error::Unreachable(first_message));
         }
-        self.send(method, path, body).await.map_err(|error| match error.is(StatusCode::INTERNAL_SERVER_ERROR) {
-            true if error.to_string() != first => Error::Unreachable(error.to_string()),
-            _ => error,
-        })
+
+        match self.send(method, path, body).await {
+            Err(second) if second.is(StatusCode::INTERNAL_SERVER_ERROR) && second.to_string() != first_message => {
+                Err(Error::Unreachable(second.to_string()))
+            }
+            outcome => outcome,
+        }
     }
 
+    /// Sends a request to the current server. If that server is unavailable, later requests go to the next one.
     async fn send<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
-        let (number, client) = self.current.lock().clone();
+        let CurrentServer { failovers, client } = self.current.lock().clone();
         let request = Request {
             token: self.token.as_ref().map(Secret::reveal),
             headers: &[FULL_NAMES],
             ..Request::new(method, path, body)
         };
         let outcome = client.send(request).await;
+
         // A server that is cut off from the others answers that it has no leader.
         if matches!(&outcome, Err(Error::Unreachable(_) | Error::Status { code: Some(ErrorCode::NoLeader), .. })) {
             // With one address for all servers, a new client has new connections, which may reach another server.
-            let next = (self.connect)(number + 1)?;
+            let next = (self.connect)(failovers + 1)?;
             let mut current = self.current.lock();
-            if current.0 == number {
-                *current = (number + 1, next);
+            // A concurrent request may have failed over already.
+            if current.failovers == failovers {
+                *current = CurrentServer { failovers: failovers + 1, client: next };
             }
         }
         outcome

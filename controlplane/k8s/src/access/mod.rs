@@ -35,7 +35,7 @@ const TOKEN_HEADER: &str = "x-consul-token";
 /// The age at which a command reads its token again, which the controller replaces every hour.
 const TOKEN_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The way of one user to the servers.
+/// One user's access to the servers, through the proxy of the API server.
 pub struct Access {
     kubernetes: Kubernetes,
     api: String,
@@ -57,14 +57,16 @@ impl Access {
     pub async fn open(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<Self, Error> {
         let is_chosen = namespace.is_some();
         let namespace = namespace.unwrap_or_else(|| kubernetes.namespace());
-        let of_all = async {
+
+        let mesh_wide = async {
             let installation = Installation::of(kubernetes, namespace).await?;
             if is_chosen {
                 of_mesh(kubernetes, &installation.settings, namespace).await?;
             }
-            Self::to_all(&installation).await?.within(&installation.settings, namespace).await
+            let access = Self::to_all(&installation).await?;
+            access.within(&installation.settings, namespace).await
         };
-        let why = match of_all.await {
+        let refusal = match mesh_wide.await {
             Ok(access) => return Ok(access),
             Err(error @ Error::Unreachable(_)) => return Err(error),
             Err(error) if error.is(StatusCode::FORBIDDEN) => format!(
@@ -72,7 +74,9 @@ impl Access {
             ),
             Err(error) => error.to_string(),
         };
-        let access = Self::from_secrets(kubernetes, namespace).await?.ok_or(Error::Invalid(why))?;
+
+        // Fall back to the namespace's token. If there is none, report why mesh-wide access failed.
+        let access = Self::from_secrets(kubernetes, namespace).await?.ok_or(Error::Invalid(refusal))?;
         Ok(Self { namespace: namespace.to_owned(), mirror: namespace.to_owned(), ..access })
     }
 
@@ -87,11 +91,16 @@ impl Access {
         access.services(&settings, &found).await.map(|services| (access, services))
     }
 
-    pub(crate) async fn to_all(Installation { kubernetes, settings }: &Installation<'_>) -> Result<Self, Error> {
-        let own = Self::from_secrets(kubernetes, &settings.namespace).await?;
-        let access = own.unwrap_or_else(|| Self::with_management_token(kubernetes, settings));
+    /// Opens access to the whole mesh with the installation's editor or viewer token, or else with its management token.
+    pub(crate) async fn to_all(installation: &Installation<'_>) -> Result<Self, Error> {
+        let Installation { kubernetes, settings } = installation;
+        let by_role = Self::from_secrets(kubernetes, &settings.namespace).await?;
+        let access = by_role.unwrap_or_else(|| Self::with_management_token(kubernetes, settings));
+
         access.check_servers()?;
-        access.token().await.map(|_| access)
+        // Fail now if the user may not read the token.
+        access.token().await?;
+        Ok(access)
     }
 
     /// # Errors
@@ -120,6 +129,7 @@ impl Access {
         Self { kubernetes, api, owner, source, token, namespace, mirror }
     }
 
+    /// Uses the first of a namespace's [`SECRETS`] that is valid and that the user may read.
     async fn from_secrets(kubernetes: &Kubernetes, namespace: &str) -> Result<Option<Self>, Error> {
         for key in SECRETS.map(|name| Key::new(namespace, name)) {
             let Some(secret) = unless(StatusCode::FORBIDDEN, kubernetes.get(&SECRET, &key).await)?.flatten() else {
@@ -127,19 +137,14 @@ impl Access {
             };
             let [_, api, owner] = KEYS.map(|key| secret.secret(key).unwrap_or_default());
             // The editors of a namespace can change the Secret, and must not choose other requests for its readers.
-            let segments = Vec::from_iter(api.split('/'));
-            let is_name = |text: &str| {
-                text.starts_with(char::is_alphanumeric)
-                    && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-:".contains(letter))
-            };
-            if matches!(segments[..], ["", "api", "v1", "namespaces", of, "services", name, "proxy"] if is_name(of) && is_name(name))
-            {
+            if is_service_proxy_path(&api) {
                 return Ok(Some(Self::new(kubernetes, api, owner, Some((key, KEYS[0].to_owned())))));
             }
         }
         Ok(None)
     }
 
+    /// Sets the namespace in which arguments name objects, and looks up its mirror.
     async fn within(self, settings: &Settings, namespace: &str) -> Result<Self, Error> {
         let found = self.kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await?;
         let found = found.ok_or_else(|| Error::Invalid(format!("the namespace {namespace} does not exist")))?;
@@ -151,13 +156,21 @@ impl Access {
         })
     }
 
+    /// Returns the cached token, or reads it from its Secret. Without ACLs, the token is empty.
     async fn token(&self) -> Result<Secret, Error> {
         let Some((key, field)) = &self.source else { return Ok(Secret::default()) };
-        if let Some((token, _)) = self.token.lock().clone().filter(|(_, read)| read.elapsed() < TOKEN_AGE_MAX) {
+        let cached = self.token.lock().clone();
+        if let Some((token, read_at)) = cached
+            && read_at.elapsed() < TOKEN_AGE_MAX
+        {
             return Ok(token);
         }
-        let text = self.kubernetes.get(&SECRET, key).await?.and_then(|secret| secret.secret(field));
-        let token = Secret::from(text.ok_or_else(|| Error::Invalid(format!("the Secret {key} has no token")))?.trim());
+
+        let secret = self.kubernetes.get(&SECRET, key).await?;
+        let Some(text) = secret.and_then(|secret| secret.secret(field)) else {
+            return Err(Error::Invalid(format!("the Secret {key} has no token")));
+        };
+        let token = Secret::from(text.trim());
         *self.token.lock() = Some((token.clone(), Instant::now()));
         Ok(token)
     }
@@ -170,10 +183,26 @@ impl Access {
     }
 }
 
+/// Reads a namespace, and fails unless it is in the mesh.
 async fn of_mesh(kubernetes: &Kubernetes, settings: &Settings, namespace: &str) -> Result<Object, Error> {
-    let found =
-        kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await?.filter(|namespace| settings.is_in_mesh(namespace));
-    found.ok_or_else(|| Error::Invalid(format!("the namespace {namespace} is not in the mesh")))
+    match kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await? {
+        Some(object) if settings.is_in_mesh(&object) => Ok(object),
+        Some(_) | None => Err(Error::Invalid(format!("the namespace {namespace} is not in the mesh"))),
+    }
+}
+
+/// Whether a path leads to the API server's proxy for a Service, like those from [`api_path`].
+fn is_service_proxy_path(path: &str) -> bool {
+    let segments: Vec<_> = path.split('/').collect();
+    let ["", "api", "v1", "namespaces", namespace, "services", service, "proxy"] = segments[..] else {
+        return false;
+    };
+    is_plain_name(namespace) && is_plain_name(service)
+}
+
+fn is_plain_name(text: &str) -> bool {
+    text.starts_with(char::is_alphanumeric)
+        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-:".contains(letter))
 }
 
 /// The path under which the API server forwards requests to the servers; empty for external servers.

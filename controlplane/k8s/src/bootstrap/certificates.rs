@@ -72,31 +72,48 @@ impl Authority {
 
     /// Whether a certificate expires soon or is not valid yet, has other names, or comes from another authority.
     pub(super) fn is_due(&self, certificate: &str, names: &[String]) -> bool {
-        let is_current = || {
-            let [leaf, root] = [certificate, &self.certificate].map(|pem| Some(parse_x509_pem(pem.as_bytes()).ok()?.1));
-            let leaf = leaf?;
-            let root = root?;
-            let leaf = leaf.parse_x509().ok()?;
-            let root = root.parse_x509().ok()?;
-            leaf.verify_signature(Some(root.public_key())).ok()?;
-            let found: BTreeSet<_> =
-                leaf.subject_alternative_name().ok()??.value.general_names.iter().filter_map(name).collect();
-            let wanted =
-                names.iter().map(|name| name.parse::<IpAddr>().map_or_else(|_| name.clone(), |ip| ip.to_string()));
-            let has_begun = leaf.validity().not_before.timestamp() <= Timestamp::now().as_second();
-            Some(found == wanted.collect() && has_begun && expiry(certificate)? > Timestamp::now() + DAY * RENEWAL_DAYS)
-        };
-        is_current() != Some(true)
+        self.is_current(certificate, names) != Some(true)
+    }
+
+    /// Whether a certificate can stay in use. `None` if it cannot be read, or if this authority has not signed it.
+    fn is_current(&self, certificate: &str, names: &[String]) -> Option<bool> {
+        let (_, leaf_pem) = parse_x509_pem(certificate.as_bytes()).ok()?;
+        let (_, root_pem) = parse_x509_pem(self.certificate.as_bytes()).ok()?;
+        let leaf = leaf_pem.parse_x509().ok()?;
+        let root = root_pem.parse_x509().ok()?;
+        leaf.verify_signature(Some(root.public_key())).ok()?;
+
+        let extension = leaf.subject_alternative_name().ok()??;
+        let actual_names: BTreeSet<_> = extension.value.general_names.iter().filter_map(host_or_address).collect();
+        let wanted_names: BTreeSet<_> = names.iter().map(String::as_str).map(canonical_name).collect();
+
+        let now = Timestamp::now();
+        let has_begun = leaf.validity().not_before.timestamp() <= now.as_second();
+        let expires_soon = expiry(certificate)? <= now + DAY * RENEWAL_DAYS;
+        Some(actual_names == wanted_names && has_begun && !expires_soon)
     }
 }
 
-fn name(name: &GeneralName<'_>) -> Option<String> {
-    if let GeneralName::IPAddress(bytes) = name {
-        let ip =
-            <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-        return ip.ok().map(|ip| ip.to_string());
+/// Normalizes the spelling of an IP address, and leaves a host name as it is.
+fn canonical_name(name: &str) -> String {
+    match name.parse::<IpAddr>() {
+        Ok(address) => address.to_string(),
+        Err(_) => name.to_owned(),
     }
-    if let GeneralName::DNSName(host) = name { Some((*host).to_owned()) } else { None }
+}
+
+/// The text of a subject alternative name, if it is a host name or an IP address.
+fn host_or_address(name: &GeneralName<'_>) -> Option<String> {
+    if let GeneralName::DNSName(host) = name {
+        return Some((*host).to_owned());
+    }
+
+    let GeneralName::IPAddress(bytes) = name else { return None };
+    let address = match <[u8; 4]>::try_from(*bytes) {
+        Ok(ipv4) => IpAddr::from(ipv4),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(*bytes).ok()?),
+    };
+    Some(address.to_string())
 }
 
 /// The end of the validity of a certificate in PEM.

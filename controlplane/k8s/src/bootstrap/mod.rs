@@ -76,9 +76,11 @@ impl Secrets<'_> {
             self.authority(&tls.ca_cert.name, "weft agent CA").await?
         } else {
             let certificate = self.value(&tls.ca_cert, String::new).await?;
+            // Without the CA's private key, the operator issues the certificates.
             let Some(key) = &tls.ca_key else { return Ok(certificate) };
             Authority { certificate, key: self.value(key, String::new).await?.as_str().into() }
         };
+
         for wanted in &tls.certificates {
             let secret = self.ensure(&wanted.secret, || Ok(authority.issue(&wanted.names)?.secret_data())).await?;
             if authority.is_due(&secret.secret(CERTIFICATE).unwrap_or_default(), &wanted.names) {
@@ -141,26 +143,34 @@ pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Res
     })
 }
 
-/// Makes the servers know the tokens, and claims the name of the cluster.
+/// Creates the ACL tokens on the servers, and claims the cluster's name.
 pub(crate) async fn set_up_servers(context: &Context) -> Result<(), Error> {
-    let secrets = Secrets { kubernetes: &context.kubernetes, settings: &context.settings };
-    if let Some(place) = &context.settings.bootstrap_token {
-        let management = context.servers.with_token(Some(secrets.value(place, new_token).await?.as_str().into()));
-        for role in tokens::roles(&context.settings) {
-            let created = tokens::create(&management, &context.settings, role, secrets.token(role).await?).await;
-            created.map_err(|error| {
-                if error.is(StatusCode::FORBIDDEN) {
-                    Error::Invalid(format!(
-                        "{error}; put a management token of the servers into the Secret {}",
-                        place.name
-                    ))
-                } else {
-                    error
-                }
-            })?;
-        }
+    if let Some(bootstrap_token) = &context.settings.bootstrap_token {
+        create_tokens(context, bootstrap_token).await?;
     }
     claim_name(context).await
+}
+
+/// Creates each role's token on the servers, with the value from the role's Secret.
+async fn create_tokens(context: &Context, bootstrap_token: &SecretKey) -> Result<(), Error> {
+    let secrets = Secrets { kubernetes: &context.kubernetes, settings: &context.settings };
+    let management_token = secrets.value(bootstrap_token, new_token).await?;
+    let servers = context.servers.with_token(Some(management_token.as_str().into()));
+
+    for role in tokens::roles(&context.settings) {
+        let token = secrets.token(role).await?;
+        let created = tokens::create(&servers, &context.settings, role, token).await;
+        if let Err(error) = &created
+            && error.is(StatusCode::FORBIDDEN)
+        {
+            return Err(Error::Invalid(format!(
+                "{error}; put a management token of the servers into the Secret {}",
+                bootstrap_token.name
+            )));
+        }
+        created?;
+    }
+    Ok(())
 }
 
 /// Fails if another installation uses this cluster name in the datacenter: each would remove what the other has written.
@@ -168,15 +178,23 @@ async fn claim_name(context: &Context) -> Result<(), Error> {
     let Context { settings, servers, kubernetes, .. } = context;
     let datacenters: Vec<String> = servers.get("/v1/catalog/datacenters").await?;
     // The servers list their own datacenter first.
-    if let Some(own) = datacenters.first().filter(|own| !own.eq_ignore_ascii_case(&settings.datacenter)) {
-        return Err(Error::Invalid(format!("the servers belong to the datacenter {own}: set global.datacenter to it")));
+    if let Some(datacenter) = datacenters.first()
+        && !datacenter.eq_ignore_ascii_case(&settings.datacenter)
+    {
+        return Err(Error::Invalid(format!(
+            "the servers belong to the datacenter {datacenter}: set global.datacenter to it"
+        )));
     }
 
+    // The UID of `kube-system` identifies the cluster.
     let system = kubernetes.get(&NAMESPACE, &Key::new("", "kube-system")).await?.unwrap_or_default();
-    let own = format!("{}/{} in the cluster {}", settings.namespace, settings.name, system.uid());
+    let installation = format!("{}/{} in the cluster {}", settings.namespace, settings.name, system.uid());
+
+    // `cas=0` writes only if the key is missing, so the first installation keeps the name.
     let key = format!("weft-k8s/{}/installation", settings.cluster);
-    servers.put::<bool>(&format!("/v1/kv/{key}?cas=0"), &json!(own)).await?;
-    match servers.value::<String>(&key).await?.filter(|found| *found != own) {
+    servers.put::<bool>(&format!("/v1/kv/{key}?cas=0"), &json!(installation)).await?;
+    match servers.value::<String>(&key).await? {
+        Some(holder) if holder == installation => Ok(()),
         None => Ok(()),
         Some(other) => Err(Error::Invalid(format!(
             "the cluster name {:?} belongs to {other}: set another global.clusterName, or if that installation is gone, \
@@ -209,6 +227,7 @@ async fn maintain_once(context: &Context) -> Result<(), Error> {
     webhooks.and(tokens).and(certificates)
 }
 
+/// Writes the controller's CA into each webhook that has a different one.
 async fn maintain_webhooks(context: &Context) -> Result<(), Error> {
     let Context { settings, kubernetes, .. } = context;
     if !settings.inject.enabled {
@@ -237,20 +256,22 @@ async fn maintain_tokens(context: &Context) -> Result<(), Error> {
     Ok(())
 }
 
+/// Renews the agents' certificates, unless their CA has been replaced since the controller started.
 async fn maintain_certificates(context: &Context) -> Result<(), Error> {
     let Context { settings, kubernetes, .. } = context;
-    if let Some(tls) = &settings.tls {
-        let secrets = Secrets { kubernetes, settings };
-        // Certificates from another CA would cut off this process and all proxies.
-        let SecretKey { name, key, .. } = &tls.ca_cert;
-        let stored =
-            kubernetes.get(&SECRET, &Key::new(&settings.namespace, name)).await?.and_then(|secret| secret.secret(key));
-        if context.servers_ca.as_deref().map(str::trim) != stored.as_deref().map(str::trim) {
-            return Err(Error::Invalid(format!(
-                "the CA in the Secret {name} has changed: restart the controller, and then all pods with a proxy"
-            )));
-        }
-        secrets.certify_agents(tls).await?;
+    let Some(tls) = &settings.tls else { return Ok(()) };
+
+    // Certificates from another CA would cut off this process and all proxies.
+    let SecretKey { name, key, .. } = &tls.ca_cert;
+    let secret = kubernetes.get(&SECRET, &Key::new(&settings.namespace, name)).await?;
+    let stored_ca = secret.and_then(|secret| secret.secret(key));
+    if context.servers_ca.as_deref().map(str::trim) != stored_ca.as_deref().map(str::trim) {
+        return Err(Error::Invalid(format!(
+            "the CA in the Secret {name} has changed: restart the controller, and then all pods with a proxy"
+        )));
     }
+
+    let secrets = Secrets { kubernetes, settings };
+    secrets.certify_agents(tls).await?;
     Ok(())
 }
