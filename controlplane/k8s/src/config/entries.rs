@@ -106,8 +106,11 @@ impl<'a> Entries<'a> {
 
     /// Whether the servers have an entry, or with `None` any entry, from this source.
     pub(crate) fn is_written_by(&self, key: Option<&EntryKey>, source: &str) -> bool {
-        let is_it = |stored: &StoredEntry| stored.source.as_deref() == Some(source);
-        key.map_or_else(|| self.stored.values().any(is_it), |key| self.stored.get(key).is_some_and(is_it))
+        let has_source = |stored: &StoredEntry| stored.source.as_deref() == Some(source);
+        match key {
+            Some(key) => self.stored.get(key).is_some_and(has_source),
+            None => self.stored.values().any(has_source),
+        }
     }
 
     /// The stored entry, if the controller must leave it as it is.
@@ -140,13 +143,19 @@ impl<'a> Entries<'a> {
 
     /// The services to which this cluster's splitter and resolver of a service lead, before or after they are written.
     pub(super) fn targets(&self, service: &str) -> BTreeSet<String> {
-        let of_kind = |kind| {
+        let mut targets = BTreeSet::new();
+        for kind in [Kind::ServiceSplitter, Kind::ServiceResolver] {
             let key = (kind, service.to_owned());
-            let stored =
-                self.stored.get(&key).filter(|stored| stored.source.is_some()).map(|stored| stored.mentions.clone());
-            self.wanted.get(&key).map(|wanted| mentions(&wanted.fields)).into_iter().chain(stored).flatten()
-        };
-        [Kind::ServiceSplitter, Kind::ServiceResolver].into_iter().flat_map(of_kind).collect()
+            if let Some(wanted) = self.wanted.get(&key) {
+                targets.extend(mentions(&wanted.fields));
+            }
+            if let Some(stored) = self.stored.get(&key)
+                && stored.source.is_some()
+            {
+                targets.extend(stored.mentions.iter().cloned());
+            }
+        }
+        targets
     }
 
     /// Adds an entry, unless another source or somebody else has it.
@@ -170,11 +179,13 @@ impl<'a> Entries<'a> {
     /// Whether the entry of a terminating gateway names a service.
     pub(crate) fn is_linked(&self, service: &str) -> bool {
         let is_gateway = |key: &EntryKey| key.0 == Kind::TerminatingGateway;
-        self.wanted.iter().any(|(key, wanted)| is_gateway(key) && mentions(&wanted.fields).contains(service))
-            || self
-                .stored
-                .keys()
-                .any(|key| is_gateway(key) && self.fixed(key).is_some_and(|stored| stored.mentions.contains(service)))
+        if self.wanted.iter().any(|(key, wanted)| is_gateway(key) && mentions(&wanted.fields).contains(service)) {
+            return true;
+        }
+
+        // A stored entry counts only if the controller will not replace or delete it.
+        let stored_gateways = self.stored.keys().filter(|key| is_gateway(key));
+        stored_gateways.filter_map(|key| self.fixed(key)).any(|stored| stored.mentions.contains(service))
     }
 
     /// The sources of the intentions for `*` or for `*/*`.
@@ -189,8 +200,10 @@ impl<'a> Entries<'a> {
     /// Whether the `mesh` entry lets services accept calls without TLS.
     pub(crate) fn allows_permissive(&self) -> bool {
         let key = (Kind::Mesh, MESH_NAME.to_owned());
-        let wanted = self.wanted.get(&key).map(|wanted| allows_permissive(&wanted.fields));
-        wanted.or_else(|| Some(self.fixed(&key)?.allows_permissive)).unwrap_or_default()
+        match self.wanted.get(&key) {
+            Some(wanted) => allows_permissive(&wanted.fields),
+            None => self.fixed(&key).is_some_and(|stored| stored.allows_permissive),
+        }
     }
 
     /// The protocol that the entries give a service; `None` if they give none, which means `tcp`.
@@ -262,15 +275,22 @@ fn allows_permissive(document: &Value) -> bool {
     lenient::decode::<MeshFields>(document).allows_permissive
 }
 
-/// The names in an entry that may be those of other entries.
+/// Collects the names, at any depth of an entry, that may refer to other entries.
 pub(crate) fn mentions(document: &Value) -> BTreeSet<String> {
-    let of_field = |(key, value): (&String, &Value)| match value.as_str() {
-        Some(name) if matches!(key.as_str(), "Name" | "Service" | "From" | "To") => BTreeSet::from([name.to_owned()]),
-        None if matches!(key.as_str(), "Callers" | "Except") && value[0].is_string() => lenient::decode(value),
-        // Users choose the keys of these maps.
-        None if matches!(key.as_str(), "Meta" | "RequestHeaders" | "ResponseHeaders") => BTreeSet::new(),
-        Some(_) | None => mentions(value),
-    };
-    let of_fields = document.as_object().into_iter().flatten().flat_map(of_field);
-    of_fields.chain(document.as_array().into_iter().flatten().flat_map(mentions)).collect()
+    if let Some(items) = document.as_array() {
+        return items.iter().flat_map(mentions).collect();
+    }
+
+    let Some(fields) = document.as_object() else { return BTreeSet::new() };
+    fields.iter().flat_map(|(key, value)| mentions_in_field(key, value)).collect()
+}
+
+fn mentions_in_field(key: &str, value: &Value) -> BTreeSet<String> {
+    match (key, value.as_str()) {
+        ("Name" | "Service" | "From" | "To", Some(name)) => BTreeSet::from([name.to_owned()]),
+        ("Callers" | "Except", None) if value[0].is_string() => lenient::decode(value),
+        // Users choose the keys of these maps, so a key such as `Name` means nothing there.
+        ("Meta" | "RequestHeaders" | "ResponseHeaders", None) => BTreeSet::new(),
+        _ => mentions(value),
+    }
 }

@@ -17,8 +17,17 @@ use crate::kubernetes::Key;
 use crate::kubernetes::api::{ObjectRef, Service};
 use crate::kubernetes::resource::SERVICE;
 
-/// The position of a route among all routes, and the position of the parent in the route.
-type Position = (usize, usize);
+/// Identifies one parent reference of one route.
+#[derive(Clone, Copy)]
+struct Position {
+    /// The index among all routes.
+    route: usize,
+    /// The index among the route's parent references.
+    parent: usize,
+}
+
+/// The routes that apply to each port, by the Service and the port number.
+type RoutesByPort = BTreeMap<(Key, u16), Vec<(Position, Rc<Rules>)>>;
 
 /// The most bytes that the routes of other namespaces add to the entries of a Service, which are written together: for one
 /// namespace, and for all.
@@ -32,60 +41,78 @@ type Consumers = BTreeMap<usize, usize>;
 
 /// Adds a router for each port of a Service that has routes, and records the result in each route's parents.
 pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
-    // Group the routes by the ports to which they apply.
     let mut attachments = Vec::new();
-    let mut by_port = BTreeMap::<(Key, u16), Vec<(Position, Rc<Rules>)>>::new();
-    for (index, route) in routes.iter().enumerate() {
-        for (position, parent, fields) in route.parent_references() {
-            // The Services of other namespaces may belong to another mesh.
-            if !parent.is(&SERVICE) || planner.cluster.mesh_namespace(planner.settings, &parent.key.namespace).is_none()
-            {
-                continue;
-            }
-            match parent_ports(planner, route, &parent.key, fields).and_then(|ports| Ok((ports, Rules::read(route)?))) {
-                Ok((ports, rules)) => {
-                    let rules = Rc::new(rules);
-                    for port in ports {
-                        by_port
-                            .entry((parent.key.clone(), port))
-                            .or_default()
-                            .push(((index, position), Rc::clone(&rules)));
-                    }
-                }
-                Err(fault) => attachments.push(((index, position), Attachment::refused(fault))),
-            }
-        }
-    }
+    let by_port = group_by_port(planner, routes, &mut attachments);
 
+    // Several Services may compete for the router of one mesh service, and the first one gets it. Prefer a Service with
+    // routes from its own namespace, then one that is named after a mesh service, then the oldest.
     let cluster = planner.cluster;
-    let mut services: Vec<_> =
-        by_port.iter().filter_map(|((key, port), attached)| Some(((cluster.service(key)?, *port), attached))).collect();
-    // Of several Services for one service of the mesh, one with routes of its own namespace gets its router, and then the
-    // one with its name.
-    services.sort_by_cached_key(|((service, _), attached)| {
+    let mut ports: Vec<_> =
+        by_port.iter().filter_map(|((key, port), attached)| Some((cluster.service(key)?, *port, attached))).collect();
+    ports.sort_by_cached_key(|(service, _, attached)| {
         let has_producer =
-            attached.iter().any(|((index, _), _)| routes[*index].object.namespace() == service.namespace());
-        let own = planner.cluster.mirror(planner.settings, service.namespace());
-        let name = planner.cluster.owners.resolve(own, service.name());
-        let mut names = planner.cluster.owners.other_names(&name).into_iter().chain([name]);
-        (!has_producer, !names.any(|name| planner.destinations.has_pods(&name)), service.age())
+            attached.iter().any(|(position, _)| routes[position.route].object.namespace() == service.namespace());
+        (!has_producer, !is_named_after_mesh_service(planner, service), service.age())
     });
 
-    let mut consumers = BTreeMap::<Key, Consumers>::new();
-    for ((service, port), attached) in services {
-        match add_router(planner, routes, service, port, attached, consumers.entry(service.key()).or_default()) {
+    let mut consumers_by_service = BTreeMap::<Key, Consumers>::new();
+    for (service, port, attached) in ports {
+        let consumers = consumers_by_service.entry(service.key()).or_default();
+        match add_router(planner, routes, service, port, attached, consumers) {
             Ok(added) => attachments.extend(added),
             Err(fault) => {
-                attachments.extend(attached.iter().map(|(position, _)| (*position, Attachment::refused(fault.clone()))))
+                for (position, _) in attached {
+                    attachments.push((*position, Attachment::refused(fault.clone())));
+                }
             }
         }
     }
 
     // A route is accepted if one port of its parent takes it. Refusals come first, so they are overwritten.
     attachments.sort_by_key(|(_, attachment)| (attachment.refusal.is_none(), attachment.unresolved.is_some()));
-    for ((index, position), attachment) in attachments {
-        routes[index].parents.insert(position, attachment);
+    for (position, attachment) in attachments {
+        routes[position.route].parents.insert(position.parent, attachment);
     }
+}
+
+/// Groups routes by the Service ports to which they apply. Invalid routes and parent references are added to `refusals`.
+fn group_by_port(
+    planner: &Planner<'_, '_, '_>,
+    routes: &[Route],
+    refusals: &mut Vec<(Position, Attachment)>,
+) -> RoutesByPort {
+    let mut by_port = RoutesByPort::new();
+    for (route_index, route) in routes.iter().enumerate() {
+        for (parent_index, parent, reference) in route.parent_references() {
+            // A Service in a namespace outside this mesh may belong to another mesh.
+            if !parent.is(&SERVICE) || planner.cluster.mesh_namespace(planner.settings, &parent.key.namespace).is_none()
+            {
+                continue;
+            }
+
+            let position = Position { route: route_index, parent: parent_index };
+            let ports = parent_ports(planner, route, &parent.key, reference);
+            match ports.and_then(|ports| Ok((ports, Rules::read(route)?))) {
+                Ok((ports, rules)) => {
+                    let rules = Rc::new(rules);
+                    for port in ports {
+                        by_port.entry((parent.key.clone(), port)).or_default().push((position, Rc::clone(&rules)));
+                    }
+                }
+                Err(fault) => refusals.push((position, Attachment::refused(fault))),
+            }
+        }
+    }
+    by_port
+}
+
+/// Whether a mesh service with pods has the name of this Service. During a move, its other names count too.
+fn is_named_after_mesh_service(planner: &Planner<'_, '_, '_>, service: &Service) -> bool {
+    let namespace = planner.cluster.mirror(planner.settings, service.namespace());
+    let name = planner.cluster.owners.resolve(namespace, service.name());
+    let mut names = planner.cluster.owners.other_names(&name);
+    names.push(name);
+    names.iter().any(|name| planner.destinations.has_pods(name))
 }
 
 /// The ports of a Service to which a route applies. Without a port in the reference, these are the ones that declare the
@@ -155,9 +182,10 @@ fn add_router(
 ) -> Result<Vec<(Position, Attachment)>, Fault> {
     // Only the routes in the Service's own namespace, the producer routes, can give the port a protocol.
     let is_producer = |route: &Route| route.object.namespace() == service.namespace();
-    let of_producer = || attached.iter().map(|((index, _), _)| &routes[*index]).filter(|route| is_producer(route));
-    let is_grpc = of_producer().any(Route::is_grpc);
-    let has_producer = of_producer().next().is_some();
+    let producers: Vec<_> =
+        attached.iter().map(|(position, _)| &routes[position.route]).filter(|route| is_producer(route)).collect();
+    let is_grpc = producers.iter().copied().any(Route::is_grpc);
+    let has_producer = !producers.is_empty();
     if !has_producer {
         planner.destinations.check_no_router(planner.entries, service, port).map_err(Fault::with("Conflicted"))?;
     }
@@ -170,20 +198,22 @@ fn add_router(
     let source = source(&SERVICE, service);
     let parent = Parent { source: &source, namespace: service.namespace(), protocol: Some(&protocol) };
 
+    // Compile each route for the callers to which it applies. Only routes from other namespaces have a size limit.
     let mut by_callers = BTreeMap::<Callers<'_>, Vec<Compiled>>::new();
     let mut attachments = Vec::<(Position, Attachment)>::new();
-    for (position @ (index, _), rules) in attached {
-        let route = &routes[*index];
+    for (position, rules) in attached {
+        let route = &routes[position.route];
         // A route that names the port twice is compiled once.
-        let attachment = if let Some((_, same)) = attachments.iter().find(|((earlier, _), _)| earlier == index) {
-            same.clone()
+        let earlier = attachments.iter().find(|(earlier, _)| earlier.route == position.route);
+        let attachment = if let Some((_, attachment)) = earlier {
+            attachment.clone()
         } else if is_producer(route) && !route.is_grpc() && is_grpc {
             let why = format!("the Service {} has a GRPCRoute, which takes precedence", service.key());
             Attachment::refused(Fault::new("Conflicted", why))
         } else {
             let (compiled, attachment) = compile(planner, route, rules, parent);
             let callers = if is_producer(route) { Callers::All } else { Callers::In(route.object.namespace()) };
-            if is_producer(route) || admits(planner, consumers, routes, *index, &compiled) {
+            if is_producer(route) || admits(planner, consumers, routes, position.route, &compiled) {
                 by_callers.entry(callers).or_default().extend(compiled);
                 attachment
             } else {
@@ -194,14 +224,15 @@ fn add_router(
         attachments.push((*position, attachment));
     }
 
-    let mut all = ordered_routes(planner, by_callers);
-    // The route to the Service itself also lets its callers get the answers of routes without a backend.
+    let mut router_routes = ordered_routes(planner, by_callers);
+    // The last route leads to the Service itself. It also lets callers get the responses of routes without a backend.
     if !has_producer || is_virtual {
-        let own = planner.destinations.backend(planner.entries, service, port, &protocol);
-        all.push(json!({"Destination": {"Service": own.map_err(Fault::with("UnsupportedValue"))?}}));
+        let backend = planner.destinations.backend(planner.entries, service, port, &protocol);
+        let backend = backend.map_err(Fault::with("UnsupportedValue"))?;
+        router_routes.push(json!({"Destination": {"Service": backend}}));
     }
 
-    let fields = router(&json!(all));
+    let fields = router(&json!(router_routes));
     let added = if is_virtual {
         planner.entries.add_virtual((Kind::ServiceRouter, fields), &name, &protocol, &source)
     } else {
@@ -250,7 +281,7 @@ fn too_large() -> Fault {
     Fault::new("UnsupportedValue", why)
 }
 
-/// Counts a route of another namespace for one port, if its Service has room for it.
+/// Whether a route from another namespace fits into the size limits of its Service. If so, adds its size to `consumers`.
 fn admits(
     planner: &Planner<'_, '_, '_>,
     consumers: &mut Consumers,
@@ -259,19 +290,31 @@ fn admits(
     compiled: &[Compiled],
 ) -> bool {
     let namespace = routes[index].object.namespace();
-    let callers = json!(planner.destinations.services_in(namespace)).to_string().len();
-    let of_splitters = splitters(planner.entries, compiled).into_iter().map(|name| {
-        planner.entries.wanted[&(Kind::ServiceSplitter, name)].fields.to_string().len().max(SPLITTER_BYTES_MIN)
-    });
-    let bytes: usize =
-        compiled.iter().map(|compiled| compiled.route.to_string().len() + callers).chain(of_splitters).sum();
+    let bytes = stored_size(planner, namespace, compiled);
 
-    let own: usize = consumers
-        .iter()
-        .filter(|(other, _)| routes[**other].object.namespace() == namespace)
-        .map(|(_, bytes)| bytes)
-        .sum();
-    let fits = own + bytes <= CONSUMER_BYTES_MAX && consumers.values().sum::<usize>() + bytes <= CONSUMERS_BYTES_MAX;
+    let mut namespace_bytes = bytes;
+    let mut total_bytes = bytes;
+    for (&other, &other_bytes) in &*consumers {
+        total_bytes += other_bytes;
+        if routes[other].object.namespace() == namespace {
+            namespace_bytes += other_bytes;
+        }
+    }
+
+    /// Estimates how many bytes these routes from `namespace` and their splitters add to the config entries.
+    fn stored_size(planner: &Planner<'_, '_, '_>, namespace: &str, compiled: &[Compiled]) -> usize {
+        // Each route repeats the list of its callers.
+        let callers_bytes = json!(planner.destinations.services_in(namespace)).to_string().len();
+        let mut bytes: usize = compiled.iter().map(|compiled| compiled.route.to_string().len() + callers_bytes).sum();
+
+        for name in splitters(planner.entries, compiled) {
+            let splitter = &planner.entries.wanted[&(Kind::ServiceSplitter, name)];
+            bytes += splitter.fields.to_string().len().max(SPLITTER_BYTES_MIN);
+        }
+        bytes
+    }
+
+    let fits = namespace_bytes <= CONSUMER_BYTES_MAX && total_bytes <= CONSUMERS_BYTES_MAX;
     if fits {
         *consumers.entry(index).or_default() += bytes;
     }

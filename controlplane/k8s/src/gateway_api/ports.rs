@@ -41,9 +41,12 @@ impl Port<'_, '_> {
         let Some((first, routes)) = all.iter().copied().find(|(listener, _)| listener.fault().is_none()) else {
             return Ok(Vec::new());
         };
+
         match (&first.protocol, all.len()) {
             (ListenerProtocol::Tcp, _) => {
-                Ok(vec![self.tcp("", &[], routes.first().map_or(&Value::Null, |(_, _, compiled)| &compiled.route))?])
+                // Nothing distinguishes TCP connections, so the oldest route gets all of them.
+                let services = routes.first().map_or(&Value::Null, |(_, _, compiled)| &compiled.route);
+                Ok(vec![self.tcp("", &[], services)?])
             }
             (ListenerProtocol::Http, _) | (ListenerProtocol::Https, 1) => {
                 let routers = self.routers("", all.iter().copied().flat_map(ordered).collect())?;
@@ -56,31 +59,32 @@ impl Port<'_, '_> {
     /// The HTTPS listeners of a port whose clients choose a listener by the server name. The `api-gateway` answers a request
     /// for the host of another listener with status 421.
     fn https(&mut self, all: &[Attached<'_>]) -> Result<Vec<Value>, String> {
-        let own: Vec<_> = all
-            .iter()
-            .copied()
-            .filter(|(listener, _)| listener.protocol == ListenerProtocol::Https && listener.fault().is_none())
-            .collect();
-        if own.is_empty() {
+        let mut valid = all.to_vec();
+        valid.retain(|(listener, _)| listener.protocol == ListenerProtocol::Https && listener.fault().is_none());
+        if valid.is_empty() {
             return Ok(Vec::new());
         }
 
         let hosts = || all.iter().map(|(listener, _)| listener.hostname.as_str());
         let mut listeners = Vec::new();
-        let mut of_all = Vec::new();
-        for (listener, routes) in own.iter().copied() {
+        let mut all_routers = Vec::new();
+        for (listener, routes) in valid.iter().copied() {
+            // Leave out the routes for hosts that belong to a more specific listener.
             let name = &listener.hostname;
             let narrower: Vec<_> = hosts().filter(|host| host != name && covers(name, host)).collect();
             let mut routes = routes.clone();
             routes.retain(|(_, host, _)| narrower.iter().all(|narrower| !covers(narrower, host)));
+
             let routers = self.routers(&suffix(name), ordered((listener, &routes)).collect())?;
             listeners.push(self.http(name, &[listener], &routers)?);
-            of_all.extend(routers);
+            all_routers.extend(routers);
         }
 
-        // Load balancers often send no server name.
-        if hosts().all(|host| !host.is_empty()) {
-            listeners.push(self.http("", &own.iter().map(|(listener, _)| *listener).collect::<Vec<_>>(), &of_all)?);
+        // Load balancers often send no server name. Unless a listener accepts that, add one with all certificates and routes.
+        let has_catch_all = hosts().any(str::is_empty);
+        if !has_catch_all {
+            let certified: Vec<_> = valid.iter().map(|(listener, _)| *listener).collect();
+            listeners.push(self.http("", &certified, &all_routers)?);
         }
         Ok(listeners)
     }
@@ -90,24 +94,31 @@ impl Port<'_, '_> {
     fn tls(&mut self, all: &[Attached<'_>]) -> Result<Vec<Value>, String> {
         let mut by_host = BTreeMap::new();
         for (position, (listener, routes)) in all.iter().copied().enumerate() {
-            let is_own = |host: &str| all[..position].iter().all(|(narrower, _)| !covers(&narrower.hostname, host));
             let is_valid = listener.fault().is_none();
             if is_valid && listener.protocol != ListenerProtocol::Tls {
                 continue;
             }
 
-            let mut routes: Vec<_> = routes.iter().filter(|(_, host, _)| is_valid && is_own(host)).collect();
-            routes.sort_by_key(|(rank, ..)| *rank);
-            for (_, host, compiled) in routes {
-                by_host.entry(host.as_str()).or_insert((Some(listener), &compiled.route));
+            if is_valid {
+                // The listeners are sorted by specificity, so an earlier one takes the hosts that it covers.
+                let is_taken = |host: &str| all[..position].iter().any(|(earlier, _)| covers(&earlier.hostname, host));
+                let mut routes: Vec<_> = routes.iter().filter(|(_, host, _)| !is_taken(host)).collect();
+                routes.sort_by_key(|(rank, ..)| *rank);
+                for (_, host, compiled) in routes {
+                    by_host.entry(host.as_str()).or_insert((Some(listener), &compiled.route));
+                }
             }
+
+            // An entry without services closes the connections for the listener's remaining names.
             if all.len() > 1 || by_host.is_empty() {
                 by_host.entry(&listener.hostname).or_insert((None, &Value::Null));
             }
         }
+
         let mut listeners = Vec::new();
         for (host, (listener, services)) in by_host {
-            listeners.push(self.tcp(if host.is_empty() { "*" } else { host }, listener.as_slice(), services)?);
+            let server_name = if host.is_empty() { "*" } else { host };
+            listeners.push(self.tcp(server_name, listener.as_slice(), services)?);
         }
         Ok(listeners)
     }
@@ -115,25 +126,23 @@ impl Port<'_, '_> {
     /// Adds routes, and returns the rules of an `http-route` that lead to them.
     fn routers(&mut self, suffix: &str, routes: Vec<Compiled>) -> Result<Vec<Value>, String> {
         let mut rules = Vec::new();
-        for (number, (protocol, routes)) in by_protocol(routes).into_iter().enumerate() {
+        for (number, group) in by_protocol(routes).into_iter().enumerate() {
             let name = format!("{}{suffix}_{number}", self.prefix);
-            self.entries.add_virtual(
-                (Kind::ServiceRouter, super::rule::router(&json!(routes))),
-                &name,
-                &protocol,
-                self.source,
-            )?;
+            let protocol = group.protocol.as_deref().unwrap_or("http");
+            let router = super::rule::router(&json!(group.routes));
+            self.entries.add_virtual((Kind::ServiceRouter, router), &name, protocol, self.source)?;
             rules.push(json!({"Services": [{"Name": name}]}));
         }
         Ok(rules)
     }
 
+    /// Adds an `http-route` with these rules, and returns the listener to which it is attached.
     fn http(&mut self, server_name: &str, of: &[&Listener], rules: &[Value]) -> Result<Value, String> {
         self.route(Kind::HttpRoute, server_name, json!({"Rules": rules, "Meta": {SERVICE_ROUTERS_META: "true"}}))?;
         Ok(self.listener("http", server_name, of))
     }
 
-    /// Without services, the listener closes its connections.
+    /// Adds a `tcp-route` to these services, and returns its listener. Without services, the listener closes its connections.
     fn tcp(&mut self, server_name: &str, of: &[&Listener], services: &Value) -> Result<Value, String> {
         if services.as_array().is_some_and(|services| !services.is_empty()) {
             self.route(Kind::TcpRoute, server_name, json!({"Services": services}))?;
@@ -213,17 +222,27 @@ fn with_port(mut compiled: Compiled, listener: &Listener) -> Compiled {
     compiled
 }
 
-/// Cuts routes into runs whose backends have one protocol, because all targets of a router need the same.
-fn by_protocol(routes: Vec<Compiled>) -> Vec<(String, Vec<Value>)> {
-    let mut runs = Vec::<(Option<String>, Vec<Value>)>::new();
+/// Consecutive routes that can share a router.
+struct RouteGroup {
+    /// `None` if no route in the group requires a protocol.
+    protocol: Option<String>,
+    routes: Vec<Value>,
+}
+
+/// Splits routes wherever the protocol of their backends changes, because all targets of a router need the same protocol.
+fn by_protocol(routes: Vec<Compiled>) -> Vec<RouteGroup> {
+    let mut groups = Vec::<RouteGroup>::new();
     for Compiled { route, protocol, .. } in routes {
-        match runs.last_mut().filter(|run| run.0.is_none() || protocol.is_none() || run.0 == protocol) {
-            Some(run) => {
-                run.0 = run.0.take().or(protocol);
-                run.1.push(route);
+        if let Some(group) = groups.last_mut()
+            && (group.protocol.is_none() || protocol.is_none() || group.protocol == protocol)
+        {
+            if group.protocol.is_none() {
+                group.protocol = protocol;
             }
-            None => runs.push((protocol, vec![route])),
+            group.routes.push(route);
+        } else {
+            groups.push(RouteGroup { protocol, routes: vec![route] });
         }
     }
-    runs.into_iter().map(|(protocol, routes)| (protocol.unwrap_or_else(|| "http".to_owned()), routes)).collect()
+    groups
 }

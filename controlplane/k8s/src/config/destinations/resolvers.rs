@@ -16,8 +16,7 @@ use crate::report::Problem;
 impl Destinations<'_> {
     /// Adds the resolvers of Services and the protocols. Returns the cluster IPs of each name, and the problems of Services.
     pub(crate) fn addresses(&self, entries: &mut Entries<'_>) -> (BTreeMap<String, Addresses>, Vec<Problem>) {
-        let mut all = BTreeMap::<String, Addresses>::new();
-        let mut problems = Vec::new();
+        // Older Services come first, because a name has room for a limited number of addresses.
         let is_in_mesh = |service: &Service| self.cluster.mesh_namespace(self.settings, service.namespace()).is_some();
         let mut services: Vec<_> = self
             .cluster
@@ -27,20 +26,26 @@ impl Destinations<'_> {
             .collect();
         services.sort_by_cached_key(|service| service.age());
 
+        let mut by_name = BTreeMap::<String, Addresses>::new();
+        let mut problems = Vec::new();
         for service in services {
             let mut fault = self.fault(service).map(|why| format!("sidecars do not call all its endpoints: {why}"));
             if service.cluster_ip().is_some() && self.is_destination(entries, service) {
-                match self.entry_point(entries, service, &all) {
-                    Ok((name, addresses)) => {
-                        all.entry(name).or_insert(addresses).ips.extend(service.cluster_ips().map(str::to_owned))
+                match self.entry_point(entries, service, &by_name) {
+                    Ok((name, initial)) => {
+                        let addresses = by_name.entry(name).or_insert(initial);
+                        addresses.ips.extend(service.cluster_ips().map(str::to_owned));
                     }
                     Err(why) => fault = Some(format!("sidecars cannot call the Service: {why}")),
                 }
             }
-            problems.extend(fault.map(|why| Problem::of(SERVICE, service, why)));
+            if let Some(why) = fault {
+                problems.push(Problem::of(SERVICE, service, why));
+            }
         }
+
         self.protocols.write(entries, &self.groups);
-        (all, problems)
+        (by_name, problems)
     }
 
     /// Whether sidecars choose the endpoints of a Service, instead of kube-proxy. They begin before a new selector can lead
@@ -86,33 +91,34 @@ impl Destinations<'_> {
         let is_new = !self.has_resolver(entries, service);
         if let Some(name) = self.annotated(service) {
             self.check_name(service, name)?;
-            let mut routers = service.tcp_port_numbers().filter_map(|port| self.routed.get(&(service.key(), port)));
-            // Other namespaces than the owner must not displace the addresses that operators have assigned.
-            let most = if self.is_copy(service) || self.check_owner(service, name).is_ok() { ADDRESSES_MAX } else { 1 };
-            let has_room =
-                known.get(name).is_none_or(|addresses| addresses.ips.len() + service.cluster_ips().count() <= most);
 
-            // Such a Service stands for all ports of its service.
-            if is_new && has_room && routers.all(|(router, _)| router == name) {
+            // The Service then stands for all ports of the annotated service.
+            if is_new && self.can_assign_addresses(service, name, known) {
                 // A service behind a terminating gateway has no instances in the mesh, so only a resolver lets it have
                 // addresses. The resolver of somebody else serves as well.
                 if !self.has_pods(name) && entries.is_linked(name) {
                     let _ = entries.shared(Kind::ServiceResolver, name);
                 }
-                let generation = self
-                    .groups
-                    .get(name)
-                    .into_iter()
-                    .flatten()
-                    .map(|(_, generation)| *generation)
-                    .min()
-                    .unwrap_or_default();
+
+                let groups = self.groups.get(name).into_iter().flatten();
+                let generation = groups.map(|(_, generation)| *generation).min().unwrap_or_default();
                 return Ok((name.to_owned(), Addresses { generation, ..Addresses::default() }));
             }
         }
 
         self.add_resolver(entries, service)?;
         Ok((self.alias(service), Addresses { ips: Vec::new(), generation: 1, is_new }))
+    }
+
+    /// Whether the mesh service `name` can take a Service's cluster IPs: it has room, and no port needs a different router.
+    fn can_assign_addresses(&self, service: &Service, name: &str, known: &BTreeMap<String, Addresses>) -> bool {
+        // A namespace that does not own the name must not displace the addresses that operators have assigned.
+        let limit = if self.is_copy(service) || self.check_owner(service, name).is_ok() { ADDRESSES_MAX } else { 1 };
+        let has_room =
+            known.get(name).is_none_or(|addresses| addresses.ips.len() + service.cluster_ips().count() <= limit);
+
+        let mut routers = service.tcp_port_numbers().filter_map(|port| self.routed.get(&(service.key(), port)));
+        has_room && routers.all(|(router, _)| router == name)
     }
 
     /// Adds the resolver of a Service. Each port leads to its router if it has routes, and otherwise to its backends.
@@ -122,8 +128,10 @@ impl Destinations<'_> {
         let mut ports = Vec::new();
         for port in service.tcp_port_numbers() {
             let (protocol, backends) = match self.routed.get(&(service.key(), port)).cloned() {
-                Some((service, protocol)) => {
-                    (protocol, vec![Backend { service, start_at: Backend::ROUTER.to_owned(), ..Backend::default() }])
+                Some((router, protocol)) => {
+                    let backend =
+                        Backend { service: router, start_at: Backend::ROUTER.to_owned(), ..Backend::default() };
+                    (protocol, vec![backend])
                 }
                 None => (self.protocol(entries, service, port), self.backends(entries, service, port, Backend::ROUTER)),
             };
@@ -181,6 +189,7 @@ impl Destinations<'_> {
             let routes = entries.wanted.get(&(Kind::ServiceRouter, router.clone()))?.fields.clone();
             entries.add(Kind::ServiceRouter, &alias, &source, routes).ok()?;
         }
-        Some((json!({"Service": self.backend(entries, service, number, protocol).ok()?}), protocol.clone()))
+        let backend = self.backend(entries, service, number, protocol).ok()?;
+        Some((json!({"Service": backend}), protocol.clone()))
     }
 }
