@@ -97,14 +97,17 @@ impl Agent {
         self.remove_files()
     }
 
+    /// Installs the plugin's files, and then runs the agent's loops until one of them ends.
     async fn serve(&self, kubernetes: Kubernetes) -> io::Result<()> {
         self.copy_files()?;
         let listener = UnixListener::bind(self.own_dir().join(SOCKET))?;
+
         let (sender, pods) = watch::channel(Table::new());
         let watch =
             Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod.into_typed()).map(Arc::new) };
         let fields = format!("spec.nodeName={}", self.node);
         let publish = |table| drop(sender.send_replace(table));
+
         let proxies = async {
             let Some(proxies) = &self.proxies else { return std::future::pending().await };
             proxies.run(&kubernetes, &fields, self.required_dir(), self.own_config()).await
@@ -118,7 +121,7 @@ impl Agent {
         }
     }
 
-    /// The product that owns the configuration may write it later than this agent starts, and again at any time.
+    /// Keeps adding the plugin to the network configuration, whose owner may create it late and rewrite it at any time.
     async fn keep_in_config(&self) -> Infallible {
         let mut retries = Retries::new(Reporter::default(), "chaining of the plugin");
         loop {
@@ -130,23 +133,33 @@ impl Agent {
         }
     }
 
+    /// Handles the plugin's messages, one at a time. Each announces a pod whose network is being set up.
     async fn answer_plugins(&self, listener: &UnixListener, pods: &Pods) -> io::Result<()> {
         loop {
             let (mut plugin, _) = listener.accept().await?;
             let Some(new) = read_message(&mut plugin).await else { continue };
-            let required = new.uid.as_ref().filter(|uid| self.required_dir().join(uid).is_file());
-            if let (Some(proxies), Some(uid), Some(name)) = (&self.proxies, required, new.netns.file_name()) {
-                match proxies.close(uid, &self.netns_dir.join(name)).await {
+            let Some(uid) = &new.uid else { continue };
+            let Some(netns_name) = new.netns.file_name() else { continue };
+            let netns = self.netns_dir.join(netns_name);
+
+            // A pod whose proxy runs on the node may start only after the agent confirms that its network is closed.
+            if let Some(proxies) = &self.proxies
+                && self.required_dir().join(uid).is_file()
+            {
+                match proxies.close(uid, &netns).await {
                     // The plugin may have given up.
                     Ok(()) => drop(plugin.write_all(b"1").await),
                     Err(error) => tracing::warn!("cannot protect the pod {}/{}: {error}", new.namespace, new.name),
                 }
                 continue;
             }
-            let pod = pods.borrow().get(&Key::new(&new.namespace, &new.name)).and_then(|pod| Option::clone(pod));
-            let pod = pod.filter(|pod| new.uid.as_ref() == Some(&pod.uid));
-            if let Some((pod, name)) = pod.zip(new.netns.file_name()) {
-                self.redirect_in(&self.netns_dir.join(name), "new", move || Some(pod)).await;
+
+            // A pod with a sidecar gets its rules now, or from `repair` if the watch has not shown it yet.
+            let watched = pods.borrow().get(&Key::new(&new.namespace, &new.name)).and_then(|pod| Option::clone(pod));
+            if let Some(pod) = watched
+                && pod.uid == *uid
+            {
+                self.redirect_in(&netns, "new", move || Some(pod)).await;
             }
         }
     }
@@ -160,15 +173,17 @@ impl Agent {
             if waiting.is_empty() {
                 continue;
             }
+
+            // The API server does not know a pod's network namespace, so look into each one.
             for netns in fs::read_dir(&self.netns_dir)?.flatten() {
-                let mut waiting = waiting.clone().into_iter();
-                self.redirect_in(&netns.path(), "waiting", move || waiting.find(|pod| wait::is_waiting_here(&pod.uid)))
-                    .await;
+                let candidates = waiting.clone();
+                let find_pod = move || candidates.into_iter().find(|pod| wait::is_waiting_here(&pod.uid));
+                self.redirect_in(&netns.path(), "waiting", find_pod).await;
             }
         }
     }
 
-    /// Writes the rules of the pod that `find` returns in a network namespace.
+    /// Enters a network namespace, calls `find` there, and writes the rules of the pod that it returns. `kind` is for the log.
     async fn redirect_in(
         &self,
         netns: &Path,
@@ -200,9 +215,13 @@ pub(super) async fn in_network<T: Send + 'static>(
     if netns.metadata()?.ino() == fs::metadata("/proc/self/ns/net")?.ino() {
         return Err(io::Error::other("it is the network of the node"));
     }
-    let (done, ended) = oneshot::channel();
+
+    let (sender, receiver) = oneshot::channel();
     std::thread::spawn(move || {
-        done.send(move_into_link_name_space(netns.as_fd(), Some(LinkNameSpaceType::Network)).map(|()| work())).is_ok()
+        let entered = move_into_link_name_space(netns.as_fd(), Some(LinkNameSpaceType::Network));
+        // The caller may have stopped waiting.
+        let _ = sender.send(entered.map(|()| work()));
     });
-    Ok(ended.await.map_err(io::Error::other)??)
+    let result = receiver.await.map_err(io::Error::other)?;
+    Ok(result?)
 }

@@ -28,27 +28,24 @@ impl Agent {
     pub(super) fn copy_files(&self) -> io::Result<()> {
         let dir = self.own_dir();
         let maps = fs::read_to_string("/proc/self/maps")?;
-        let mapped: BTreeSet<_> = maps.lines().filter_map(|line| line.split_whitespace().nth(5)).collect();
-        let named = mapped.into_iter().filter_map(|path| Some((path, path.rsplit_once('/')?.1)));
-        let libraries: Vec<_> = named.filter(|(_, name)| name.contains(".so")).collect();
-        let loader = libraries.iter().find(|(_, name)| name.starts_with("ld-"));
-        let command =
-            loader.map_or_else(|| "./weft".to_owned(), |(_, name)| format!("./{name} --library-path . ./weft"));
+        let libraries = mapped_libraries(&maps);
+        let command = match libraries.iter().find(|library| library.name.starts_with("ld-")) {
+            Some(loader) => format!("./{} --library-path . ./weft", loader.name),
+            // A statically linked binary has no loader.
+            None => "./weft".to_owned(),
+        };
 
         replace(&self.bin_dir.join(&self.name), &script(&command), Permissions::from_mode(0o755))?;
         // After a power failure, no configuration may name a script that is lost.
         File::open(&self.bin_dir)?.sync_all()?;
-        DirBuilder::new().mode(0o700).create(&dir)?;
-        for (path, name) in libraries.into_iter().chain([("/proc/self/exe", "weft")]) {
-            fs::copy(path, dir.join(name)).and_then(|_| File::open(dir.join(name))?.sync_all())?;
-        }
 
-        let words: Vec<_> = command.split(' ').collect();
-        let tried = Command::new(dir.join(words[0])).args(&words[1..]).arg("--help").current_dir(&dir).output()?;
-        if !tried.status.success() {
-            return Err(io::Error::other(format!("the copy does not run: {}", String::from_utf8_lossy(&tried.stderr))));
+        DirBuilder::new().mode(0o700).create(&dir)?;
+        for library in libraries {
+            copy_and_sync(library.path, &dir.join(library.name))?;
         }
-        Ok(())
+        copy_and_sync("/proc/self/exe", &dir.join("weft"))?;
+
+        check_copy_runs(&dir, &command)
     }
 
     /// Removes all files but the script.
@@ -78,6 +75,8 @@ impl Agent {
         let content = fs::read_to_string(&path)?;
         let config =
             NetworkConfig::parse(&content).map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?;
+
+        // If the network's main plugin is not in this directory, the runtime would not find weft's plugin there either.
         if self.bin_dir.join(config.first()).symlink_metadata().is_err() {
             let why = format!("the directory of plugins lacks {:?}: check connectInject.cni.cniBinDir", config.first());
             return Err(io::Error::other(why));
@@ -134,7 +133,43 @@ impl Agent {
     }
 }
 
-/// The result of a removal, for which a missing file is no error.
+/// A shared library that this process has loaded.
+struct Library<'a> {
+    path: &'a str,
+    name: &'a str,
+}
+
+/// Lists the shared libraries in the text of `/proc/self/maps`, whose sixth column has their paths.
+fn mapped_libraries(maps: &str) -> Vec<Library<'_>> {
+    let paths: BTreeSet<_> = maps.lines().filter_map(|line| line.split_whitespace().nth(5)).collect();
+
+    let mut libraries = Vec::new();
+    for path in paths {
+        if let Some((_, name)) = path.rsplit_once('/')
+            && name.contains(".so")
+        {
+            libraries.push(Library { path, name });
+        }
+    }
+    libraries
+}
+
+fn copy_and_sync(from: &str, to: &Path) -> io::Result<()> {
+    fs::copy(from, to)?;
+    File::open(to)?.sync_all()
+}
+
+/// Checks that `command` starts the copy of weft in `dir`.
+fn check_copy_runs(dir: &Path, command: &str) -> io::Result<()> {
+    let words: Vec<_> = command.split(' ').collect();
+    let output = Command::new(dir.join(words[0])).args(&words[1..]).arg("--help").current_dir(dir).output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(format!("the copy does not run: {}", String::from_utf8_lossy(&output.stderr))));
+    }
+    Ok(())
+}
+
+/// Treats the removal of a missing file as a success.
 pub(super) fn absent(removal: io::Result<()>) -> io::Result<()> {
     removal.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

@@ -115,23 +115,26 @@ impl<'a> Annotations<'a> {
 
     /// A warning for each annotation that looks as if it were meant for the mesh, but has no effect.
     pub(crate) fn warnings(self) -> Vec<String> {
-        let warning = |key: &String| {
-            if let Some((_, own)) =
-                FROM_LINKERD.iter().find(|(linkerd, own)| linkerd == key && !self.0.contains_key(*own))
-            {
-                return Some(format!("weft ignores the annotation {key}: write {own}"));
+        self.0.keys().filter_map(|key| self.warning(key)).collect()
+    }
+
+    fn warning(self, key: &str) -> Option<String> {
+        for &(linkerd, replacement) in FROM_LINKERD {
+            if key == linkerd && !self.0.contains_key(replacement) {
+                return Some(format!("weft ignores the annotation {key}: write {replacement}"));
             }
-            if key == INJECT_LABEL || key == GATEWAY_LABEL {
-                return Some(format!("weft ignores the annotation {key}: make it a label"));
-            }
-            let is_for_mesh = key.starts_with("consul.hashicorp.") || key.starts_with("weft.internal/");
-            let name = key.split_once('/').map_or("", |(_, name)| name);
-            let hint = spelling_hint(name, KNOWN.iter().filter_map(|known| Some(known.split_once('/')?.1)));
-            let hint = hint.and_then(|hint| KNOWN.iter().find(|known| known.ends_with(&format!("/{hint}"))));
-            let hint = hint.map(|known| format!(" (did you mean {known}?)")).unwrap_or_default();
-            (is_for_mesh && !is_known(key)).then(|| format!("weft ignores the annotation {key}{hint}"))
-        };
-        self.0.keys().filter_map(warning).collect()
+        }
+        if key == INJECT_LABEL || key == GATEWAY_LABEL {
+            return Some(format!("weft ignores the annotation {key}: make it a label"));
+        }
+
+        let is_for_mesh = key.starts_with("consul.hashicorp.") || key.starts_with("weft.internal/");
+        if !is_for_mesh || is_known(key) {
+            return None;
+        }
+
+        let hint = similar_known_key(key).map(|known| format!(" (did you mean {known}?)")).unwrap_or_default();
+        Some(format!("weft ignores the annotation {key}{hint}"))
     }
 }
 
@@ -139,15 +142,26 @@ fn is_known(key: &str) -> bool {
     KNOWN.contains(&key) || [SPARE_PORTS, IPV6].contains(&key) || key.starts_with(META_PREFIX)
 }
 
+/// The known annotation of which `key` may be a misspelling. Only the parts after the slash are compared.
+fn similar_known_key(key: &str) -> Option<&'static str> {
+    let name = key.split_once('/').map_or("", |(_, name)| name);
+    let similar = spelling_hint(name, KNOWN.iter().filter_map(|known| Some(known.split_once('/')?.1)))?;
+    let suffix = format!("/{similar}");
+    KNOWN.iter().copied().find(|known| known.ends_with(&suffix))
+}
+
 /// The annotations of a pod, completed by those of its namespace, and then by the defaults of the installation.
 pub(crate) fn with_defaults(own: &Labels, namespace: &Labels, defaults: &Labels) -> Labels {
     let inherited = namespace.iter().filter(|(key, _)| is_known(key) && !OF_ONE_SERVICE.contains(&key.as_str()));
-    let is_set = |(key, value): &(&String, &String)| !is_known(key) || !value.trim().is_empty();
-    defaults
-        .iter()
-        .chain(inherited.chain(own).filter(is_set))
-        .map(|(key, value)| (key.clone(), value.clone()))
-        .collect()
+
+    let mut merged = defaults.clone();
+    for (key, value) in inherited.chain(own) {
+        // An empty mesh annotation counts as missing, so it does not override a default.
+        if !is_known(key) || !value.trim().is_empty() {
+            merged.insert(key.clone(), value.clone());
+        }
+    }
+    merged
 }
 
 pub(crate) fn expected(key: &str, what: impl Display, found: &str) -> String {

@@ -84,7 +84,7 @@ impl Containers<'_> {
         ]
     }
 
-    /// `controller_ca` verifies the controller.
+    /// The init container that waits for the pod's registration and gets its token. `controller_ca` verifies the controller.
     pub(super) fn login(&self, controller_ca: &str) -> Value {
         let mut arguments = words(&format!(
             "k8s login --controller https://{} --bearer-token-file {ACCOUNT_DIR}/token --dir {DIR}",
@@ -95,6 +95,7 @@ impl Containers<'_> {
         }
         let mut environment = self.environment();
         environment.push(variable("WEFT_CONTROLLER_CA", controller_ca));
+
         let mut container = self.container(LOGIN_CONTAINER, &self.settings.image, "weft", &arguments);
         container["env"] = json!(environment);
         container["resources"] = self.settings.inject.init_resources.clone();
@@ -144,13 +145,17 @@ impl Containers<'_> {
         Ok(words(&line))
     }
 
-    /// The only container with privileges, unless it merely waits for the CNI plugin. It has no token. Without `rules`, it waits
-    /// for a proxy of the node.
+    /// The init container that redirects the pod's traffic to the proxy. It is the only container with privileges, and has no
+    /// token. With the CNI plugin, it needs no privileges and only waits: for the rules, or without `rules` for a node proxy.
     pub(super) fn redirect(&self, rules: Option<Vec<String>>) -> Value {
         let has_plugin = self.settings.inject.cni_namespace.is_some();
         let command = if has_plugin { &cni::WAIT_COMMAND.join(" ") } else { "connect redirect-traffic" };
-        let rules = rules.map(|rules| [words(&format!("--proxy-uid {PROXY_USER}")), rules].concat());
-        let arguments = [words(command), rules.unwrap_or_default()].concat();
+        let mut arguments = words(command);
+        if let Some(rules) = rules {
+            arguments.extend(words(&format!("--proxy-uid {PROXY_USER}")));
+            arguments.extend(rules);
+        }
+
         let mut container = self.container(REDIRECT_CONTAINER, &self.settings.image, "weft", &arguments);
         container["resources"] = self.settings.inject.init_resources.clone();
         if has_plugin {
@@ -186,8 +191,8 @@ impl Containers<'_> {
         Ok(vec![prober, sidecar])
     }
 
-    /// Lets the Envoy of a job report its last calls, which it does not do when it ends. `grace_seconds` is the most that
-    /// Kubernetes accepts for a pause.
+    /// Delays the shutdown of a job's Envoy until it has reported its last calls, because Envoy does not flush them on exit.
+    /// Kubernetes accepts a delay of at most `grace_seconds`.
     pub(super) fn await_last_report(&self, sidecar: &mut Value, grace_seconds: u64) {
         if self.program != Program::Envoy || grace_seconds == 0 {
             return;
@@ -237,9 +242,9 @@ impl Containers<'_> {
             }
             Program::Envoy => {
                 // `weft connect envoy` drains listeners in the same way.
-                let own = "--disable-hot-restart --drain-time-s 1 --drain-strategy immediate";
+                let draining = "--disable-hot-restart --drain-time-s 1 --drain-strategy immediate";
                 let extra = self.annotations.text(annotations::ENVOY_ARGUMENTS).unwrap_or_default();
-                let line = format!("--config-path {DIR}/{BOOTSTRAP_FILE} {own} {threads} {extra}");
+                let line = format!("--config-path {DIR}/{BOOTSTRAP_FILE} {draining} {threads} {extra}");
                 self.container(PROXY_CONTAINER, &self.settings.envoy_image, "envoy", &words(&line))
             }
         };
@@ -267,6 +272,7 @@ impl Containers<'_> {
         Ok(flags)
     }
 
+    /// An unprivileged container that runs as the proxy's user.
     fn container(&self, name: &str, image: &str, program: &str, arguments: &[String]) -> Value {
         let mut container = json!({
             "name": name, "image": image, "command": [program], "args": arguments,
@@ -282,38 +288,44 @@ impl Containers<'_> {
         container
     }
 
+    /// The `env` of a container that talks to the servers.
     fn environment(&self) -> Vec<Value> {
-        let fields = [("POD_NAMESPACE", "metadata.namespace"), ("NODE_NAME", "spec.nodeName")];
-        let fields = [("POD_NAME", "metadata.name")].into_iter().chain(fields).map(|(name, path)| field(name, path));
-        let all = self.variables(["$(POD_NAMESPACE)", "$(POD_NAME)", "$(NODE_NAME)"], DIR);
-        fields.chain(all.iter().map(|(name, value)| variable(name, value))).collect()
+        // These come first, because Kubernetes expands `$(NAME)` only for variables that are already defined.
+        let mut environment = vec![
+            field("POD_NAME", "metadata.name"),
+            field("POD_NAMESPACE", "metadata.namespace"),
+            field("NODE_NAME", "spec.nodeName"),
+        ];
+        for (name, value) in self.variables(["$(POD_NAMESPACE)", "$(POD_NAME)", "$(NODE_NAME)"], DIR) {
+            environment.push(variable(&name, &value));
+        }
+        environment
     }
 
     /// The variables that tell `weft connect` the servers and the proxy's registration.
-    pub(super) fn variables(&self, [of_pod, pod, node]: [&str; 3], dir: &str) -> Vec<(String, String)> {
+    pub(super) fn variables(&self, [pod_namespace, pod, node]: [&str; 3], dir: &str) -> Vec<(String, String)> {
         let settings = self.settings;
-        let own = self.annotations.text(names::NAMESPACE_KEY).unwrap_or_default();
+        let mesh_namespace = self.annotations.text(names::NAMESPACE_KEY).unwrap_or_default();
         let mut servers = settings.server_urls(settings.servers.grpc_port);
         if self.program != Program::Envoy {
             servers.extend(settings.any_server_url());
         }
 
-        let mut all = vec![
-            ("CONNECT_PROXY_ID", namespace::join(own, &names::proxy(of_pod, pod))),
+        let mut variables = vec![
+            ("CONNECT_PROXY_ID", namespace::join(mesh_namespace, &names::proxy(pod_namespace, pod))),
             ("CONNECT_NODE_NAME", names::node(&settings.cluster, node)),
             ("WEFT_HTTP_ADDR", settings.server_urls(settings.servers.http_port).into_iter().next().unwrap_or_default()),
             ("WEFT_GRPC_ADDR", servers.join(",")),
             ("WEFT_HTTP_TOKEN_FILE", format!("{dir}/{TOKEN_FILE}")),
         ];
         if let Some(tls) = &settings.tls {
-            all.extend([
-                ("WEFT_CACERT", format!("{dir}/{CA_FILE}")),
-                ("WEFT_TLS_SERVER_NAME", tls.server_name.clone()),
-            ]);
+            variables.push(("WEFT_CACERT", format!("{dir}/{CA_FILE}")));
+            variables.push(("WEFT_TLS_SERVER_NAME", tls.server_name.clone()));
         }
-        all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+        variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
+    /// The sidecar's resource requests and limits, from the pod's annotations.
     fn resources(&self) -> Result<Value, String> {
         let mut resources = json!({});
         for (key, bound, resource) in [
@@ -323,9 +335,7 @@ impl Containers<'_> {
             (annotations::MEMORY_LIMIT, "limits", "memory"),
         ] {
             let Some(quantity) = self.annotations.text(key) else { continue };
-            let units = ["m", "k", "M", "G", "T", "Ki", "Mi", "Gi", "Ti"];
-            let number = units.iter().find_map(|unit| quantity.strip_suffix(unit)).unwrap_or(quantity);
-            if !number.parse::<f64>().is_ok_and(|number| number.is_finite() && number >= 0.0) {
+            if !is_quantity(quantity) {
                 return Err(expected(key, "a quantity such as 100m or 64Mi", quantity));
             }
             resources[bound][resource] = json!(quantity);
@@ -349,6 +359,13 @@ fn check_limit(name: &str, value: &str) -> Result<(), &'static str> {
         return Err("limits such as max-connections=1000,header-timeout=10s");
     }
     Ok(())
+}
+
+/// Whether a text is a non-negative number with an optional Kubernetes unit.
+fn is_quantity(text: &str) -> bool {
+    let units = ["m", "k", "M", "G", "T", "Ki", "Mi", "Gi", "Ti"];
+    let number = units.iter().find_map(|unit| text.strip_suffix(unit)).unwrap_or(text);
+    number.parse::<f64>().is_ok_and(|number| number.is_finite() && number >= 0.0)
 }
 
 /// Whether a text is an IP address, with or without a prefix length.

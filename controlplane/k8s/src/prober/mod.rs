@@ -66,35 +66,43 @@ pub(crate) enum Scheme {
 /// The value is invalid, or a port cannot be opened.
 pub fn start(probes: &str) -> io::Result<JoinSet<()>> {
     let probes = weft_codec::json::from_str::<Vec<Probe>>(probes)?;
+    let ports: BTreeSet<_> = probes.iter().map(|probe| probe.listener_port).collect();
+
     let mut tasks = JoinSet::new();
-    for port in probes.iter().map(|probe| probe.listener_port).collect::<BTreeSet<_>>() {
-        let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
-        weft_tasks::spawn_in(&mut tasks, serve(crate::http::listen((Ipv4Addr::UNSPECIFIED, port).into(), true)?, own));
+    for port in ports {
+        let listener = crate::http::listen((Ipv4Addr::UNSPECIFIED, port).into(), true)?;
+        let port_probes = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
+        weft_tasks::spawn_in(&mut tasks, serve(listener, port_probes));
     }
     Ok(tasks)
 }
 
+/// Accepts connections on one port, and closes those that exceed the limits.
 async fn serve(listener: TcpListener, probes: Arc<[Probe]>) {
-    // Each connection holds a reference to the value of its client.
     let mut connections = JoinSet::new();
+    // Each connection holds a clone of its client's `Arc`, so the reference count tracks the client's open connections.
     let mut clients = BTreeMap::<IpAddr, Arc<()>>::new();
     loop {
         let Ok((stream, address)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
+
+        // Forget finished connections, and clients that have none left.
         while connections.try_join_next().is_some() {}
         clients.retain(|_, client| Arc::strong_count(client) > 1);
+
+        // Every address may open one connection even if the port is full, so that other pods cannot keep the kubelet out.
+        let client_limit = if connections.len() < CONNECTIONS_MAX { CLIENT_CONNECTIONS_MAX } else { 1 };
         let client = clients.entry(address.ip()).or_default();
-        // Each address can have a first connection, so that other pods cannot keep the kubelet out.
-        let most = if connections.len() < CONNECTIONS_MAX { CLIENT_CONNECTIONS_MAX } else { 1 };
-        if Arc::strong_count(client) <= most {
+        let open_connections = Arc::strong_count(client) - 1;
+        if open_connections < client_limit {
             weft_tasks::spawn_in(&mut connections, connection(stream, Arc::clone(&probes), Arc::clone(client)));
         }
     }
 }
 
-/// The kubelet has the timeouts: when it closes the connection, the request to the application ends too.
+/// Serves one request. The kubelet enforces the timeout: when it disconnects, the request to the application ends too.
 async fn connection(stream: TcpStream, probes: Arc<[Probe]>, _client: Arc<()>) {
     let Ok(pod) = stream.local_addr() else { return };
     let mut builder = weft_http::builder().http1_only();
@@ -107,28 +115,38 @@ async fn connection(stream: TcpStream, probes: Arc<[Probe]>, _client: Arc<()>) {
     let _ = weft_http::serve_connection(&builder, Box::new(stream), handler, Stop::never()).await;
 }
 
+/// Runs the probe at the request's path. An error closes the connection without a response.
 async fn answer(probes: &[Probe], pod: IpAddr, request: Request<Incoming>) -> Result<Response<Body>, String> {
-    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
-    let mut response = Response::default();
-    *response.status_mut() = match probes.iter().find(|probe| is_read && probe.is_at(request.uri().path())) {
-        Some(probe) if probe.scheme == Scheme::Metrics => return Ok(metrics::merged(probe, pod).await),
-        None => StatusCode::NOT_FOUND,
-        Some(probe) => match request::run(probe, pod, request.headers().get(header::USER_AGENT)).await {
-            Ok(status) => status,
-            // For the kubelet, a hook fails only if it gets no response.
-            Err(why) if probe.hook_path.is_some() => return Err(why),
-            Err(_) => StatusCode::SERVICE_UNAVAILABLE,
-        },
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        return Ok(empty_response(StatusCode::NOT_FOUND));
+    }
+    let Some(probe) = probes.iter().find(|probe| probe.is_at(request.uri().path())) else {
+        return Ok(empty_response(StatusCode::NOT_FOUND));
     };
-    Ok(response)
+    if probe.scheme == Scheme::Metrics {
+        return Ok(metrics::merged(probe, pod).await);
+    }
+
+    match request::run(probe, pod, request.headers().get(header::USER_AGENT)).await {
+        Ok(status) => Ok(empty_response(status)),
+        // For the kubelet, a hook fails only if it gets no response.
+        Err(why) if probe.hook_path.is_some() => Err(why),
+        Err(_) => Ok(empty_response(StatusCode::SERVICE_UNAVAILABLE)),
+    }
+}
+
+fn empty_response(status: StatusCode) -> Response<Body> {
+    let mut response = Response::default();
+    *response.status_mut() = status;
+    response
 }
 
 impl Probe {
     fn is_at(&self, path: &str) -> bool {
-        let own = self.hook_path.as_deref().or_else(|| self.path.split(['?', '#']).next()).unwrap_or_default();
-        // The time of the comparison must not tell the path of a hook.
+        let expected = self.hook_path.as_deref().or_else(|| self.path.split(['?', '#']).next()).unwrap_or_default();
+        // Compare digests, so that the timing does not reveal the secret path of a hook.
         let digest = |path| crate::names::digest(&percent_encoding::percent_decode_str(path).decode_utf8_lossy(), 64);
-        digest(own) == digest(path)
+        digest(expected) == digest(path)
     }
 }
 
