@@ -77,6 +77,7 @@ struct Session {
 }
 
 impl Flags {
+    /// Connects to the servers: directly if the user has given their address, and otherwise through the API server.
     async fn open(&self, env: &Env) -> Result<Session, Failure> {
         let kubernetes = self.context.connect().await?;
         let (access, services) = Access::for_trial(&kubernetes, &self.name).await.map_err(Failure::new)?;
@@ -93,24 +94,18 @@ impl Flags {
         Ok(Session { access, client: client.without_namespace(), services, _forwarder: Some(forwarder) })
     }
 
-    /// Tries these entries. Returns the exit code if the command ends here.
+    /// Runs a trial of these entries and prints its report. Returns an exit code after a failed trial or a dry run.
     async fn try_out(&self, client: &Client, entries: Vec<Value>) -> Result<Option<u8>, Failure> {
-        let operation = |entry: Value| {
-            let is_empty = entry["Sources"].as_array().is_some_and(Vec::is_empty);
-            if is_empty {
-                json!({"Config": {"Verb": "delete", "Entry": {"Kind": entry["Kind"], "Name": entry["Name"]}}})
-            } else {
-                json!({"Config": {"Verb": "set", "Entry": entry}})
-            }
-        };
-        let transaction = client.put("/v1/txn").json(entries.iter().cloned().map(operation).collect());
+        let transaction = client.put("/v1/txn").json(entries.iter().map(write_operation).collect());
         let report = if entries.is_empty() { None } else { self.trial.or_for(TRIAL).run(client, transaction).await? };
         let report = report.as_ref().and_then(|report| report.typed.as_ref());
         output::print(&trial::listing(report))?;
+
         if !trial::has_passed(report) {
             output::print("Run the command again when that is fixed.")?;
+            return Ok(Some(FOUND_FAULT));
         }
-        Ok(if trial::has_passed(report) { self.dry_run.then_some(DONE) } else { Some(FOUND_FAULT) })
+        Ok(self.dry_run.then_some(DONE))
     }
 }
 
@@ -123,6 +118,42 @@ async fn stored(client: &Client, kind: &str) -> Result<BTreeMap<String, Value>, 
 
 fn sources(entry: Option<&Value>) -> Vec<Value> {
     entry.and_then(|entry| entry["Sources"].as_array().cloned()).unwrap_or_default()
+}
+
+/// The transaction operation that writes an entry. Intentions with no sources left are deleted instead.
+fn write_operation(entry: &Value) -> Value {
+    if entry["Sources"].as_array().is_some_and(Vec::is_empty) {
+        json!({"Config": {"Verb": "delete", "Entry": {"Kind": entry["Kind"], "Name": entry["Name"]}}})
+    } else {
+        json!({"Config": {"Verb": "set", "Entry": entry}})
+    }
+}
+
+/// The `service-defaults` that make these services strict. A service whose entry already sets a mode keeps that mode.
+fn strict_defaults(defaults: &BTreeMap<String, Value>, services: &BTreeSet<String>) -> Vec<Value> {
+    let mut entries = Vec::new();
+    for name in services {
+        let mut entry =
+            defaults.get(name).cloned().unwrap_or_else(|| json!({"Kind": "service-defaults", "Name": name}));
+        if entry["MutualTLSMode"].as_str().is_none_or(str::is_empty) {
+            entry["MutualTLSMode"] = json!("strict");
+            entries.push(entry);
+        }
+    }
+    entries
+}
+
+/// Whether the intentions have a source for each needed caller.
+fn has_all_callers(intentions: &BTreeMap<String, Value>, needed: &CallersByService) -> bool {
+    for (service, callers) in needed {
+        let stored_sources = sources(intentions.get(service));
+        for caller in callers {
+            if !stored_sources.iter().any(|source| source["Name"] == caller.as_str()) {
+                return false;
+            }
+        }
+    }
+    true
 }
 
 /// Waits until the controller has written something.
@@ -141,15 +172,7 @@ impl RequireMtls {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let Session { access, client, services, .. } = &self.flags.open(env).await?;
         let defaults = stored(client, "service-defaults").await?;
-        // The mode in a service's own entry stays.
-        let strict = services.iter().filter_map(|name| {
-            let mut entry =
-                defaults.get(name).cloned().unwrap_or_else(|| json!({"Kind": "service-defaults", "Name": name}));
-            let has_mode = entry["MutualTLSMode"].as_str().is_some_and(|mode| !mode.is_empty());
-            entry["MutualTLSMode"] = json!("strict");
-            (!has_mode).then_some(entry)
-        });
-        if let Some(code) = self.flags.try_out(client, strict.collect()).await? {
+        if let Some(code) = self.flags.try_out(client, strict_defaults(&defaults, services)).await? {
             return Ok(code);
         }
 
@@ -175,14 +198,13 @@ impl DefaultDeny {
         }
 
         for (to, callers) in &needed {
-            output::print(&format!("Wrote {}.", access.allow(to, callers).await.map_err(Failure::new)?))?;
+            let resource = access.allow(to, callers).await.map_err(Failure::new)?;
+            output::print(&format!("Wrote {resource}."))?;
         }
         // The servers must have the new intentions before they lose the default.
         until_written(async || {
-            let all = stored(client, "service-intentions").await?;
-            Ok(needed.iter().all(|(to, callers)| {
-                callers.iter().all(|from| sources(all.get(to)).iter().any(|source| source["Name"] == **from))
-            }))
+            let written = stored(client, "service-intentions").await?;
+            Ok(has_all_callers(&written, &needed))
         })
         .await?;
 
