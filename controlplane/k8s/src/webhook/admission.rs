@@ -101,11 +101,17 @@ fn add(path: &[&str], value: Value) -> PatchOperation {
     PatchOperation::Add(AddOperation { path: PointerBuf::from_tokens(path.iter().copied()), value })
 }
 
-/// Adds the proxy to a pod, and checks that its namespace may use the name of its service.
-async fn injection(context: &Context, namespace: &str, mut pod: Object) -> Result<Injection, String> {
-    if manifest::container_count(&pod.spec) > DECODED_CONTAINERS_MAX {
+/// Refuses a pod that has too many containers to decode.
+fn check_container_count(spec: &Value) -> Result<(), String> {
+    if manifest::container_count(spec) > DECODED_CONTAINERS_MAX {
         return Err(format!("expected a pod with at most {DECODED_CONTAINERS_MAX} containers"));
     }
+    Ok(())
+}
+
+/// Adds the proxy to a pod, and checks that its namespace may use the name of its service.
+async fn injection(context: &Context, namespace: &str, mut pod: Object) -> Result<Injection, String> {
+    check_container_count(&pod.spec)?;
     // The injection does not read the status, so it is not worth decoding.
     pod.status = Value::Null;
 
@@ -191,5 +197,20 @@ mod tests {
             json!(metadata_operations("labels", Some(&before), &after)).to_string(),
             r#"[{"op":"add","path":"/metadata/labels/a~1b","value":"2"},{"op":"remove","path":"/metadata/labels/c~0d"}]"#
         );
+    }
+
+    #[test]
+    fn a_pod_may_have_a_thousand_containers_including_init_containers() {
+        let check = |ordinary: usize, init: usize| {
+            let containers = vec![json!({}); ordinary];
+            let init_containers = vec![json!({}); init];
+            check_container_count(&json!({"containers": containers, "initContainers": init_containers}))
+        };
+
+        assert_eq!(check(1000, 0), Ok(()));
+        assert_eq!(check(500, 500), Ok(()));
+        for (ordinary, init) in [(1001, 0), (1, 1000)] {
+            assert_eq!(check(ordinary, init).unwrap_err(), "expected a pod with at most 1000 containers");
+        }
     }
 }
