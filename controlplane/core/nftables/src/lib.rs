@@ -1,6 +1,6 @@
 //! A typed model of nftables rulesets, and the printer that turns it into input for `nft -f`. No IO.
 //!
-//! A [`Script`] defines [`Table`]s, which hold [`Set`]s and [`Chain`]s of [`Rule`]s. A rule is built in the order in which
+//! A [`Script`] defines [`Table`]s, which hold [`Chain`]s of [`Rule`]s. A rule is built in the order in which
 //! `nft` reads it: `packets().tcp_dport(53).then(Statement::Accept)` prints as `tcp dport 53 accept`.
 //!
 //! The model has no variant for raw text. Names are constants of the program, and text from users gets in only through
@@ -16,5 +16,5 @@ mod values;
 pub use matches::{Comparison, Conntrack, Packets, Protocol, Side, any_of, none_of, not, packets};
 pub use rule::{Rule, Statement};
 pub use script::Script;
-pub use table::{Chain, Elements, Family, Hook, Priority, Set, Table, TableId};
+pub use table::{Chain, Family, Hook, Priority, Table, TableId};
 pub use values::{Addresses, Cgroup, IpVersion, Mark, Name};

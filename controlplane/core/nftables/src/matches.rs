@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::{Addresses, Cgroup, IpVersion, Mark, Name};
+use crate::{Addresses, Cgroup, IpVersion, Mark};
 
 /// How a field of a packet is compared. A plain value converts to [`Comparison::Is`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,8 +11,6 @@ pub enum Comparison<T> {
     IsNot(T),
     AnyOf(Vec<T>),
     NoneOf(Vec<T>),
-    /// The value is in a named [`Set`](crate::Set) of the same table.
-    InSet(Name),
 }
 
 impl<T> From<T> for Comparison<T> {

@@ -6,8 +6,8 @@ use crate::matches::{Loopback, Match};
 use crate::script::Command;
 use crate::table::{Attachment, ChainType};
 use crate::{
-    Addresses, Cgroup, Chain, Comparison, Conntrack, Elements, Family, Hook, IpVersion, Mark, Name, Priority, Protocol,
-    Rule, Script, Set, Side, Statement, Table, TableId,
+    Addresses, Cgroup, Chain, Comparison, Conntrack, Family, Hook, IpVersion, Mark, Name, Priority, Protocol, Rule,
+    Script, Side, Statement, Table, TableId,
 };
 
 impl Display for Script {
@@ -25,8 +25,6 @@ impl Display for Command {
             Self::DeleteTable(table) => writeln!(f, "delete table {table}"),
             Self::FlushTable(table) => writeln!(f, "flush table {table}"),
             Self::InsertRule { table, chain, rule } => writeln!(f, "insert rule {table} {chain} {rule}"),
-            Self::AddElements { table, set, elements } => writeln!(f, "add element {table} {set} {elements}"),
-            Self::DeleteElements { table, set, elements } => writeln!(f, "delete element {table} {set} {elements}"),
         }
     }
 }
@@ -34,41 +32,10 @@ impl Display for Command {
 impl Display for Table {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         writeln!(f, "table {} {{", self.id)?;
-        for set in &self.sets {
-            set.fmt(f)?;
-        }
         for chain in &self.chains {
             chain.fmt(f)?;
         }
         writeln!(f, "}}")
-    }
-}
-
-impl Display for Set {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        let (keyword, declaration) = match self.elements {
-            Elements::Ports(_) => ("set", "type inet_service"),
-            Elements::Addresses(IpVersion::V4, _) => ("set", "type ipv4_addr; flags interval"),
-            Elements::Addresses(IpVersion::V6, _) => ("set", "type ipv6_addr; flags interval"),
-            Elements::PortMap(_) => ("map", "type inet_service : inet_service"),
-        };
-
-        writeln!(f, "  {keyword} {} {{", self.name)?;
-        writeln!(f, "    {declaration};")?;
-        if !self.elements.is_empty() {
-            writeln!(f, "    elements = {}", self.elements)?;
-        }
-        writeln!(f, "  }}")
-    }
-}
-
-impl Display for Elements {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        match self {
-            Self::Ports(ports) => write_braced(f, ports),
-            Self::Addresses(_, addresses) => write_braced(f, addresses),
-            Self::PortMap(ports) => write_braced(f, ports.iter().map(|(from, to)| format!("{from} : {to}"))),
-        }
     }
 }
 
@@ -153,7 +120,6 @@ impl<T: Display> Display for Comparison<T> {
                 f.write_str("!= ")?;
                 write_braced(f, values)
             }
-            Self::InSet(set) => write!(f, "@{set}"),
         }
     }
 }
@@ -171,7 +137,6 @@ impl Display for Statement {
 
             Self::Redirect => f.write_str("redirect"),
             Self::RedirectToPort(port) => write!(f, "redirect to :{port}"),
-            Self::RedirectByPortMap(map) => write!(f, "redirect to :tcp dport map @{map}"),
             Self::DnatTo(socket) => write!(f, "dnat to {socket}"),
             Self::DnatToPort(port) => write!(f, "dnat to :{port}"),
             Self::DnatToSource(ip) => write!(f, "dnat {ip} to {ip} saddr"),
@@ -332,54 +297,11 @@ fn write_separated(f: &mut Formatter<'_>, values: impl IntoIterator<Item = impl 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::packets;
 
     #[test]
-    fn sets_and_maps_are_declared_used_and_updated() {
-        let id = TableId { family: Family::Inet, name: "example" };
-        let [open, callers, listeners] = ["open", "callers", "listeners"].map(Name::from);
-        let sets = vec![
-            Set { name: open, elements: Elements::Ports(vec![22, 25]) },
-            Set { name: callers, elements: Elements::Addresses(IpVersion::V4, Vec::new()) },
-            Set { name: listeners, elements: Elements::PortMap([(80, 21000)].into()) },
-        ];
-        let mut chain = Chain::nat("inbound", Hook::Prerouting, Priority::DNAT);
-        chain.add(packets().tcp_dport(Comparison::<u16>::InSet(open)).then(Statement::Return));
-        chain.add(packets().saddr_is(IpVersion::V4, Comparison::InSet(callers)).then(Statement::Return));
-        chain.add(packets().syn().then(Statement::RedirectByPortMap(listeners)));
-
+    fn each_line_of_a_comment_is_commented_out() {
         let mut script = Script::default();
         script.comment("two\nlines".to_owned());
-        script.add_table(Table { id, sets, chains: vec![chain] });
-        script.add_elements(id, callers, Elements::Addresses(IpVersion::V4, vec![IpVersion::V4.loopback()]));
-        script.add_elements(id, open, Elements::Ports(Vec::new()));
-        script.delete_elements(id, listeners, Elements::PortMap([(80, 21000)].into()));
-
-        let expected = "\
-# two
-# lines
-table inet example {
-  set open {
-    type inet_service;
-    elements = { 22, 25 }
-  }
-  set callers {
-    type ipv4_addr; flags interval;
-  }
-  map listeners {
-    type inet_service : inet_service;
-    elements = { 80 : 21000 }
-  }
-  chain inbound {
-    type nat hook prerouting priority -100; policy accept;
-    tcp dport @open return
-    ip saddr @callers return
-    tcp flags & (syn | ack) == syn redirect to :tcp dport map @listeners
-  }
-}
-add element inet example callers { 127.0.0.0/8 }
-delete element inet example listeners { 80 : 21000 }
-";
-        assert_eq!(script.to_string(), expected);
+        assert_eq!(script.to_string(), "# two\n# lines\n");
     }
 }

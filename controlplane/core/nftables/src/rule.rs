@@ -24,8 +24,6 @@ pub enum Statement {
     Redirect,
     /// Sends the connection to a port of this machine.
     RedirectToPort(u16),
-    /// Sends the connection to the port of this machine that an [`Elements::PortMap`](crate::Elements) has for its TCP port.
-    RedirectByPortMap(Name),
     DnatTo(SocketAddr),
     /// Changes the destination port, keeping the address.
     DnatToPort(u16),

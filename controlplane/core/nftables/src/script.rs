@@ -1,6 +1,6 @@
 //! Transactions that change the kernel's ruleset.
 
-use crate::{Elements, Name, Rule, Table, TableId};
+use crate::{Name, Rule, Table, TableId};
 
 /// A list of commands, which `nft -f` applies atomically. `Display` prints it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,16 +19,6 @@ pub(crate) enum Command {
         table: TableId,
         chain: Name,
         rule: Rule,
-    },
-    AddElements {
-        table: TableId,
-        set: Name,
-        elements: Elements,
-    },
-    DeleteElements {
-        table: TableId,
-        set: Name,
-        elements: Elements,
     },
 }
 
@@ -61,20 +51,6 @@ impl Script {
     /// Puts a rule at the start of an existing chain.
     pub fn insert_rule(&mut self, table: TableId, chain: Name, rule: Rule) {
         self.0.push(Command::InsertRule { table, chain, rule });
-    }
-
-    /// Adds elements to an existing set or map.
-    pub fn add_elements(&mut self, table: TableId, set: Name, elements: Elements) {
-        if !elements.is_empty() {
-            self.0.push(Command::AddElements { table, set, elements });
-        }
-    }
-
-    /// Deletes elements from a set or map. The script fails if one of them is missing.
-    pub fn delete_elements(&mut self, table: TableId, set: Name, elements: Elements) {
-        if !elements.is_empty() {
-            self.0.push(Command::DeleteElements { table, set, elements });
-        }
     }
 
     /// Appends the commands of another script.

@@ -1,8 +1,6 @@
-//! Tables with their sets, maps and chains.
+//! Tables and their chains.
 
-use std::collections::BTreeMap;
-
-use crate::{Addresses, IpVersion, Name, Rule};
+use crate::{Name, Rule};
 
 /// The kind of packets that a table sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,39 +30,12 @@ impl TableId {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     pub id: TableId,
-    pub sets: Vec<Set>,
     pub chains: Vec<Chain>,
 }
 
 impl Table {
-    /// A table without named sets.
     pub const fn new(id: TableId, chains: Vec<Chain>) -> Self {
-        Self { id, sets: Vec::new(), chains }
-    }
-}
-
-/// A named set or map. Its elements can change without replacing the rules that use it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Set {
-    pub name: Name,
-    pub elements: Elements,
-}
-
-/// Elements of a set or a map. The variant determines the type of the set.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Elements {
-    Ports(Vec<u16>),
-    Addresses(IpVersion, Vec<Addresses>),
-    PortMap(BTreeMap<u16, u16>),
-}
-
-impl Elements {
-    pub(crate) fn is_empty(&self) -> bool {
-        match self {
-            Self::Ports(ports) => ports.is_empty(),
-            Self::Addresses(_, addresses) => addresses.is_empty(),
-            Self::PortMap(ports) => ports.is_empty(),
-        }
+        Self { id, chains }
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use weft_names::Network;
 
-/// The name of a chain or a set.
+/// The name of a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Name {
     pub(crate) stem: &'static str,
@@ -12,7 +12,7 @@ pub struct Name {
 }
 
 impl Name {
-    /// A name such as `calls_3`, for one of several chains or sets of the same kind.
+    /// A name such as `calls_3`, for one of several chains of the same kind.
     pub const fn numbered(stem: &'static str, number: usize) -> Self {
         Self { stem, number: Some(number) }
     }
