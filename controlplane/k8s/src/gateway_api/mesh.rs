@@ -301,22 +301,22 @@ fn admits(
         }
     }
 
-    /// Estimates how many bytes these routes from `namespace` and their splitters add to the config entries.
-    fn stored_size(planner: &Planner<'_, '_, '_>, namespace: &str, compiled: &[Compiled]) -> usize {
-        // Each route repeats the list of its callers.
-        let callers_bytes = json!(planner.destinations.services_in(namespace)).to_string().len();
-        let mut bytes: usize = compiled.iter().map(|compiled| compiled.route.to_string().len() + callers_bytes).sum();
-
-        for name in splitters(planner.entries, compiled) {
-            let splitter = &planner.entries.wanted[&(Kind::ServiceSplitter, name)];
-            bytes += splitter.fields.to_string().len().max(SPLITTER_BYTES_MIN);
-        }
-        bytes
-    }
-
     let fits = namespace_bytes <= CONSUMER_BYTES_MAX && total_bytes <= CONSUMERS_BYTES_MAX;
     if fits {
         *consumers.entry(index).or_default() += bytes;
     }
     fits
+}
+
+/// Estimates how many bytes these routes from `namespace` and their splitters add to the config entries.
+fn stored_size(planner: &Planner<'_, '_, '_>, namespace: &str, compiled: &[Compiled]) -> usize {
+    // Each route repeats the list of its callers.
+    let callers_bytes = json!(planner.destinations.services_in(namespace)).to_string().len();
+    let mut bytes: usize = compiled.iter().map(|compiled| compiled.route.to_string().len() + callers_bytes).sum();
+
+    for name in splitters(planner.entries, compiled) {
+        let splitter = &planner.entries.wanted[&(Kind::ServiceSplitter, name)];
+        bytes += splitter.fields.to_string().len().max(SPLITTER_BYTES_MIN);
+    }
+    bytes
 }
