@@ -192,18 +192,29 @@ fn no_unfinished_code_is_left() {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
+/// Clippy has no lint for these two ways to save a line.
+#[test]
+fn the_product_has_one_binding_in_each_let_and_no_condition_hidden_in_a_filter() {
+    let dense = regex::Regex::new(r"(?m)^ *let \([\w, ]+\) =\s+\([^;]*, [^;]*\);$|\.filter\((move )?\|_\|").unwrap();
+    assert!(dense.is_match("let (a, mut b) = (f(), 2);") && dense.is_match("limit.filter(|_| is_client)"));
+    assert!(!dense.is_match("let (host, port) = split(address, ':');"));
+
+    let mut found = Vec::new();
+    for (path, code) in product_code() {
+        found.extend(dense.find_iter(&code).map(|place| format!("{path}: {}", place.as_str().trim())));
+    }
+    assert!(found.is_empty(), "write separate `let` statements, or an `if`: {found:#?}");
+}
+
 /// Clippy bans the lookup of raw keys, but cannot see a key in the index of a map.
 #[test]
 fn only_the_table_of_settings_spells_its_keys() {
     let mut found = Vec::new();
-    for file in all_sources() {
-        let path = file.strip_prefix(root()).unwrap().to_str().unwrap();
-        if path.contains("test") || path.ends_with("settings/table.rs") {
+    for (path, product) in product_code() {
+        if path.ends_with("settings/table.rs") {
             continue;
         }
 
-        let text = fs::read_to_string(&file).unwrap();
-        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
         for key in weft_model::settings::TABLE.iter().map(|row| row.about().key) {
             if product.contains(&format!("{key:?}")) {
                 found.push(format!("{path}: {key}"));
@@ -363,6 +374,22 @@ fn dependencies(manifest: &Table, kind: &str) -> BTreeSet<String> {
 
 fn all_sources() -> Vec<PathBuf> {
     members().iter().flat_map(|(directory, manifest)| with_tests(directory, manifest)).collect()
+}
+
+/// The path and the text of each source file, without tests.
+fn product_code() -> Vec<(String, String)> {
+    let mut files = Vec::new();
+    for file in all_sources() {
+        let path = file.strip_prefix(root()).unwrap().to_str().unwrap();
+        if path.contains("test") {
+            continue;
+        }
+
+        let text = fs::read_to_string(&file).unwrap();
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        files.push((path.to_owned(), product.to_owned()));
+    }
+    files
 }
 
 /// The source files of a package, also those of its tests in other folders.
