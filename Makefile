@@ -10,6 +10,7 @@ BUILD := cargo build --workspace --locked --test published_descriptors
 # cargo locks a target directory, so checks have their own and can run beside builds and tests.
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/tests/deploy
+FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
 .PHONY: help setup build build-tests dist linker-scripts package stack outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
@@ -141,7 +142,7 @@ fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0
 	@$(ENV); WEFT_SEEDS=$(or $(SEEDS),0..500) scripts/test.sh --no-capture -E 'package(weft-api) & test(/^fuzz_api::/)'
 
 fuzz: setup ## fuzz the parsers of the built-in proxy with libFuzzer, 1 min each; MINUTES=10 TARGET=frames
-	@DURATION=$(or $(DURATION),$$(($(or $(MINUTES),1) * 60))) scripts/fuzz.sh $(TARGET)
+	@DURATION=$(or $(DURATION),$$(($(or $(MINUTES),1) * 60))) scripts/fuzz.sh $(or $(TARGET),$(FUZZ_TARGETS))
 
 nightly: setup ## run all slow checks, within two hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
 	@scripts/nightly.sh nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))

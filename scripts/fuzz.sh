@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 source scripts/env.sh
 
 targets=("$@")
-[ $# -gt 0 ] || targets=(request answer body frames headers client_hello proxy_header certificate_path)
+[ $# -gt 0 ] || targets=(request answer body frames headers client_hello proxy_header)
 built=$CARGO_TARGET_DIR/fuzz
 tool=$(scripts/cargo-tool.sh cargo-fuzz)
 
@@ -23,8 +23,6 @@ for target in "${targets[@]}"; do
         *) words= ;;
     esac
     echo "fuzzing $target for ${DURATION:=60} s" >&2
-    # A target that generates its seeds writes them to WEFT_FUZZ_CORPUS.
-    export WEFT_FUZZ_CORPUS=$corpus
     "$built"/*/release/"$target" "$corpus" $words -max_total_time="$DURATION" -max_len=4096 -timeout=10 \
         -artifact_prefix="$WEFT_CACHE/fuzz/found/$target-" -print_final_stats=1
 done

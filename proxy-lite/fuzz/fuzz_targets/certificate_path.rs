@@ -1,8 +1,12 @@
 #![no_main]
 
-/// Writes the generated seeds to the folder `$WEFT_FUZZ_CORPUS`, before libFuzzer reads it.
+/// Writes the generated seeds to the corpus, which is the first argument, before libFuzzer reads it.
 fn write_seeds() {
-    let Ok(corpus) = std::env::var("WEFT_FUZZ_CORPUS") else { return };
+    let corpus = std::env::args().nth(1).unwrap_or_default();
+    if !std::path::Path::new(&corpus).is_dir() {
+        return;
+    }
+
     for (number, seed) in weft_proxy_lite::fuzz::certificate_path_seeds().iter().enumerate() {
         std::fs::write(format!("{corpus}/seed-{number}"), seed).expect("the corpus should be writable");
     }
