@@ -46,15 +46,19 @@ pub fn without_root(configured: &CaConfig) -> Result<CaConfig, CaError> {
 pub fn follow(secondary: &CaState, primary: &CaState) -> Result<CaState, CaError> {
     let signing = if secondary.trust_domain == primary.trust_domain { secondary.active_root() } else { None };
     let mut roots = primary.roots.iter().map(inactive).collect::<Result<Vec<_>, _>>()?;
-    match (signing, roots.iter_mut().find(|root| signing.is_some_and(|signing| signing.id == root.id))) {
-        (Some(signing), Some(root)) => {
+
+    if let Some(signing) = signing {
+        if let Some(root) = roots.iter_mut().find(|root| root.id == signing.id) {
+            // Keep the secondary's intermediate in front of the primary's chain.
             let intermediate = if of_root(signing).is_some() { signing.intermediate_certs.first() } else { None };
             let chain = intermediate.into_iter().chain(&root.intermediate_certs).cloned().collect();
             *root = CaRoot { intermediate_certs: chain, ..signing.clone() };
+        } else {
+            // The primary no longer lists this root, but the secondary still signs under it.
+            roots.push(signing.clone());
         }
-        (Some(signing), None) => roots.push(signing.clone()),
-        (None, _) => {}
     }
+
     Ok(CaState {
         trust_domain: primary.trust_domain.clone(),
         config: without_root(&secondary.config)?,
@@ -116,6 +120,7 @@ pub fn sign(
     if KeySpec::of_public_key(public_key).is_none() {
         return Err(CaError::internal("the key of the intermediate is of an unsupported kind"));
     }
+
     let label: String = datacenter.as_str().chars().take(32).collect();
     let template = Template {
         serial_number: params.serial_number,
@@ -129,6 +134,7 @@ pub fn sign(
         public_key: public_key.to_vec(),
         key_id: key_id(public_key),
     };
+
     let key = CaKey::from_pem(&root.signing_key).map_err(CaError::internal)?;
     let authority = Authority { name: info.subject, key_id: info.key_id, key: &key };
     Ok(pem::encode(pem::CERTIFICATE, &issue::issue(&template, &authority)?))

@@ -310,7 +310,7 @@ pub(crate) fn add_successor(
     inputs: &PlanInputs,
 ) -> Result<CaState, CaError> {
     let trust_domain: TrustDomain = state.trust_domain.parse()?;
-    let with = |config, roots| CaState {
+    let next_state = |config, roots| CaState {
         trust_domain: state.trust_domain.clone(),
         config,
         roots,
@@ -318,17 +318,19 @@ pub(crate) fn add_successor(
         revoked: state.revoked.clone(),
     };
     let active = state.active_root().ok_or(CaError::NoActiveRoot)?;
+
     // A staged root (not active yet) has signed nothing, so it can be removed.
     let mut roots: Vec<_> = state.roots.iter().filter(|root| !root.is_staged()).cloned().collect();
     if successor.id == active.id {
-        return Ok(with(config, roots));
+        return Ok(next_state(config, roots));
     }
+
     // A promoted secondary has only an intermediate of the active root, which cannot sign another CA.
-    // A root that has ended can only be replaced.
-    let has_ended = active.not_after <= inputs.now;
-    // The key of a root that Consul had from Vault is in Vault.
+    let has_only_intermediate = crate::intermediate::of_root(active).is_some();
+    let has_expired = active.not_after <= inputs.now;
+    // If Consul got the root from Vault, its key is still there.
     let lacks_key = state.config.is_vault() && !crate::vault::can_sign(state);
-    let can_cross_sign = crate::intermediate::of_root(active).is_none() && !has_ended && !lacks_key;
+    let can_cross_sign = !has_only_intermediate && !has_expired && !lacks_key;
     if can_cross_sign && !config.force_without_cross_signing && !mutant::active(Mutant::RootWithoutCrossSigning) {
         for certificate in cross_certs(&successor, active, &trust_domain, &settings, inputs)? {
             if !successor.intermediate_certs.contains(&certificate) {
@@ -336,6 +338,7 @@ pub(crate) fn add_successor(
             }
         }
     }
+
     // An operator's root that is imported again is listed once.
     roots.retain(|root| root.id != successor.id);
     if activation == Activation::AtOnce {
@@ -343,7 +346,7 @@ pub(crate) fn add_successor(
         successor.active = true;
     }
     roots.push(successor);
-    Ok(with(config, roots))
+    Ok(next_state(config, roots))
 }
 
 /// The certificates that link a new root to the decrypted active root, and that one to earlier roots.

@@ -38,11 +38,15 @@ pub fn with_cross_certs(state: &CaState, certificates: Vec<String>) -> Result<Ca
     let staged = rotation::staged(state).ok_or_else(|| CaError::internal("no root is staged"))?;
     let staged_info = parse(&staged.root_cert)?;
     let chain = certificates.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+
     let mut issuers = state.roots.iter().filter_map(|root| parse(&root.root_cert).ok());
-    let copy = chain.first().filter(|copy| copy.public_key == staged_info.public_key && chain.len() <= CROSS_CERTS_MAX);
-    if !copy.is_some_and(|copy| issuers.any(|issuer| copy.is_issued_by(&issuer))) {
+    let starts_with_trusted_copy = chain.first().is_some_and(|copy| {
+        copy.public_key == staged_info.public_key && issuers.any(|issuer| copy.is_issued_by(&issuer))
+    });
+    if chain.len() > CROSS_CERTS_MAX || !starts_with_trusted_copy {
         return Err(CaError::internal("the certificate is no cross-signed copy of the staged root"));
     }
+
     let mut next = state.clone();
     if let Some(root) = next.roots.iter_mut().find(|root| root.id == staged.id) {
         root.intermediate_certs = certificates;
@@ -59,18 +63,19 @@ pub fn public_roots(state: &CaState) -> Vec<CaRoot> {
 /// Adds those of a secondary's roots that are unknown and not older than the active one, as former roots: the lost primary
 /// has made them, and valid leaves may depend on them. An older root was removed on purpose. `None` if there is none.
 #[must_use]
-pub fn with_later_roots(state: &CaState, theirs: &[CaRoot], now: Timestamp) -> Option<CaState> {
+pub fn with_later_roots(state: &CaState, secondary_roots: &[CaRoot], now: Timestamp) -> Option<CaState> {
     let active = state.active_root()?;
+
     let mut next = state.clone();
-    for root in theirs.iter().filter_map(|root| intermediate::inactive(root).ok()) {
+    for root in secondary_roots.iter().filter_map(|root| intermediate::inactive(root).ok()) {
         let is_later = |info: CertificateInfo| info.is_ca && info.id == root.id && info.not_before >= active.not_before;
-        if next.roots.len() < ROOTS_MAX
-            && next.roots.iter().all(|known| known.id != root.id)
-            && CertificateInfo::from_pem(&root.root_cert).is_ok_and(is_later)
-        {
+        let has_room = next.roots.len() < ROOTS_MAX;
+        let is_unknown = next.roots.iter().all(|known| known.id != root.id);
+        if has_room && is_unknown && CertificateInfo::from_pem(&root.root_cert).is_ok_and(is_later) {
             let rotated_out_at = Some(root.rotated_out_at.map_or(now, |at| at.min(now)));
             next.roots.push(CaRoot { rotated_out_at, intermediate_certs: Vec::new(), ..root });
         }
     }
+
     (next != *state).then_some(next)
 }

@@ -89,11 +89,14 @@ pub fn configure(
     signed: Option<&Signed>,
     inputs: &PlanInputs,
 ) -> Result<CaState, CaError> {
-    let newest = rotation::staged(state).or_else(|| state.active_root());
-    let present = newest.filter(|root| outside::has_signed(root)).and_then(|root| root.intermediate_certs.first());
-    let present = present.and_then(|certificate| CertificateInfo::from_pem(certificate).ok());
+    let newest_root = rotation::staged(state).or_else(|| state.active_root());
+    let current_cert =
+        newest_root.filter(|root| outside::has_signed(root)).and_then(|root| root.intermediate_certs.first());
+    let current_cert = current_cert.and_then(|certificate| CertificateInfo::from_pem(certificate).ok());
+
     match signed {
-        Some(signed) if !present.is_some_and(|present| signed.has_issuer_of(&present)) => {
+        // Vault has signed for the first time, or with a different CA.
+        Some(signed) if !current_cert.is_some_and(|current_cert| signed.has_issuer_of(&current_cert)) => {
             install(&rotation::without_lasting_roots(state, inputs.now), wanted, signed, inputs)
         }
         None if needs_signature(state, &wanted) => {

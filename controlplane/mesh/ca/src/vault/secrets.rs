@@ -44,23 +44,27 @@ fn below<'a>(key: &str, value: &'a mut Value) -> Vec<(&'static str, &'a mut Stri
 pub fn resolve(wanted: &CaConfig, stored: &CaConfig, local: &CaConfig) -> Result<CheckedConfig, CaError> {
     let mut checked = config::check(wanted)?;
     let Some(vault) = &checked.vault else { return Ok(checked) };
+
+    // A request must not make the server send arbitrary files to an endpoint of the sender's choice.
     let same_endpoint = |other| config::check(other).ok()?.vault.filter(|other| other.endpoint == vault.endpoint);
-    let of_stored = same_endpoint(stored);
-    let of_local = same_endpoint(local);
-    let allowed: Vec<_> = of_stored.iter().chain(&of_local).flat_map(files).collect();
-    if let Some(file) = files(vault).into_iter().find(|file| !allowed.contains(file)) {
+    let stored_vault = same_endpoint(stored);
+    let local_vault = same_endpoint(local);
+    let allowed_files: Vec<_> = stored_vault.iter().chain(&local_vault).flat_map(files).collect();
+    if let Some(file) = files(vault).into_iter().find(|file| !allowed_files.contains(file)) {
         let reason = format!(
             "the file {file:?} is read only if connect.ca_config of this server names it too, with the same Address and \
              TLS settings"
         );
         return Err(CaError::Material { field: "AuthMethod.Params", reason });
     }
-    let mut stored = if of_stored.is_some() { stored.clone() } else { CaConfig::default() };
-    let kept = of(&mut stored);
+
+    // Likewise, stored secrets are reused only for the endpoint that they were stored for.
+    let mut stored = if stored_vault.is_some() { stored.clone() } else { CaConfig::default() };
+    let stored_secrets = of(&mut stored);
     for (field, secret) in of(&mut checked.config) {
         let refuse = |why: &str| CaError::Material { field, reason: format!("{why}: send the secret itself") };
         if secret == HIDDEN {
-            let kept_secret = kept.iter().find(|(name, _)| *name == field);
+            let kept_secret = stored_secrets.iter().find(|(name, _)| *name == field);
             let (_, value) =
                 kept_secret.ok_or_else(|| refuse("none is stored for this Address and these TLS settings"))?;
             secret.clone_from(value);
@@ -69,6 +73,7 @@ pub fn resolve(wanted: &CaConfig, stored: &CaConfig, local: &CaConfig) -> Result
             return Err(refuse("is encrypted"));
         }
     }
+
     config::check(&checked.config)
 }
 
