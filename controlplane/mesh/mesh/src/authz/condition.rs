@@ -43,17 +43,20 @@ pub(super) fn action(permission: &Permission) -> Action {
     permission.action.unwrap_or(Action::Deny)
 }
 
+/// The condition under which a request matches a permission: its path, one of its methods, and all its headers.
 fn conditions(http: &HttpPermission, action: Action, guard_paths: bool) -> Expr {
     let path = path_text(http).map(|text| match (text, guard_paths) {
         (None, _) => Expr::Always(action == Action::Deny),
         (Some(text), false) => Expr::Path(text),
         (Some(text), true) => guarded(Expr::Path(text), action),
     });
+
     // Many applications ignore the case of HTTP methods, so permissions that deny do too.
     let ignore_case = action == Action::Deny;
     let method = |method: &String| Text { ignore_case, ..Text::of(Form::Exact, method) };
     let methods = http.methods.iter().map(|name| header(":method", method(name)));
     let methods = (!http.methods.is_empty()).then(|| Expr::any(methods.collect()));
+
     let headers = http.header.iter().map(|header| header_condition(header, action));
     Expr::all(path.into_iter().chain(methods).chain(headers).collect())
 }
@@ -115,7 +118,7 @@ pub(super) fn header_criterion(header: &HeaderPermission) -> Option<(Form, &str)
 /// A condition on a header that is true if any element of its comma-separated value matches, or if one of its lines
 /// is not ASCII.
 fn lenient(name: &str, text: Text) -> Expr {
-    let element = match text.form {
+    let element_pattern = match text.form {
         // The elements of the header value need no check of their own: a substring of an element is also a substring of
         // the whole value.
         Form::Contains => return header(name, text),
@@ -124,13 +127,16 @@ fn lenient(name: &str, text: Text) -> Expr {
         Form::Prefix => literal(&text).map(|value| format!("{value}{ASCII}")),
         Form::Suffix => literal(&text).map(|value| format!("{ASCII}{value}")),
     };
-    let listed = element.map(|element| Text::regex(format!("(?:{ASCII},[ \\t]*)?(?:{element})(?:[ \\t]*,{ASCII})?")));
+    let in_list =
+        element_pattern.map(|element| Text::regex(format!("(?:{ASCII},[ \\t]*)?(?:{element})(?:[ \\t]*,{ASCII})?")));
+
     // True if no line is ASCII, also for bytes that are not UTF-8.
     let unreadable = Expr::all(vec![Expr::HeaderPresent(name.to_owned()), header(name, Text::regex(ASCII)).not()]);
-    let mut ways = vec![header(name, text)];
-    ways.extend(listed.map(|text| header(name, text)));
-    ways.extend([header(name, Text::regex(NOT_ASCII)), unreadable]);
-    Expr::any(ways)
+
+    let mut alternatives = vec![header(name, text)];
+    alternatives.extend(in_list.map(|text| header(name, text)));
+    alternatives.extend([header(name, Text::regex(NOT_ASCII)), unreadable]);
+    Expr::any(alternatives)
 }
 
 fn header(name: &str, text: Text) -> Expr {

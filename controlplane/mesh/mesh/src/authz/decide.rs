@@ -57,12 +57,19 @@ fn without_tokens(intentions: &[Intention], terms: Terms, source: &ServiceName, 
     let default = Verdict { action: by_default(terms.default), by: None };
     let Some(intention) = deciding(intentions, source) else { return default };
     let by = |action, permission| Verdict { action, by: Some(RuleId::of(intention, permission)) };
+
     match (&intention.rule, request) {
         (Rule::Action(action), _) => by(*action, None),
         (Rule::Permissions(permissions), Some(request)) if terms.protocol.is_http() => {
-            let decides = permissions.iter().enumerate().find(|(_, permission)| matches(permission, terms, request));
-            decides.map_or(default, |(position, permission)| by(condition::action(permission), Some(position)))
+            for (position, permission) in permissions.iter().enumerate() {
+                if matches(permission, terms, request) {
+                    return by(condition::action(permission), Some(position));
+                }
+            }
+            default
         }
+
+        // Permissions can only be checked against an HTTP request.
         (Rule::Permissions(_), _) => by(Action::Deny, None),
     }
 }
@@ -89,10 +96,12 @@ fn has_token(requirement: &JwtRequirement, request: &Request) -> bool {
         let Some(claims) = request.tokens.get(&provider.name) else { return false };
         provider.verify_claims.iter().all(|wanted| {
             let claim = wanted.path.iter().try_fold(claims, |claims, name| claims.get(name));
-            let texts = claim
-                .and_then(Value::as_array)
-                .map_or_else(|| claim.into_iter().collect(), |values| values.iter().collect::<Vec<_>>());
-            texts.iter().any(|text| text.as_str() == Some(&wanted.value))
+            let is_wanted = |value: &Value| value.as_str() == Some(wanted.value.as_str());
+            match claim {
+                Some(Value::Array(values)) => values.iter().any(is_wanted),
+                Some(value) => is_wanted(value),
+                None => false,
+            }
         })
     })
 }
@@ -107,21 +116,28 @@ fn path_matches(http: &HttpPermission, denies: bool, guard: bool, path: &str) ->
     fits(form, wanted, false, path.as_bytes()).unwrap_or(denies)
 }
 
+/// Whether a request meets a header condition. In doubt, it meets that of a permission that denies, and no other.
 fn header_matches(header: &HeaderPermission, denies: bool, request: &Request) -> bool {
     let name = header_name(&header.name);
     let lines = request.lines(&name);
     let Some((form, wanted)) = condition::header_criterion(header) else { return lines.is_empty() == header.invert };
     let fits = |text: &[u8]| fits(form, wanted, header.ignore_case, text);
-    // Whether any line of the header matches the permission; `doubt` is the result for uncertain cases.
-    let any = |doubt: bool| {
-        let unreadable = doubt && form != Form::Contains && lines.iter().any(|line| !line.is_ascii());
-        let fits = |text: &[u8]| fits(text).unwrap_or(doubt);
-        unreadable || lines.iter().any(|line| fits(line) || (doubt && line.is_ascii() && elements(line).any(fits)))
-    };
-    // If proxies do not support the permission's regular expression, the result is uncertain, even if the request does
-    // not have the header.
-    let any = |doubt: bool| if fits(b"").is_none() { doubt } else { any(doubt) };
-    if header.invert { !any(!denies) } else { any(denies) }
+
+    // The result for uncertain cases, before `invert` is applied.
+    let in_doubt = denies != header.invert;
+    // An unsupported regular expression is uncertain even if the request does not have the header.
+    let is_unsupported = fits(b"").is_none();
+    if is_unsupported {
+        return denies;
+    }
+
+    let text_matches = |text: &[u8]| fits(text).unwrap_or(in_doubt);
+    let unreadable = in_doubt && form != Form::Contains && lines.iter().any(|line| !line.is_ascii());
+    let is_match = unreadable
+        || lines
+            .iter()
+            .any(|line| text_matches(line) || (in_doubt && line.is_ascii() && elements(line).any(text_matches)));
+    is_match != header.invert
 }
 
 /// All sequences of whole elements of a comma-separated header value, with and without the blanks around them.
@@ -130,14 +146,19 @@ fn elements(line: &[u8]) -> impl Iterator<Item = &[u8]> {
     let starts: Vec<usize> = std::iter::once(0).chain(commas.iter().map(|at| at + 1)).collect();
     let ends: Vec<usize> = commas.iter().copied().chain([line.len()]).collect();
     let runs = starts.into_iter().flat_map(move |start| ends.clone().into_iter().map(move |end| (start, end)));
+
     runs.filter(|(start, end)| start <= end).flat_map(move |(start, end)| {
         let run = &line[start..end];
-        let blank = |byte: &u8| *byte == b' ' || *byte == b'\t';
+        let is_blank = |byte: &u8| *byte == b' ' || *byte == b'\t';
+
         // Blanks are trimmed next to commas, not at the ends of the header line.
-        let from = if start == 0 { 0 } else { run.iter().take_while(|byte| blank(byte)).count() };
-        let after = if end == line.len() { 0 } else { run.iter().rev().take_while(|byte| blank(byte)).count() };
-        let to = run.len() - after.min(run.len() - from);
-        [run, &run[from..], &run[..run.len() - after], &run[from..to]]
+        let leading_blanks = if start == 0 { 0 } else { run.iter().take_while(|byte| is_blank(byte)).count() };
+        let trailing_blanks =
+            if end == line.len() { 0 } else { run.iter().rev().take_while(|byte| is_blank(byte)).count() };
+        let trimmed_end = run.len() - trailing_blanks.min(run.len() - leading_blanks);
+
+        // Untrimmed, trimmed on the left, on the right, and on both sides.
+        [run, &run[leading_blanks..], &run[..run.len() - trailing_blanks], &run[leading_blanks..trimmed_end]]
     })
 }
 

@@ -39,23 +39,27 @@ pub(super) fn of(intention: &Intention, principal: &Principal, terms: Terms) -> 
     let denial =
         |permission, condition| Denial { name: name(intention, permission), principal: principal.clone(), condition };
     let without_token = intention.jwt.as_ref().map_or(Expr::Always(false), |jwt| condition::token(jwt).not());
+
     let mut denials = match &intention.rule {
         Rule::Action(Action::Allow) if terms.protocol.is_http() || intention.jwt.is_none() => {
             vec![denial(None, without_token)]
         }
         Rule::Permissions(permissions) if terms.protocol.is_http() => {
-            let with = |action| Expr::any(compile::rules(permissions, action, terms.guard_paths));
+            // A missing token is the reason for a denial only if the request would otherwise be allowed.
+            let matches_action = |action| Expr::any(compile::rules(permissions, action, terms.guard_paths));
             let is_allowed = match by_default(terms.default) {
                 _ if intention.jwt.is_none() => Expr::Always(false),
-                Action::Allow => with(Action::Deny).not(),
-                Action::Deny => with(Action::Allow),
+                Action::Allow => matches_action(Action::Deny).not(),
+                Action::Deny => matches_action(Action::Allow),
             };
+
             let conditions = of_permissions(intention, permissions, terms).into_iter();
             let conditions = conditions.map(|(position, condition)| denial(Some(position), condition));
             conditions.chain([denial(None, Expr::all(vec![without_token, is_allowed]))]).collect()
         }
         Rule::Action(_) | Rule::Permissions(_) => vec![denial(None, Expr::Always(true))],
     };
+
     denials.retain(|denial| denial.condition != Expr::Always(false));
     denials
 }
@@ -75,18 +79,20 @@ fn of_permissions(intention: &Intention, permissions: &[Permission], terms: Term
 /// whose names are first anyway are not among them: otherwise the conditions would grow with the square of their number.
 pub(super) fn exclusions(permissions: &[Permission], has_jwt: bool) -> impl Iterator<Item = (usize, Vec<usize>)> {
     let count = permissions.len();
-    let denies = move |at: usize| condition::action(&permissions[at]) == Action::Deny;
-    let denying = (0..count).filter(|at| denies(*at)).count();
+    let denies = move |position: usize| condition::action(&permissions[position]) == Action::Deny;
+    let deny_count = (0..count).filter(|position| denies(*position)).count();
+
     // A request that a permission allows can still be refused for its token.
-    let excludes_allowed = has_jwt || denying * (count - denying) <= EXCLUSIONS_MAX;
-    let labels: Vec<_> = (0..count).map(|at| label(at, count) + "@").collect();
+    let excludes_allowed = has_jwt || deny_count * (count - deny_count) <= EXCLUSIONS_MAX;
+
+    let labels: Vec<_> = (0..count).map(|position| label(position, count) + "@").collect();
     let mut earlier: Vec<usize> = Vec::new();
-    (0..count).filter(move |at| !permissions[*at].audit).filter_map(move |at| {
-        let is_excluded = |other: &usize| !denies(*other) || labels[*other] > labels[at];
-        let denial = denies(at).then(|| (at, earlier.iter().copied().filter(is_excluded).collect()));
-        let may_be_excluded = if denies(at) { count <= UNPADDED_MAX } else { excludes_allowed };
+    (0..count).filter(move |position| !permissions[*position].audit).filter_map(move |position| {
+        let is_excluded = |other: &usize| !denies(*other) || labels[*other] > labels[position];
+        let denial = denies(position).then(|| (position, earlier.iter().copied().filter(is_excluded).collect()));
+        let may_be_excluded = if denies(position) { count <= UNPADDED_MAX } else { excludes_allowed };
         if may_be_excluded {
-            earlier.push(at);
+            earlier.push(position);
         }
         denial
     })

@@ -11,20 +11,21 @@ use crate::text::matches_whole;
 /// Whether compiled intentions allow or deny a request from the caller with this SPIFFE ID.
 #[must_use]
 pub fn evaluate(authorization: &Authorization, source: &str, request: Option<&Request>) -> Action {
-    let is = |principal: &Principal| principal_matches(principal, &authorization.trust_domain, source);
+    let is_caller = |principal: &Principal| principal_matches(principal, &authorization.trust_domain, source);
     let meets = |expr: &Expr| request.map_or(*expr == Expr::Always(true), |request| holds(expr, request));
-    if authorization.grants.iter().any(|grant| is(&grant.principal) && meets(&grant.condition)) {
+    if authorization.grants.iter().any(|grant| is_caller(&grant.principal) && meets(&grant.condition)) {
         return Action::Allow;
     }
-    let listed = authorization.layer4.iter().any(is)
-        || authorization.layer7.iter().any(|policy| {
-            is(&policy.principal)
-                && match request {
-                    Some(request) => policy.rules.iter().any(|rule| holds(rule, request)),
-                    None => authorization.listed == Action::Deny,
-                }
+
+    let is_listed = authorization.layer4.iter().any(is_caller)
+        || authorization.layer7.iter().filter(|policy| is_caller(&policy.principal)).any(|policy| match request {
+            Some(request) => policy.rules.iter().any(|rule| holds(rule, request)),
+            // Without a request, HTTP rules can deny but never allow.
+            None => authorization.listed == Action::Deny,
         });
-    match (authorization.listed, listed) {
+
+    // Listed calls get the list's action, and all others the opposite.
+    match (authorization.listed, is_listed) {
         (Action::Allow, true) | (Action::Deny, false) => Action::Allow,
         (Action::Allow, false) | (Action::Deny, true) => Action::Deny,
     }

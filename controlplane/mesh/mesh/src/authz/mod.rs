@@ -233,14 +233,21 @@ fn has_own_headers(view: &StateView<'_>, destination: &ServiceName, enforced: &[
 
 /// The names of the `jwt-provider` entries whose tokens the intentions need.
 pub fn jwt_providers(enforced: &[Intention]) -> BTreeSet<&str> {
-    let of_permissions = enforced.iter().flat_map(|intention| match &intention.rule {
-        Rule::Permissions(permissions) => permissions.as_slice(),
-        Rule::Action(_) => &[],
-    });
-    let of_permissions =
-        of_permissions.filter(|permission| !permission.audit).filter_map(|permission| permission.jwt.as_ref());
-    let needed = enforced.iter().filter_map(|intention| intention.jwt.as_ref()).chain(of_permissions);
-    needed.flat_map(|jwt| &jwt.providers).map(|provider| provider.name.as_str()).collect()
+    let mut requirements = Vec::new();
+    for intention in enforced {
+        if let Some(jwt) = &intention.jwt {
+            requirements.push(jwt);
+        }
+        if let Rule::Permissions(permissions) = &intention.rule {
+            for permission in permissions.iter().filter(|permission| !permission.audit) {
+                if let Some(jwt) = &permission.jwt {
+                    requirements.push(jwt);
+                }
+            }
+        }
+    }
+
+    requirements.into_iter().flat_map(|jwt| &jwt.providers).map(|provider| provider.name.as_str()).collect()
 }
 
 /// The subject of notices about an intention: `intention web => api`.

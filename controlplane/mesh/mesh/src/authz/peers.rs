@@ -14,18 +14,21 @@ use crate::trust::Trust;
 /// The source `*` without a peer allows nothing to peers. But if it restricts the services of this mesh, it denies those of
 /// peers, which would otherwise get more from the default policy `allow`.
 pub(crate) fn intentions_of_peer(intentions: &[Intention], peer: &str) -> Vec<Intention> {
-    let for_all =
-        intentions.iter().filter(|intention| intention.source_peer.is_empty() && intention.source.is_wildcard());
-    let restricting = for_all
-        .filter(|intention| intention.grant.is_none())
-        .filter(|intention| intention.rule != Rule::Action(Action::Allow) || intention.jwt.is_some());
-    let denial = restricting.map(|intention| Intention {
-        source_peer: peer.to_owned(),
-        rule: Rule::Action(Action::Deny),
-        jwt: None,
-        ..intention.clone()
-    });
-    intentions.iter().filter(|intention| intention.source_peer == peer).cloned().chain(denial).collect()
+    let mut deciding: Vec<_> = intentions.iter().filter(|intention| intention.source_peer == peer).cloned().collect();
+
+    for intention in intentions {
+        let is_local_wildcard = intention.source_peer.is_empty() && intention.source.is_wildcard();
+        let restricts = intention.rule != Rule::Action(Action::Allow) || intention.jwt.is_some();
+        if is_local_wildcard && restricts && intention.grant.is_none() {
+            deciding.push(Intention {
+                source_peer: peer.to_owned(),
+                rule: Rule::Action(Action::Deny),
+                jwt: None,
+                ..intention.clone()
+            });
+        }
+    }
+    deciding
 }
 
 /// Compiles the intentions of one destination for the callers of this mesh and for those at the `importers`.

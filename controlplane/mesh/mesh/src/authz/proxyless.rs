@@ -25,21 +25,27 @@ impl Authorization {
     #[must_use]
     pub fn for_grpc(&self, service: &ServiceName) -> Self {
         // The server trusts no roots of peers, and reports no calls.
-        let mut own = Self { peer_domains: Vec::new(), audit: None, trial: None, revoked: Vec::new(), ..self.clone() };
-        let mut unknown = BTreeSet::new();
-        for rule in own.layer7.iter_mut().flat_map(|policy| &mut policy.rules) {
-            *rule = rule.for_grpc(self.listed == Action::Deny, &mut unknown);
+        let mut adapted =
+            Self { peer_domains: Vec::new(), audit: None, trial: None, revoked: Vec::new(), ..self.clone() };
+
+        // A condition that gRPC cannot check counts as true in rules that deny, and as false in those that allow.
+        let mut unsupported = BTreeSet::new();
+        for rule in adapted.layer7.iter_mut().flat_map(|policy| &mut policy.rules) {
+            *rule = rule.for_grpc(self.listed == Action::Deny, &mut unsupported);
         }
-        for grant in &mut own.grants {
-            grant.condition = grant.condition.for_grpc(false, &mut unknown);
+        for grant in &mut adapted.grants {
+            grant.condition = grant.condition.for_grpc(false, &mut unsupported);
         }
-        unknown.extend((!self.peer_domains.is_empty()).then(|| "the certificates of cluster peers".to_owned()));
-        own.notices.extend(unknown.iter().map(|what| {
+        if !self.peer_domains.is_empty() {
+            unsupported.insert("the certificates of cluster peers".to_owned());
+        }
+
+        for what in &unsupported {
             let reason =
                 format!("gRPC without a sidecar cannot check {what}; the calls that need the check are refused");
-            Notice::new(format!("intentions of {service}"), reason)
-        }));
-        own
+            adapted.notices.push(Notice::new(format!("intentions of {service}"), reason));
+        }
+        adapted
     }
 }
 

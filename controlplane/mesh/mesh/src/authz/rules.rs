@@ -29,11 +29,20 @@ pub(super) fn rules(intentions: &[Intention], terms: Terms, source: &ServiceName
 fn of_grant(grant: &Intention) -> ListedRule {
     let permissions = if let Rule::Permissions(permissions) = &grant.rule { permissions.as_slice() } else { &[] };
     let allowed = Vec::from_iter(permissions.iter().flat_map(|permission| &permission.http).map(requests)).join(" or ");
-    let token = grant.jwt.as_ref().map(|jwt| format!("with {}", tokens(jwt)));
-    let until = grant.grant.as_ref().map(|id| format!("until {}", id.until()));
-    let words = ["allow".to_owned(), allowed].into_iter().chain(token).chain(until).filter(|word| !word.is_empty());
+
+    let mut words = vec!["allow".to_owned()];
+    if !allowed.is_empty() {
+        words.push(allowed);
+    }
+    if let Some(jwt) = &grant.jwt {
+        words.push(format!("with {}", tokens(jwt)));
+    }
+    if let Some(id) = &grant.grant {
+        words.push(format!("until {}", id.until()));
+    }
+
     let colon = if grant.description.is_empty() { "" } else { ": " };
-    let text = format!("{}{colon}{}", Vec::from_iter(words).join(" "), grant.description);
+    let text = format!("{}{colon}{}", words.join(" "), grant.description);
     ListedRule { verdict: Verdict { action: Action::Allow, by: Some(RuleId::of(grant, None)) }, text }
 }
 
@@ -97,12 +106,16 @@ fn tokens(requirement: &JwtRequirement) -> String {
 fn requests(http: &HttpPermission) -> String {
     let methods = (!http.methods.is_empty()).then(|| http.methods.join(" or "));
     let path = condition::path_criterion(http).map(|(form, value)| Text::of(form, value).to_string());
-    let line = methods.into_iter().chain(path).collect::<Vec<_>>().join(" ");
-    let headers = http.header.iter().map(|header| {
+    let request_line = methods.into_iter().chain(path).collect::<Vec<_>>().join(" ");
+
+    let mut parts = Vec::new();
+    if !request_line.is_empty() {
+        parts.push(request_line);
+    }
+    for header in &http.header {
         let text = |(form, value)| Text { ignore_case: header.ignore_case, ..Text::of(form, value) }.to_string();
         let value = condition::header_criterion(header).map(text);
-        described(&format!("header {}", header.name), value, header.invert)
-    });
-    let line = (!line.is_empty()).then_some(line);
-    line.into_iter().chain(headers).collect::<Vec<_>>().join(", ")
+        parts.push(described(&format!("header {}", header.name), value, header.invert));
+    }
+    parts.join(", ")
 }

@@ -114,20 +114,26 @@ impl End {
     pub fn conditions(&self) -> String {
         let criteria = &self.route().criteria;
         let any = Criteria::any();
-        let listener = self.table.listener.iter().map(|listener| match listener.host.as_str() {
-            WILDCARD if listener.named_hosts.is_empty() => format!("port {}", listener.port),
-            WILDCARD => format!("port {}, host {}", listener.port, listener.named_hosts.join(" or ")),
-            host => format!("port {}, host {host}", listener.port),
-        });
-        let of_route = criteria.conditions().filter(|condition| any.conditions().all(|trivial| trivial != *condition));
-        let share = (criteria.share < MILLION).then(|| format!("{} %", f64::from(criteria.share) / 10_000.0));
-        let tokens = self.tokens().iter().map(ToString::to_string);
-        listener
-            .chain(of_route.map(|condition| condition.to_string()))
-            .chain(share)
-            .chain(tokens)
-            .collect::<Vec<_>>()
-            .join(", ")
+
+        let mut parts = Vec::new();
+        if let Some(listener) = &self.table.listener {
+            parts.push(match listener.host.as_str() {
+                WILDCARD if listener.named_hosts.is_empty() => format!("port {}", listener.port),
+                WILDCARD => format!("port {}, host {}", listener.port, listener.named_hosts.join(" or ")),
+                host => format!("port {}, host {host}", listener.port),
+            });
+        }
+        for condition in criteria.conditions() {
+            if any.conditions().all(|trivial| trivial != condition) {
+                parts.push(condition.to_string());
+            }
+        }
+        if criteria.share < MILLION {
+            parts.push(format!("{} %", f64::from(criteria.share) / 10_000.0));
+        }
+        parts.extend(self.tokens().iter().map(ToString::to_string));
+
+        parts.join(", ")
     }
 
     /// The JWTs without which a gateway refuses the requests of the route.

@@ -118,16 +118,18 @@ impl Guard {
 
     /// The callers that the intentions distinguish: for this mesh and each peer, the named ones and then any other.
     pub fn callers(&self) -> impl Iterator<Item = Caller> {
+        // The empty peer name stands for this mesh.
         let peers: BTreeSet<_> = once("").chain(self.peers.iter().map(String::as_str)).collect();
         peers.into_iter().flat_map(|peer| {
             let intentions = self.intentions(peer);
             let sources = intentions.iter().map(|intention| intention.source.clone());
             let named: BTreeSet<_> = sources.filter(|source| *source != WILDCARD && *source != ALL).collect();
+
             // Rules without namespaces allow other namespaces nothing that they deny `*`.
             let has_namespaces = !self.service.is_in_default()
                 || intentions.iter().any(|intention| intention.names_namespace() && !intention.is_implied());
-            let others = once(WILDCARD).chain(has_namespaces.then_some(ALL)).map(ServiceName::from);
-            named.into_iter().chain(others).map(move |service| Caller { peer: peer.to_owned(), service })
+            let wildcards = once(WILDCARD).chain(has_namespaces.then_some(ALL)).map(ServiceName::from);
+            named.into_iter().chain(wildcards).map(move |service| Caller { peer: peer.to_owned(), service })
         })
     }
 
@@ -220,12 +222,12 @@ impl Guard {
         // HTTP comes first, because only there a grant for some requests applies.
         let rules = protocols.into_iter().rev().flat_map(|protocol| self.policy(caller, protocol).rules());
         let verdicts: Vec<_> = rules.map(|rule| rule.verdict).collect();
-        let first = verdicts.first();
+
+        let Some(first) = verdicts.first() else { return Ruling { action: None, intention: None } };
+        let is_unanimous = verdicts.iter().all(|verdict| verdict.action == first.action);
         Ruling {
-            action: first
-                .map(|first| first.action)
-                .filter(|action| verdicts.iter().all(|verdict| verdict.action == *action)),
-            intention: first.and_then(|first| first.by.clone()).map(|by| (by.source, by.destination)),
+            action: is_unanimous.then_some(first.action),
+            intention: first.by.clone().map(|rule| (rule.source, rule.destination)),
         }
     }
 

@@ -30,22 +30,27 @@ pub struct Ports {
 }
 
 impl Ports {
+    /// Collects the protocols of a service's ports. The default port has the empty name.
     #[must_use]
     pub fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> Self {
         let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
         let configured = Protocol::parse(&protocol(view, service.as_str()));
         let mut ports = Self { protocols: BTreeMap::new(), distinct: BTreeMap::new() };
+
         let instances = (basis == Basis::Registrations).then(|| view.mesh_registrations(service)).into_iter().flatten();
         for (_, sidecar) in instances.filter(|(_, sidecar)| sidecar.kind == ServiceKind::ConnectProxy) {
             let with_protocol = sidecar.proxy.as_ref().filter(|proxy| ConfigKey::Protocol.get(&proxy.config).is_some());
-            let general = with_protocol.map_or(configured, |proxy| effective::protocol(view, proxy));
-            let of_port = |name: &str| defaults.port_protocol(name).map_or(general, Protocol::parse);
+            let sidecar_protocol = with_protocol.map_or(configured, |proxy| effective::protocol(view, proxy));
+            let port_protocol = |name: &str| defaults.port_protocol(name).map_or(sidecar_protocol, Protocol::parse);
+
             let default = sidecar.ports.iter().find(|port| port.default).map_or("", |port| &port.name);
-            ports.add("", of_port(default));
+            ports.add("", port_protocol(default));
             for port in sidecar.ports.iter().filter(|port| !port.default) {
-                ports.add(&port.name, of_port(&port.name));
+                ports.add(&port.name, port_protocol(&port.name));
             }
         }
+
+        // Without sidecars, the config entries alone decide.
         if ports.protocols.is_empty() {
             ports.add("", configured);
             for (name, protocol) in &defaults.port_protocols {

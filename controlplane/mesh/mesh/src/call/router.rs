@@ -194,6 +194,7 @@ impl<'a> Router<'a> {
     #[must_use]
     pub fn serves(&self, gateway: &ServiceName, table: &Table, host: &str) -> bool {
         let Some(listener) = &table.listener else { return true };
+
         // Clients send the host as the server name too.
         let rank = |candidate: &Listener| {
             [&candidate.server_name, &candidate.host].map(|pattern| (pattern == host, pattern.len()))
@@ -201,10 +202,11 @@ impl<'a> Router<'a> {
         let fits = |candidate: &&Listener| {
             hosts::matches(&candidate.server_name, host) && hosts::matches(&candidate.host, host)
         };
+
         let tables = self.of_gateway(gateway);
-        let others =
+        let on_same_port =
             tables.iter().filter_map(|other| other.listener.as_ref()).filter(|other| other.port == listener.port);
-        let best = others.filter(fits).map(rank).max();
+        let best = on_same_port.filter(fits).map(rank).max();
         fits(&listener) && best == Some(rank(listener))
     }
 
@@ -259,15 +261,18 @@ impl<'a> Router<'a> {
         choosing.into_iter().flatten().chain(gateways).cloned().chain([WILDCARD.into()]).collect()
     }
 
+    /// The services whose `service-defaults` set the protocol of an upstream.
     fn find_choosing_callers(&self) -> Vec<ServiceName> {
         let entries = self.view.config_entries(Kind::ServiceDefaults);
-        let chooses = |defaults: &&ServiceDefaults| {
-            let mut settings =
-                defaults.upstream_config.iter().flat_map(|config| config.overrides.iter().chain(&config.defaults));
-            settings.any(|upstream| !upstream.protocol.is_empty())
-        };
-        let choosing = entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>()).filter(chooses);
-        choosing.map(|defaults| defaults.name.as_str().into()).collect()
+
+        let mut callers: Vec<ServiceName> = Vec::new();
+        for defaults in entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>()) {
+            let Some(config) = &defaults.upstream_config else { continue };
+            if config.overrides.iter().chain(&config.defaults).any(|upstream| !upstream.protocol.is_empty()) {
+                callers.push(defaults.name.as_str().into());
+            }
+        }
+        callers
     }
 
     /// The calls of the registered sidecars' upstreams, and those of gateways.
@@ -290,8 +295,12 @@ impl<'a> Router<'a> {
                 (DestinationType::Service, "") => (name, Lookup::Chain(upstream.datacenter.clone())),
                 (DestinationType::Service, peer) => (name, Lookup::Peer(peer.to_owned())),
             };
+            if to.is_wildcard() {
+                return None;
+            }
+
             let protocol = ConfigKey::Protocol.get(&upstream.config).map(|_| effective::protocol_in(&upstream.config));
-            (!to.is_wildcard()).then(|| Call {
+            Some(Call {
                 from: Caller::own(&proxy.destination_service_name),
                 to,
                 port: upstream.destination_port.to_ascii_lowercase(),

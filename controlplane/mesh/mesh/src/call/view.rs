@@ -116,12 +116,19 @@ impl<'a> CallView<'a> {
         if at_any_port.action.is_some() || !guard.ports.has_http() || !guard.ports.has_tcp() {
             return at_any_port;
         }
+
+        // The service has both HTTP and TCP ports, so find out which of them the caller reaches.
         let calls =
             Rc::clone(self.declared.borrow_mut().entry(from.clone()).or_insert_with(|| self.calls_of(from).into()));
         let may_arrive = |call: &&Call| call.to == *to || self.router.has_chain(&call.to);
         let ends = calls.iter().filter(may_arrive).flat_map(|call| self.follow(call)).flatten();
         let ends: Vec<_> = ends.filter(|end| end.service() == Some(to)).collect();
-        if ends.is_empty() { at_any_port } else { guard.ruling(&caller, &Vec::from_iter(ends.iter().map(End::port))) }
+        if ends.is_empty() {
+            return at_any_port;
+        }
+
+        let reached_ports: Vec<_> = ends.iter().map(End::port).collect();
+        guard.ruling(&caller, &reached_ports)
     }
 
     /// The declared calls of a service or gateway; none if it can make others too.

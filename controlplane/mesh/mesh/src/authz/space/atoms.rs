@@ -115,13 +115,18 @@ impl<'a> Atoms<'a> {
 
     /// The formula that is true if the condition has the result `wanted`.
     pub(super) fn formula(&mut self, condition: &Expr, wanted: bool) -> Formula {
+        // Every value starts with the empty prefix.
         let present = || Text::of(Form::Prefix, "");
+
         let (dimension, text) = match condition {
+            // An empty conjunction is true, and an empty disjunction is false.
             Expr::Always(result) if *result == wanted => return Formula::all([]),
             Expr::Always(_) => return Formula::Any(Rc::new([])),
             Expr::Not(inner) => return self.formula(inner, !wanted),
             Expr::All(parts) | Expr::Any(parts) => {
                 let parts = parts.iter().map(|part| self.formula(part, wanted)).collect();
+
+                // By De Morgan's laws, negation swaps "all" and "any".
                 let needs_all = matches!(condition, Expr::All(_)) == wanted;
                 return if needs_all { Formula::All(parts) } else { Formula::Any(parts) };
             }

@@ -109,10 +109,13 @@ pub fn find_within(
     let Terms { protocol, guard_paths, .. } = policy.terms;
     let mut atoms = Atoms::new(budget);
     let cases = cases(&mut atoms, policy, action)?;
+
+    // A TCP connection has no request that `within` could restrict.
     if !protocol.is_http() {
         let found = first(&mut atoms, &cases, &Formula::all([]))?;
         return found.map(|(by, _)| policy.example(None, &Verdict { action, by })).transpose();
     }
+
     let matching = atoms.formula(within, true);
     let ordinary = Formula::all([matching.clone(), atoms.formula(&ordinary_request(guard_paths), true)]);
     let found = match action {
@@ -122,6 +125,7 @@ pub fn find_within(
         Action::Deny if search(&mut atoms, &ordinary)?.is_none() => return Err(Unknown::only_ambiguous()),
         Action::Deny => first(&mut atoms, &cases, &ordinary)?,
     };
+
     found.map(|(by, request)| policy.example(Some(request), &Verdict { action, by })).transpose()
 }
 
@@ -146,8 +150,12 @@ pub fn difference(allowing: Policy<'_>, denying: Policy<'_>, budget: &mut Budget
     let denied = Formula::Any(cases(&mut atoms, denying, Action::Deny)?.into_iter().map(|(_, case)| case).collect());
     let allowed = cases(&mut atoms, allowing, Action::Allow)?;
     let ordinary = Formula::all([denied.clone(), atoms.formula(&ordinary_request(true), true)]);
-    let Some(found) = first(&mut atoms, &allowed, &denied)? else { return Ok(None) };
-    let (by, request) = first(&mut atoms, &allowed, &ordinary).ok().flatten().unwrap_or(found);
+
+    // Search among all requests, then prefer an ordinary one, which is easier to understand.
+    let Some(any_example) = first(&mut atoms, &allowed, &denied)? else { return Ok(None) };
+    let (by, request) = first(&mut atoms, &allowed, &ordinary).ok().flatten().unwrap_or(any_example);
+
+    // Confirm the example by evaluating both policies on it.
     let action = |policy: Policy<'_>| verdict(policy.intentions, policy.terms, policy.source, Some(&request)).action;
     if (action(allowing), action(denying)) != (Action::Allow, Action::Deny) {
         return Err(Unknown::dependent_conditions().at(by.as_ref()));
@@ -224,21 +232,22 @@ fn first(
 
 /// The rules that decide on `action`, in the order in which they apply.
 fn cases(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action) -> Result<Vec<Case>, Unknown> {
-    let grants: Vec<Case> = grant::partial_grants(policy.intentions, policy.source)
-        .map(|grant| {
-            (
-                Some(RuleId::of(grant, None)),
-                atoms.formula(&grant::allowed(grant, policy.terms), action == Action::Allow),
-            )
-        })
-        .collect();
-    let others = cases_of_intention(atoms, policy, action)?;
-    if action == Action::Allow || grants.is_empty() {
-        return Ok(grants.into_iter().chain(others).collect());
+    // For `Allow`, each formula says that the grant applies; for `Deny`, that it does not.
+    let mut grants: Vec<Case> = Vec::new();
+    for grant in grant::partial_grants(policy.intentions, policy.source) {
+        let formula = atoms.formula(&grant::allowed(grant, policy.terms), action == Action::Allow);
+        grants.push((Some(RuleId::of(grant, None)), formula));
     }
-    atoms.budget.spend(grants.len() * others.len())?;
+
+    let intention_cases = cases_of_intention(atoms, policy, action)?;
+    if action == Action::Allow || grants.is_empty() {
+        return Ok(grants.into_iter().chain(intention_cases).collect());
+    }
+
+    // The intention denies a request only if no grant allows it.
+    atoms.budget.spend(grants.len() * intention_cases.len())?;
     let not_granted = Formula::all(grants.into_iter().map(|(_, formula)| formula));
-    Ok(others.into_iter().map(|(rule, case)| (rule, Formula::all([case, not_granted.clone()]))).collect())
+    Ok(intention_cases.into_iter().map(|(rule, case)| (rule, Formula::all([case, not_granted.clone()]))).collect())
 }
 
 /// The cases in which the caller's intention or the default policy decides on `action`. Each case is a rule with a

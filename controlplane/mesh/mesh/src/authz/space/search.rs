@@ -77,11 +77,14 @@ impl Search<'_, '_> {
             if self.atoms.holds(literal, &values[literal.dimension])? {
                 continue;
             }
+
+            // Look for a new value that satisfies all literals of this dimension.
             let assumed = self.literals.iter().map(|(other, _)| *other);
             let assumed: Vec<_> = assumed.filter(|other| other.dimension == literal.dimension).collect();
             match self.atoms.solve(literal, &assumed)? {
                 Ok(lines) => values[literal.dimension] = lines,
                 Err(conflict) => {
+                    // Report the choices that introduced the conflicting literals.
                     let causes =
                         conflict.iter().filter_map(|cause| self.literals.iter().find(|(other, _)| other == cause));
                     return Ok(Some(causes.flat_map(|(_, because)| because.iter().copied()).collect()));
