@@ -71,15 +71,19 @@ pub fn chosen_gateway_mode(view: &StateView<'_>, service: &Service, upstream: &U
             .iter()
             .find(|other| other.destination_name == upstream.destination_name && names::upstream(other) == name)
     });
-    registered.and_then(|registered| GatewayMode::parse(&registered.mesh_gateway.mode)).or_else(|| {
-        let represented = service.proxy_identity()?;
-        let sources = upstreams::Sources {
-            own: view.service_defaults(represented.as_str()).unwrap_or_default(),
-            proxy_defaults: ProxyDefaults::default(),
-            registered_gateway: proxy.map(|proxy| proxy.mesh_gateway.mode.clone()).unwrap_or_default(),
-        };
-        GatewayMode::parse(&sources.gateway(&upstream.destination_name, &upstream.destination_peer))
-    })
+    if let Some(registered) = registered
+        && let Some(mode) = GatewayMode::parse(&registered.mesh_gateway.mode)
+    {
+        return Some(mode);
+    }
+
+    let represented = service.proxy_identity()?;
+    let sources = upstreams::Sources {
+        own: view.service_defaults(represented.as_str()).unwrap_or_default(),
+        proxy_defaults: ProxyDefaults::default(),
+        registered_gateway: proxy.map(|proxy| proxy.mesh_gateway.mode.clone()).unwrap_or_default(),
+    };
+    GatewayMode::parse(&sources.gateway(&upstream.destination_name, &upstream.destination_peer))
 }
 
 fn merged(view: &StateView<'_>, service: &Service) -> (Proxy, upstreams::Sources) {
@@ -142,18 +146,23 @@ pub fn is_transparent(view: &StateView<'_>, sidecar: &Service) -> bool {
 
 /// The `Config` map of a proxy that results from the config entries, without the registration. `general` are the settings
 /// of `proxy-defaults`.
-fn config<'a>(own: &ServiceDefaults, general: impl Iterator<Item = (&'a String, &'a Value)>) -> Map<String, Value> {
-    let text = |value: &str| (!value.is_empty()).then(|| Value::from(value));
-    let number = |value: u64| (value > 0).then(|| Value::from(value));
-    let own = [
-        ("protocol", text(&own.protocol)),
-        ("max_inbound_connections", number(own.max_inbound_connections.into())),
-        ("max_request_headers_kb", own.max_request_headers_kb.map(Value::from)),
-        ("local_connect_timeout_ms", number(own.local_connect_timeout_ms)),
-        ("local_request_timeout_ms", number(own.local_request_timeout_ms)),
-        ("balance_inbound_connections", text(&own.balance_inbound_connections)),
+fn config<'a>(
+    defaults: &ServiceDefaults,
+    general: impl Iterator<Item = (&'a String, &'a Value)>,
+) -> Map<String, Value> {
+    let unless_empty = |value: &str| (!value.is_empty()).then(|| Value::from(value));
+    let unless_zero = |value: u64| (value > 0).then(|| Value::from(value));
+    let settings = [
+        ("protocol", unless_empty(&defaults.protocol)),
+        ("max_inbound_connections", unless_zero(defaults.max_inbound_connections.into())),
+        ("max_request_headers_kb", defaults.max_request_headers_kb.map(Value::from)),
+        ("local_connect_timeout_ms", unless_zero(defaults.local_connect_timeout_ms)),
+        ("local_request_timeout_ms", unless_zero(defaults.local_request_timeout_ms)),
+        ("balance_inbound_connections", unless_empty(&defaults.balance_inbound_connections)),
     ];
-    let mut config: Map<_, _> = own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
+
+    let mut config: Map<_, _> =
+        settings.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
     fill(&mut config, general.filter(|(key, _)| !is_ignored_protocol(key)));
     config
 }
@@ -213,16 +222,18 @@ fn fill<'a>(config: &mut Map<String, Value>, central: impl IntoIterator<Item = (
     let folded = |key: &str| key.replace('_', "").to_ascii_lowercase();
     // Of several spellings, the first one counts.
     let mut spellings: BTreeMap<_, _> = config.keys().rev().map(|key| (folded(key), key.clone())).collect();
+
     for (key, value) in central {
         let spelling = spellings.entry(folded(key)).or_insert_with(|| key.clone());
-        let Some(own) = config.get_mut(spelling.as_str()) else {
+        let Some(existing) = config.get_mut(spelling.as_str()) else {
             config.insert(key.clone(), value.clone());
             continue;
         };
-        if let (Value::Object(inner), Value::Object(central)) = (&mut *own, value) {
+
+        if let (Value::Object(inner), Value::Object(central)) = (&mut *existing, value) {
             fill(inner, central);
-        } else if own.is_null() || own.as_str() == Some("") {
-            own.clone_from(value);
+        } else if existing.is_null() || existing.as_str() == Some("") {
+            existing.clone_from(value);
         }
     }
 }

@@ -45,6 +45,7 @@ impl Sources {
     pub(super) fn add_unregistered(&self, view: &StateView<'_>, proxy: &mut Proxy) {
         let services = proxy.upstreams.iter().filter(|upstream| upstream.destination_type == DestinationType::Service);
         let registered: BTreeSet<_> = services.map(|upstream| upstream.destination_name.clone()).collect();
+
         let wildcard = self.for_all().map(|_| ServiceName::from(ALL));
         let overrides = self
             .own
@@ -52,8 +53,10 @@ impl Sources {
             .iter()
             .flat_map(|config| &config.overrides)
             .filter(|upstream| upstream.peer.is_empty());
-        let named = wildcard.into_iter().chain(overrides.map(|upstream| ServiceName::from(upstream.name.as_str())));
-        proxy.upstreams.extend(named.filter(|name| !registered.contains(name)).map(|name| Upstream {
+        let configured =
+            wildcard.into_iter().chain(overrides.map(|upstream| ServiceName::from(upstream.name.as_str())));
+
+        proxy.upstreams.extend(configured.filter(|name| !registered.contains(name)).map(|name| Upstream {
             mesh_gateway: MeshGateway { mode: self.gateway(&name, "") },
             config: self.config(view, &name, ""),
             destination_name: name,

@@ -162,25 +162,29 @@ impl ClusterId {
     #[must_use]
     pub fn name(&self, trust_domain: &str) -> String {
         let mut name = self.target.cluster_name(trust_domain);
-        // The names of peers' services have no label for a subset.
-        let customization = if self.target.peer.is_empty() || self.target.subset.is_empty() {
-            Some(self.customization.clone()).filter(|digest| !digest.is_empty())
-        } else {
+
+        let customization = if let Some(Selection { pool, backend, .. }) = self.target.selection.as_deref() {
+            let tags = backend.tags.join(" ");
+            Some(digest(&format!("{} {pool} {} {} {tags}", self.customization, backend.port, backend.datacenter)))
+        } else if !self.target.peer.is_empty() && !self.target.subset.is_empty() {
+            // The names of peers' services have no label for a subset.
             Some(digest(&format!("{} {}", self.customization, self.target.subset)))
+        } else if self.customization.is_empty() {
+            None
+        } else {
+            Some(self.customization.clone())
         };
-        let of_backend = self.target.selection.as_deref().map(|Selection { pool, backend, .. }| {
-            digest(&format!(
-                "{} {pool} {} {} {}",
-                self.customization,
-                backend.port,
-                backend.datacenter,
-                backend.tags.join(" ")
-            ))
-        });
-        let customization = of_backend.or(customization);
-        let port = Some(std::mem::take(&mut name.labels.port)).filter(|port| !port.is_empty());
-        name.prefixes.extend(self.is_member.then_some(Prefix::FailoverTarget));
-        name.prefixes.extend(customization.map(Prefix::Customized).into_iter().chain(port.map(Prefix::Port)));
+        let port = std::mem::take(&mut name.labels.port);
+
+        if self.is_member {
+            name.prefixes.push(Prefix::FailoverTarget);
+        }
+        if let Some(customization) = customization {
+            name.prefixes.push(Prefix::Customized(customization));
+        }
+        if !port.is_empty() {
+            name.prefixes.push(Prefix::Port(port));
+        }
         name.to_string()
     }
 }
@@ -385,18 +389,19 @@ impl ConnectionPool {
     pub(super) fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Self {
         let pool = config.section("pool");
         let keepalive = pool.section("keepalive");
-        let set = |value: &u64| *value > 0;
-        let is_above_0 = |value: &u32| *value > 0;
-        let most = |ms: u64| ms.min(KEEPALIVE_SECONDS_MAX * 1000);
+        let is_duration_set = |value: &u64| *value > 0;
+        let is_count_set = |value: &u32| *value > 0;
+        let capped = |ms: u64| ms.min(KEEPALIVE_SECONDS_MAX * 1000);
+
         Self {
-            idle_ms: pool.duration_ms("idle_timeout", notices).filter(set),
-            age_ms: pool.duration_ms("max_age", notices).filter(set),
-            max_requests: pool.small("max_requests", notices).filter(is_above_0),
-            keepalive_time_ms: keepalive.duration_ms("time", notices).filter(set).map(most),
-            keepalive_interval_ms: keepalive.duration_ms("interval", notices).filter(set).map(most),
+            idle_ms: pool.duration_ms("idle_timeout", notices).filter(is_duration_set),
+            age_ms: pool.duration_ms("max_age", notices).filter(is_duration_set),
+            max_requests: pool.small("max_requests", notices).filter(is_count_set),
+            keepalive_time_ms: keepalive.duration_ms("time", notices).filter(is_duration_set).map(capped),
+            keepalive_interval_ms: keepalive.duration_ms("interval", notices).filter(is_duration_set).map(capped),
             keepalive_probes: keepalive
                 .small("probes", notices)
-                .filter(is_above_0)
+                .filter(is_count_set)
                 .map(|probes| probes.min(KEEPALIVE_PROBES_MAX)),
         }
     }
@@ -406,21 +411,23 @@ impl OutlierDetection {
     pub(super) fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Self {
         let check = config.section("passive_health_check");
         // Ignore values of outlier detection that Envoy rejects: durations of 0 and percentages above 100.
-        let set = |value: &u64| *value > 0;
-        let percent = |value: &u32| *value <= 100;
-        let base_ejection_ms = check.duration_ms("base_ejection_time", notices).filter(set);
+        let is_set = |value: &u64| *value > 0;
+        let is_percentage = |value: &u32| *value <= 100;
+
+        let base_ejection_ms = check.duration_ms("base_ejection_time", notices).filter(is_set);
         // Envoy refuses a maximum below the base, which is 30 s by default.
-        let max_ejection_ms = check.duration_ms("max_ejection_time", notices).filter(set);
+        let max_ejection_ms = check.duration_ms("max_ejection_time", notices).filter(is_set);
         let max_ejection_ms = max_ejection_ms.map(|max| max.max(base_ejection_ms.unwrap_or(30_000)));
+
         Self {
-            interval_ms: check.duration_ms("interval", notices).filter(set),
+            interval_ms: check.duration_ms("interval", notices).filter(is_set),
             max_failures: check.small("max_failures", notices).filter(|count| *count > 0),
-            enforcing_percent: check.small("enforcing_consecutive_5xx", notices).filter(percent),
-            max_ejection_percent: check.small("max_ejection_percent", notices).filter(percent),
+            enforcing_percent: check.small("enforcing_consecutive_5xx", notices).filter(is_percentage),
+            max_ejection_percent: check.small("max_ejection_percent", notices).filter(is_percentage),
             base_ejection_ms,
             max_ejection_ms,
             gateway_failures: check.small("gateway_failures", notices).filter(|count| *count > 0),
-            failure_percent: check.small("failure_percent", notices).filter(percent).filter(|share| *share > 0),
+            failure_percent: check.small("failure_percent", notices).filter(is_percentage).filter(|share| *share > 0),
         }
     }
 }

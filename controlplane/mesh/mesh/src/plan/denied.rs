@@ -19,15 +19,17 @@ impl TransparentListener {
     pub(super) fn deny_service(&mut self, access: &Access<'_>, destination: &MeshDestination) {
         let view = access.view;
         let name = destination.name.as_str();
-        let of_port = |port: &str| {
+        let port_protocol = |port: &str| {
             let declared =
                 view.service_defaults(name).and_then(|defaults| defaults.port_protocol(port).map(Protocol::parse));
             declared.unwrap_or_else(|| Protocol::parse(&protocol(view, name)))
         };
-        let named = destination.ports.iter().map(|(number, port)| (Some(*number), port.as_str()));
-        for (number, port) in named.chain([(None, "")]) {
+
+        // The last item, without a number or a name, covers all other ports.
+        let named_ports = destination.ports.iter().map(|(number, port)| (Some(*number), port.as_str()));
+        for (number, port) in named_ports.chain([(None, "")]) {
             for address in destination.virtual_ip.iter().chain(&destination.chosen_ips) {
-                self.deny(access, *address, number, || of_port(port));
+                self.deny(access, *address, number, || port_protocol(port));
             }
         }
     }

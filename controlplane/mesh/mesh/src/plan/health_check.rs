@@ -38,13 +38,15 @@ impl HealthCheck {
             HealthRequest::Http(path.to_owned())
         } else if let Some(service) = text("grpc") {
             HealthRequest::Grpc(service.to_owned())
-        } else {
-            check.find("tcp").and_then(Value::as_bool).filter(|connects| *connects)?;
+        } else if check.find("tcp").and_then(Value::as_bool) == Some(true) {
             HealthRequest::Connect
+        } else {
+            return None;
         };
-        let mut time = |key, default| check.duration_ms(key, notices).filter(|ms| *ms > 0).unwrap_or(default);
-        let interval_ms = time("interval", INTERVAL_MS);
-        let timeout_ms = time("timeout", TIMEOUT_MS);
+
+        let mut duration_or = |key, default| check.duration_ms(key, notices).filter(|ms| *ms > 0).unwrap_or(default);
+        let interval_ms = duration_or("interval", INTERVAL_MS);
+        let timeout_ms = duration_or("timeout", TIMEOUT_MS);
         Some(Self { request, interval_ms, timeout_ms, failures: FAILURES })
     }
 }

@@ -350,12 +350,16 @@ fn asks_for_plain_text(sidecar: &Service) -> bool {
 /// Whether the config entries allow connections without TLS, which needs the consent of the `mesh` entry. `None` if they leave
 /// that to the registrations.
 pub fn is_written_permissive(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> Option<bool> {
-    let own = view.service_defaults(service.as_str()).map(|defaults| defaults.mutual_tls_mode);
-    let general = || view.proxy_defaults().map(|defaults| defaults.mutual_tls_mode);
-    let mode = own.filter(|mode| !mode.is_empty()).or_else(general).unwrap_or_default();
-    if mode != MutualTlsMode::Permissive {
-        return (mode == MutualTlsMode::Strict).then_some(false);
+    let service_mode = view.service_defaults(service.as_str()).map(|defaults| defaults.mutual_tls_mode);
+    let global_mode = || view.proxy_defaults().map(|defaults| defaults.mutual_tls_mode);
+    let mode = service_mode.filter(|mode| !mode.is_empty()).or_else(global_mode).unwrap_or_default();
+    if mode == MutualTlsMode::Strict {
+        return Some(false);
     }
+    if mode != MutualTlsMode::Permissive {
+        return None;
+    }
+
     let is_allowed = view.mesh().is_some_and(|mesh| mesh.allow_enabling_permissive_mutual_tls);
     if !is_allowed {
         let reason = "MutualTLSMode \"permissive\" has no effect: the mesh entry has to set \

@@ -134,16 +134,19 @@ fn keys(view: &StateView<'_>, provider: &JwtProvider) -> Result<(VerificationKey
 fn usable(text: &str) -> Result<VerificationKeys, &'static str> {
     const NO_SET: &str = "is not a JSON Web Key Set";
     let mut set: Value = serde_json::from_str(text).map_err(|_| NO_SET)?;
+
     let is_certificate = |pem: &Value| pem.as_str().is_some_and(|pem| pem.starts_with("-----BEGIN CERTIFICATE-----"));
     // Envoy also takes an object with certificates by key ID.
     if set.as_object().is_some_and(|by_id| !by_id.is_empty() && by_id.values().all(is_certificate)) {
         return Ok(VerificationKeys::Set(text.to_owned()));
     }
+
     let keys = set.get_mut("keys").and_then(Value::as_array_mut).ok_or(NO_SET)?;
     if keys.is_empty() {
         return Err("has no keys");
     }
     keys.extend(serde_json::from_str::<Value>(NO_KEYS).map(|mut set| set["keys"][0].take()));
+
     // Without `alg`, Envoy tries such a key for tokens of other algorithms, and refuses them for their signature's length.
     for key in keys.iter_mut().filter(|key| key["kty"] == "OKP" && key["alg"].as_str().is_none_or(str::is_empty)) {
         key["alg"] = "EdDSA".into();

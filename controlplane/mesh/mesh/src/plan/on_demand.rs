@@ -83,26 +83,30 @@ pub(crate) fn owners(view: &StateView<'_>) -> Owners {
 
 /// The services and instances that have these addresses, without their other addresses.
 pub(super) fn services_at(mesh: &Mesh, view: &StateView<'_>, addresses: &Asked) -> Services {
-    let mut found = Services::default();
+    let mut services = Services::default();
     let mut local = BTreeSet::new();
     for address in addresses {
         view.note(Topic::Transparent(TransparentTopic::Address(*address)));
-        found.instances.extend(view.sidecars_at(*address));
+        services.instances.extend(view.sidecars_at(*address));
         for (origin, name) in mesh.owners(view.state()).value.get(address).into_iter().flatten() {
             match origin {
-                None => drop(local.insert(name.clone())),
+                None => {
+                    local.insert(name.clone());
+                }
                 Some(Origin::Peer(_)) if !hosts::is_name(name.local()) => {}
-                Some(origin) => found.imported.push((origin.clone(), name.clone(), *address)),
+                Some(origin) => services.imported.push((origin.clone(), name.clone(), *address)),
             }
         }
     }
-    found.imported.sort();
+    services.imported.sort();
+
+    // Read through a separate view, so that the plan does not depend on the service's other addresses.
     let destination = |name: &ServiceName| {
         let mut whole = StateView::new(view.state()).mesh_destination(name);
         whole.chosen_ips.retain(|address| addresses.contains(address));
         MeshDestination { virtual_ip: whole.virtual_ip.filter(|address| addresses.contains(address)), ..whole }
     };
-    Services { local: local.iter().map(destination).collect(), ..found }
+    Services { local: local.iter().map(destination).collect(), ..services }
 }
 
 impl TransparentListener {
@@ -124,6 +128,7 @@ impl TransparentListener {
         answers.chain([self.part(Coverage::Outside { networks, idle_timeout_ms }, fixed)]).collect()
     }
 
+    /// A copy of the listener with only these addresses and the filter chains that it still needs.
     fn part<'a>(&self, coverage: Coverage, addresses: impl IntoIterator<Item = &'a IpAddr>) -> Self {
         let addresses: BTreeMap<_, _> =
             addresses.into_iter().filter_map(|ip| Some((*ip, self.addresses.get(ip)?.clone()))).collect();
@@ -132,10 +137,12 @@ impl TransparentListener {
         } else {
             (self.hosts.clone(), self.outside.clone())
         };
-        let of_addresses = addresses.values().flat_map(|called| called.by_port.values().chain(&called.others));
-        let of_hosts = hosts.values().flat_map(|called| called.by_server_name.values().chain(&called.http));
+
+        let address_chains = addresses.values().flat_map(|called| called.by_port.values().chain(&called.others));
+        let host_chains = hosts.values().flat_map(|called| called.by_server_name.values().chain(&called.http));
         let chain = |name: &String| Some((name.clone(), self.chains.get(name)?.clone()));
-        let chains = of_addresses.chain(of_hosts).filter_map(chain).collect();
+        let chains = address_chains.chain(host_chains).filter_map(chain).collect();
+
         Self { bind: self.bind.clone(), outside, coverage, chains, addresses, hosts, ..*self }
     }
 }

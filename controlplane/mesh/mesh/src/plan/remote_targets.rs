@@ -58,19 +58,20 @@ pub(super) fn targets(
     routing: &Routing,
 ) -> BTreeMap<Target, RemoteTarget> {
     let local = &mesh.scope().datacenter;
-    let remote = routing.all_targets().filter(|target| origin(target, local).is_some());
+
+    let mut remote = BTreeMap::new();
+    for target in routing.all_targets().filter(|target| origin(target, local).is_some()) {
+        let chosen = effective::chosen_gateway_mode(view, caller, upstream);
+        let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
+        let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
+        let has_connect_timeout =
+            target.peer.is_empty() && resolver.is_some_and(|resolver| !resolver.connect_timeout.is_zero());
+
+        let gateway = GatewayMode::of(view, local, target, chosen);
+        let peer = PeerService::of(view, target);
+        remote.insert(target.clone(), RemoteTarget { gateway, peer, has_connect_timeout });
+    }
     remote
-        .map(|target| {
-            let chosen = effective::chosen_gateway_mode(view, caller, upstream);
-            let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
-            let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
-            let has_connect_timeout =
-                target.peer.is_empty() && resolver.is_some_and(|resolver| !resolver.connect_timeout.is_zero());
-            let gateway = GatewayMode::of(view, local, target, chosen);
-            let peer = PeerService::of(view, target);
-            (target.clone(), RemoteTarget { gateway, peer, has_connect_timeout })
-        })
-        .collect()
 }
 
 impl RemoteTarget {

@@ -117,6 +117,7 @@ fn settings<'a>(config: &Opaque<'a>, notices: &mut Vec<Notice>) -> (Option<&'a s
     config.check_blocks(&["tracing"], notices);
     let block = config.section("tracing");
     block.report_unknown(&["endpoint", "sampling", "propagation"], notices);
+
     let percent = block.percent("sampling", notices).unwrap_or(SAMPLING_PERCENT);
     let protocol = block.parsed("propagation", notices, |name| match name.to_ascii_lowercase().as_str() {
         "w3c" => Ok(CollectorProtocol::Otlp),
@@ -124,13 +125,16 @@ fn settings<'a>(config: &Opaque<'a>, notices: &mut Vec<Notice>) -> (Option<&'a s
         _ => Err(format!("expected \"w3c\" or \"b3\", found {name:?}")),
     });
     let address = block.parsed("endpoint", notices, |text| Ok(text.parse::<CollectorAddress>()?));
-    if config.find("tracing").is_some_and(|block| block.as_object().is_some_and(|block| !block.is_empty())) {
+
+    let has_block = config.find("tracing").and_then(|block| block.as_object()).is_some_and(|block| !block.is_empty());
+    if has_block {
         if custom.is_some() {
             notices.push(config.notice("Config tracing has no effect: envoy_listener_tracing_json replaces it"));
         } else if address.is_none() {
             notices.push(config.notice("Config tracing has no effect: it needs a valid endpoint, HOST:PORT"));
         }
     }
+
     let protocol = protocol.unwrap_or(CollectorProtocol::Otlp);
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // from 0 to a million
     let millionths = (percent * 10_000.0).round() as u32;

@@ -84,12 +84,18 @@ impl Template {
         let service = view.own_service(&proxy.node, &proxy.id)?.value;
         let mut plan = Plan { parts: BTreeSet::new(), ..Plan::empty(proxy, &service)? };
         no_effect::proxy(&format!("proxy {}", proxy.id), service.proxy.as_ref()?, &mut plan.notices);
+
         let effective = effective::without_upstreams(view, &service);
         inbound::add(&mut plan, view, &service, &effective, &self.listeners);
         exposed::add(&mut plan, mesh, view, &service, &effective, self.listeners.form);
         sidecar::patch(&mut plan, &self.listeners);
-        let named = |text: &str| text.replace(ANY, proxy.id.as_str());
-        plan.notices.extend(self.notices.iter().map(|notice| Notice::new(named(&notice.about), named(&notice.reason))));
+
+        // The template's notices have a placeholder for the ID of the proxy.
+        let with_proxy_id = |text: &str| text.replace(ANY, proxy.id.as_str());
+        plan.notices.extend(
+            self.notices.iter().map(|notice| Notice::new(with_proxy_id(&notice.about), with_proxy_id(&notice.reason))),
+        );
+
         let clashes = plan.parts.iter().filter_map(Part::listener).any(|(bind, _)| self.binds.contains(bind));
         (!clashes).then_some(plan)
     }

@@ -169,7 +169,7 @@ impl Listener<'_> {
 
     /// The route for unknown hosts. It lists what the entry says, and not the services that the wildcard stands for.
     fn not_found(&self) -> Route {
-        let of_service = |service: &IngressService| match service.hosts.as_deref().unwrap_or_default() {
+        let hosts_of = |service: &IngressService| match service.hosts.as_deref().unwrap_or_default() {
             [] if namespace::is_wildcard(&service.name) => vec![dns_labels("<service>", &service.name) + ".*"],
             [] => hosts::parse(namespace::split(&service.name).1)
                 .map(|name| dns_labels(&name, &service.name) + ".*")
@@ -177,7 +177,8 @@ impl Listener<'_> {
                 .collect(),
             written => written.iter().filter_map(|host| hosts::parse(host).ok()).collect(),
         };
-        let known: Vec<String> = self.spec.services.iter().flat_map(of_service).take(HOSTS_SHOWN).collect();
+
+        let known: Vec<String> = self.spec.services.iter().flat_map(hosts_of).take(HOSTS_SHOWN).collect();
         let header = (HOSTS_HEADER.to_owned(), known.join(", "));
         edge::respond(Criteria::any().path, 404, "no service has this host\n", vec![header])
     }
@@ -216,14 +217,17 @@ impl Listener<'_> {
         Ok(Some(self.with_versions(edge, SecretRef { name: sds.cert_resource.clone(), server: server.cloned() })))
     }
 
+    /// The TLS settings for a certificate. Each version and the cipher suites come from the first block that sets them.
     fn with_versions(&self, edge: &mut Edge<'_>, certificate: SecretRef) -> EdgeTls {
-        let first = |field: fn(&GatewayTls) -> &String| self.blocks().map(field).find(|text| !text.is_empty()).cloned();
+        let first_set =
+            |field: fn(&GatewayTls) -> &String| self.blocks().map(field).find(|text| !text.is_empty()).cloned();
         let suites = self.blocks().map(|tls| &tls.cipher_suites).find(|suites| !suites.is_empty());
         let versions = TlsDirection {
-            tls_min_version: first(|tls| &tls.tls_min_version).unwrap_or_default(),
-            tls_max_version: first(|tls| &tls.tls_max_version).unwrap_or_default(),
+            tls_min_version: first_set(|tls| &tls.tls_min_version).unwrap_or_default(),
+            tls_max_version: first_set(|tls| &tls.tls_max_version).unwrap_or_default(),
             cipher_suites: suites.cloned().unwrap_or_default(),
         };
+
         edge::tls(versions, vec![certificate], &self.about, &mut edge.plan.notices)
     }
 
@@ -232,12 +236,14 @@ impl Listener<'_> {
     fn limits(&self, name: &str, service: &IngressService) -> Map<String, Value> {
         let IngressLimits { max_connections, max_pending_requests, max_concurrent_requests, passive_health_check } =
             self.entry.defaults.clone().unwrap_or_default();
-        let alike =
+
+        let same_kind =
             self.entry.listeners.iter().filter(|other| (other.protocol == "tcp") == (self.spec.protocol == "tcp"));
-        let items = alike.filter_map(|listener| listener.service(name));
+        let items = same_kind.filter_map(|listener| listener.service(name));
         let lowest = |limit: fn(&IngressService) -> u32, default: u32| {
             items.clone().map(|item| if limit(item) > 0 { limit(item) } else { default }).filter(|max| *max > 0).min()
         };
+
         let limits = [
             ("max_connections", lowest(|item| item.max_connections, max_connections)),
             ("max_pending_requests", lowest(|item| item.max_pending_requests, max_pending_requests)),
@@ -245,12 +251,15 @@ impl Listener<'_> {
         ];
         let limits: Map<_, _> =
             limits.into_iter().filter_map(|(key, max)| Some((key.to_owned(), json!(max?)))).collect();
-        let check = service.passive_health_check.clone().or(passive_health_check);
-        let limits = (!limits.is_empty()).then(|| ("limits".to_owned(), Value::Object(limits)));
-        limits
-            .into_iter()
-            .chain(check.map(|check| ("passive_health_check".to_owned(), weft_codec::json::value(&check))))
-            .collect()
+
+        let mut config = Map::new();
+        if !limits.is_empty() {
+            config.insert("limits".to_owned(), Value::Object(limits));
+        }
+        if let Some(check) = service.passive_health_check.clone().or(passive_health_check) {
+            config.insert("passive_health_check".to_owned(), weft_codec::json::value(&check));
+        }
+        config
     }
 }
 

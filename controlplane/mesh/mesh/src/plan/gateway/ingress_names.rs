@@ -30,24 +30,27 @@ impl DnsNames {
     /// The hosts that reach a service.
     pub(super) fn hosts(&self, service: &str) -> Vec<String> {
         let (namespace, local) = namespace::split(service);
-        let mut ends = Vec::new();
+
+        let mut suffixes = Vec::new();
         if namespace == DEFAULT {
-            ends.push("*".to_owned());
+            suffixes.push("*".to_owned());
         } else {
             let dc = &self.datacenter;
             let partition = "default.ap.";
             let before =
                 ["", &format!("{dc}.dc."), partition, &format!("{partition}{dc}.dc."), &format!("{dc}.dc.{partition}")];
-            ends.extend(before.map(|before| format!("{before}{namespace}.ns.*")));
+            suffixes.extend(before.map(|before| format!("{before}{namespace}.ns.*")));
+
             // A namespace with the name of a datacenter or domain must not take the hosts of `default`.
             let begins_domain = self.domains.iter().any(|domain| domain.split('.').next() == Some(namespace));
             if begins_domain || self.datacenters.contains(namespace) {
-                ends.extend(self.domains.iter().map(|domain| format!("{namespace}.{dc}.{domain}")))
+                suffixes.extend(self.domains.iter().map(|domain| format!("{namespace}.{dc}.{domain}")))
             } else {
-                ends.push(format!("{namespace}.*"))
+                suffixes.push(format!("{namespace}.*"))
             }
         }
-        ends.iter().map(|end| format!("{}.ingress.{end}", local.to_ascii_lowercase())).collect()
+
+        suffixes.iter().map(|end| format!("{}.ingress.{end}", local.to_ascii_lowercase())).collect()
     }
 
     /// The requests whose host names another namespace than `default`, whether that exists or not. A wildcard cannot leave

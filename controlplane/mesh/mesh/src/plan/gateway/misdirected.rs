@@ -76,6 +76,7 @@ fn has_any(host: &VirtualHost) -> bool {
     host.domains.iter().any(|domain| domain == ANY)
 }
 
+/// Groups filter chains by the name of their route table. Chains without HTTP are grouped under `None`.
 fn sites<'a>(chains: &'a [EdgeChain], tables: &'a Tables) -> BTreeMap<Option<&'a str>, Site<'a>> {
     let mut sites = BTreeMap::<_, Site<'_>>::new();
     for chain in chains {
@@ -83,7 +84,10 @@ fn sites<'a>(chains: &'a [EdgeChain], tables: &'a Tables) -> BTreeMap<Option<&'a
         let site = sites.entry(table).or_default();
         site.has_tls |= chain.tls.is_some();
         site.server_names.extend(chain.server_names.iter().map(String::as_str));
-        site.server_names.extend(chain.server_names.is_empty().then_some(ANY));
+        if chain.server_names.is_empty() {
+            site.server_names.insert(ANY);
+        }
+
         for host in table.and_then(|table| tables.get(table)).into_iter().flatten() {
             for domain in &host.domains {
                 site.domains.insert(domain, host);

@@ -255,26 +255,37 @@ impl Planner<'_> {
     fn targets(&self, service: &ServiceName) -> Vec<Target> {
         let entry = self.view.config_entry(Kind::ServiceResolver, service.as_str());
         let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
-        let subsets = resolver.into_iter().flat_map(|resolver| resolver.subsets.keys().cloned());
+
+        // The empty subset is the whole service.
+        let mut subsets = vec![String::new()];
+        if let Some(resolver) = resolver {
+            subsets.extend(resolver.subsets.keys().cloned());
+        }
+        let outside = self.view.service_defaults(service.as_str()).and_then(|defaults| defaults.destination);
+        if let Some(destination) = outside.as_deref() {
+            for (.., subset) in destinations::subsets(destination) {
+                subsets.push(subset);
+            }
+            if destination.has_ranges() {
+                subsets.push(destinations::RANGES.to_owned());
+            }
+        }
+
         let whole_service =
             Target { service: service.clone(), datacenter: self.mesh.scope().datacenter.clone(), ..Target::default() };
-        let target = |subset| Target { subset, ..whole_service.clone() }.named_in(self.view);
-        let outside = self.view.service_defaults(service.as_str()).and_then(|defaults| defaults.destination);
-        let addresses = outside.as_deref().into_iter().flat_map(destinations::subsets).map(|(.., subset)| subset);
-        let ranges =
-            outside.as_ref().filter(|destination| destination.has_ranges()).map(|_| destinations::RANGES.to_owned());
-        let addresses = addresses.chain(ranges);
-        std::iter::once(String::new()).chain(subsets).chain(addresses).map(target).collect()
+        subsets.into_iter().map(|subset| Target { subset, ..whole_service.clone() }.named_in(self.view)).collect()
     }
 
     /// The connect timeout and the load balancer of the service's resolver, because the gateway chooses the instance.
     fn balancing(&self, service: &ServiceName) -> (u64, Balance, Vec<HashPolicy>) {
         let chain = self.mesh.chain(self.view, service);
         let routing = chain.value.connections.as_deref().ok();
-        let own = routing.and_then(|routing| routing.targets.iter().find(|(target, _)| target.service == *service));
-        let Some((_, destination)) = own else {
+        let service_target =
+            routing.and_then(|routing| routing.targets.iter().find(|(target, _)| target.service == *service));
+        let Some((_, destination)) = service_target else {
             return (CONNECT_TIMEOUT_MS, Balance::of(None, Defaults::of(self.view)), Vec::new());
         };
+
         let hash = match routing.and_then(|routing| routing.routes.last()).map(|route| &route.action) {
             Some(Action::Forward(forward)) => forward.hash.clone(),
             Some(Action::Redirect(_) | Action::Respond(_)) | None => Vec::new(),

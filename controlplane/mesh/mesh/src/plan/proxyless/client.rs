@@ -125,11 +125,13 @@ fn of_sidecar(
 
 /// Whether the upstream or a resolver replaces the default by a timeout that gRPC exceeds.
 fn connect_timeout(config: &Opaque<'_>, parts: &[Part]) -> Setting {
-    let own = config.number("connect_timeout_ms", &mut Vec::new()).filter(|ms| *ms > 0);
+    let upstream_timeout = config.number("connect_timeout_ms", &mut Vec::new()).filter(|ms| *ms > 0);
+
     let tables = parts.iter().filter_map(|part| if let Part::Routes(table) = part { Some(table) } else { None });
     let targets = tables.flat_map(|table| table.routing.targets.values());
     let policies = targets.flat_map(|to| to.failover.iter().map(|(_, policy)| policy).chain([&to.policy]));
-    let mut timeouts = policies.map(|policy| own.unwrap_or(policy.connect_timeout_ms));
+
+    let mut timeouts = policies.map(|policy| upstream_timeout.unwrap_or(policy.connect_timeout_ms));
     ("a ConnectTimeout below 20s", timeouts.any(|ms| ms != CONNECT_TIMEOUT_MS && ms < GRPC_CONNECT_TIMEOUT_MS))
 }
 

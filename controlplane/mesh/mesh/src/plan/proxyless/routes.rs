@@ -137,16 +137,22 @@ fn forward(spec: &Forward, protocol: Protocol) -> Forward {
 
 /// gRPC retries by status code. It needs no policy for calls that have not reached a server.
 fn retries(spec: &Retries, protocol: Protocol) -> Option<Retries> {
-    let status = |condition: &String| match condition.as_str() {
+    let grpc_status = |condition: &String| match condition.as_str() {
         "cancelled" | "deadline-exceeded" | "internal" | "resource-exhausted" => Some(condition.clone()),
         "unavailable" | "5xx" | "gateway-error" | "reset" => Some("unavailable".to_owned()),
         "retriable-status-codes" if spec.status_codes.contains(&503) => Some("unavailable".to_owned()),
         _ => None,
     };
-    let on: BTreeSet<_> = spec.on.iter().filter_map(status).collect();
-    let repeats =
+    let on: BTreeSet<_> = spec.on.iter().filter_map(grpc_status).collect();
+
+    // Every gRPC call is a POST request.
+    let covers_grpc =
         spec.methods.iter().any(|method| method == POST) || (spec.methods.is_empty() && protocol == Protocol::Grpc);
-    (repeats && !on.is_empty()).then(|| Retries {
+    if !covers_grpc || on.is_empty() {
+        return None;
+    }
+
+    Some(Retries {
         on: on.into_iter().collect(),
         count: spec.count.min(RETRIES_MAX),
         status_codes: Vec::new(),
