@@ -42,6 +42,7 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
     for target in routing.all_targets().filter(|target| target.peer.is_empty() && target.selection.is_none()) {
         let resolver = view.document::<ServiceResolver>(target.service.as_str());
         let Some(resolver) = resolver.filter(|resolver| !resolver.backends.is_empty()) else { continue };
+
         let datacenter = &target.datacenter;
         let name = resolver.name.clone();
         let backends = &resolver.backends[..];
@@ -51,6 +52,7 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
         let legs = forward.legs.clone();
         replacements.insert(target.clone(), Replacement { legs, targets: pooled.targets, settings: Some(forward) });
     }
+
     limit_legs(&mut routing, &mut replacements);
     replaced(routing, &replacements)
 }
@@ -165,12 +167,21 @@ struct Pool<'a> {
 impl Pool<'_> {
     /// The routes are those of the first backend. Where they lead to its instances, they lead to all backends.
     fn routing(&self) -> Result<Routing, ChainError> {
-        let none = Backend::default();
-        let (first, others) = self.backends.split_first().unwrap_or((&none, &[]));
+        let empty_backend = Backend::default();
+        let (first, others) = self.backends.split_first().unwrap_or((&empty_backend, &[]));
         let routing = self.compile(first, "", self.is_http)?;
+        if others.is_empty() {
+            return Ok(routing);
+        }
+
         let mut replacements = BTreeMap::new();
-        let is_own = |target: &Target| target.selection.as_ref().is_some_and(|selection| selection.backend == *first);
-        for (target, destination) in routing.targets.iter().filter(|(target, _)| !others.is_empty() && is_own(target)) {
+        for (target, destination) in &routing.targets {
+            let is_first_backend = target.selection.as_ref().is_some_and(|selection| selection.backend == *first);
+            if !is_first_backend {
+                continue;
+            }
+
+            // The other backends contribute only targets, so they are compiled without HTTP routes.
             let mut members = BTreeMap::from([(target.clone(), destination.clone())]);
             for other in others {
                 members.extend(self.compile(other, &target.subset, false)?.targets);
@@ -180,18 +191,22 @@ impl Pool<'_> {
         Ok(replaced(routing, &replacements))
     }
 
+    /// Splits traffic among the members by their number of healthy instances, or evenly if none has any.
     fn balanced(&self, members: &BTreeMap<Target, Destination>) -> Replacement {
         let healthy = |target| u32::try_from(endpoints::count(self.view, self.datacenter, target).healthy);
         let mut weights: Vec<_> = members.keys().map(|target| f64::from(healthy(target).unwrap_or(u32::MAX))).collect();
         if weights.iter().sum::<f64>() < 1.0 {
             weights.fill(1.0);
         }
+
+        // Each member fails over to the other members first, and then to its own failover targets.
         let mut targets = members.clone();
         for (target, destination) in &mut targets {
             let others = members.iter().filter(|(other, _)| *other != target);
             destination.failover.retain(|(standby, _)| !members.contains_key(standby));
             destination.failover.splice(..0, others.map(|(other, to)| (other.clone(), to.policy.clone())));
         }
+
         let legs = members.keys().zip(routing::shares(&weights)).map(|(target, share)| leg(target.clone(), share));
         Replacement { legs: legs.collect(), targets, settings: None }
     }
@@ -199,6 +214,8 @@ impl Pool<'_> {
     /// The routing of one backend. `subset` replaces the default subset of a service that has it.
     fn compile(&self, backend: &Backend, subset: &str, is_http: bool) -> Result<Routing, ChainError> {
         let service = self.service(backend);
+
+        // Overriding the protocol with `tcp` skips routers and splitters. An empty protocol overrides nothing.
         let protocol = if is_http && !backend.start_at.is_empty() { "" } else { "tcp" };
         let request = Request {
             service: service.to_string(),
@@ -208,11 +225,13 @@ impl Pool<'_> {
         };
         let chain = compile(&BackendEntries { view: self.view, service: service.as_str(), backend, subset }, &request)?;
         let routing = routing::compile(&chain, Defaults::of(self.view), &mut Vec::new());
+
+        // Limit each local target to the instances of the backend for its service, preferring this backend.
         Ok(routing.with_targets(|target| {
-            let is_here = target.peer.is_empty() && target.datacenter == *self.datacenter;
+            let is_local = target.peer.is_empty() && target.datacenter == *self.datacenter;
             let mut candidates = std::iter::once(backend).chain(self.backends);
             let selected =
-                if is_here { candidates.find(|candidate| self.service(candidate) == target.service) } else { None };
+                if is_local { candidates.find(|candidate| self.service(candidate) == target.service) } else { None };
             let selection =
                 selected.map(|backend| Selection { pool: self.name.clone(), backend: backend.clone(), client: None });
             let port = selected.unwrap_or(backend).port_name.clone();
@@ -229,8 +248,10 @@ impl Pool<'_> {
 /// The config entries as they apply to a backend.
 struct BackendEntries<'a> {
     view: &'a StateView<'a>,
+    /// The service whose chain is compiled: the backend's, or the resolver's name if the backend has none.
     service: &'a str,
     backend: &'a Backend,
+    /// The subset that the route asks for, or empty.
     subset: &'a str,
 }
 
@@ -238,7 +259,7 @@ impl Entries for BackendEntries<'_> {
     /// Hides routers unless the backend starts at one, and adjusts the redirect and the default subset in the resolver
     /// of the backend's service.
     fn entry(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
-        let Backend { start_at, service, service_subset, .. } = self.backend;
+        let Backend { start_at, service_subset, .. } = self.backend;
         if kind == Kind::ServiceRouter && start_at != Backend::ROUTER {
             return None;
         }
@@ -250,12 +271,19 @@ impl Entries for BackendEntries<'_> {
             return Some(entry);
         };
 
-        if service.is_empty() {
+        // A backend without a service lists endpoints under the resolver's own name, which a redirect would bypass.
+        let is_endpoint_list = self.backend.service.is_empty();
+        if is_endpoint_list {
             resolver.redirect = None;
         }
-        if start_at.is_empty() {
+
+        // A backend that starts at neither a router nor a splitter is not limited to the default subset.
+        let uses_only_resolver = start_at.is_empty();
+        if uses_only_resolver {
             resolver.default_subset.clear();
         }
+
+        // The backend's own subset takes precedence over the one that the route asks for.
         if let Some(subset) =
             [service_subset, self.subset].into_iter().find(|name| resolver.subsets.contains_key(*name))
         {
@@ -284,7 +312,7 @@ impl Routing {
 
     /// Gives all calls for a pool with client affinity to one of its backends, which a hash of `address` chooses.
     pub(crate) fn with_affinity(mut self, address: &str) -> Self {
-        let pool = |leg: &Leg| {
+        let affinity_pool = |leg: &Leg| {
             leg.target
                 .selection
                 .as_ref()
@@ -292,14 +320,20 @@ impl Routing {
                 .map(|selection| selection.pool.clone())
         };
         let rank = |leg: &&Leg| weft_model::discovery_chain::digest(&format!("{} {address}", leg.target.service));
+
         for forward in self.forwards() {
             let legs = std::mem::take(&mut forward.legs);
             for leg in &legs {
-                let alike = legs.iter().filter(|other| pool(leg).is_some() && pool(other) == pool(leg));
-                match alike.clone().max_by_key(rank) {
+                let same_pool = legs
+                    .iter()
+                    .filter(|other| affinity_pool(leg).is_some() && affinity_pool(other) == affinity_pool(leg));
+                match same_pool.clone().max_by_key(rank) {
+                    // The leg has no affinity.
                     None => forward.legs.push(leg.clone()),
+
+                    // The chosen leg takes the shares of the whole pool, and the others are dropped.
                     Some(chosen) if std::ptr::eq(chosen, leg) => {
-                        forward.legs.push(Leg { share: alike.map(|leg| leg.share).sum(), ..leg.clone() });
+                        forward.legs.push(Leg { share: same_pool.map(|leg| leg.share).sum(), ..leg.clone() });
                     }
                     Some(_) => {}
                 }

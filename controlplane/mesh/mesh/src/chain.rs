@@ -76,15 +76,18 @@ pub fn compiled(
     compile(view, &request)
 }
 
+/// Compiles the discovery chain of a service, with one routing for HTTP requests and one for TCP connections.
 pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacenter) -> Chain {
     let compiled = compiled(view, service, datacenter, Overrides::default()).map_err(RoutingError::Chain);
     let defaults = Defaults::of(view);
     let entries = CHAIN_KINDS.into_iter().filter_map(|kind| view.config_entry(kind, service.as_str()));
     let mut notices: Vec<Notice> = entries.flat_map(|entry| no_effect::entry(&entry.value)).collect();
+
     let routing = |chain: &CompiledChain, is_http, notices: &mut Vec<Notice>| {
         Arc::new(backends::expanded(view, routing::compile(chain, defaults, notices), is_http))
     };
     let requests = compiled.as_ref().map_err(Clone::clone).map(|chain| routing(chain, true, &mut notices));
+
     let has_backends =
         requests.iter().flat_map(|routing| routing.targets.keys()).any(|target| target.selection.is_some());
     let connections = match &compiled {
@@ -96,6 +99,7 @@ pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacente
         }
         Ok(_) | Err(_) => requests.clone(),
     };
+
     Chain { compiled, requests, connections, notices }
 }
 

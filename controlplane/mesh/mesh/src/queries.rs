@@ -25,18 +25,23 @@ pub(crate) fn targets(
     if !upstream.destination_peer.is_empty() || (!upstream.datacenter.is_empty() && upstream.datacenter != *local) {
         return Err(RoutingError::RemoteQuery);
     }
+
     let name = upstream.destination_name.to_string();
     let query = find(view, &name)?;
-    let here = Target { service: query.service.clone(), datacenter: local.clone(), query: name, ..Target::default() };
-    let others: Vec<_> = view.datacenters().keys().filter(|name| *name != local).cloned().collect();
-    let failover = query.failover.order(&others).into_iter().map(|origin| match origin {
-        Origin::Datacenter(datacenter) => Target { datacenter, ..here.clone() },
-        Origin::Peer(peer) => Target { peer, ..here.clone() },
+    let local_target =
+        Target { service: query.service.clone(), datacenter: local.clone(), query: name, ..Target::default() };
+
+    let other_datacenters: Vec<_> = view.datacenters().keys().filter(|name| *name != local).cloned().collect();
+    let failover = query.failover.order(&other_datacenters).into_iter().map(|origin| match origin {
+        Origin::Datacenter(datacenter) => Target { datacenter, ..local_target.clone() },
+        Origin::Peer(peer) => Target { peer, ..local_target.clone() },
     });
-    let first = Target { peer: query.peer.clone(), ..here.clone() }.named_in(view);
+
+    let first = Target { peer: query.peer.clone(), ..local_target.clone() }.named_in(view);
     if !first.peer.is_empty() && is_filtered(view, &first) {
         return Err(RoutingError::FilteredQueryAtPeer);
     }
+
     let is_usable = |target: &Target| *target != first && (target.peer.is_empty() || !is_filtered(view, target));
     let failover = failover.map(|target| target.named_in(view)).filter(is_usable).collect();
     Ok((first, failover))

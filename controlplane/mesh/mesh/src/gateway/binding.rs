@@ -45,29 +45,34 @@ pub(crate) fn bind_tcp<'a>(mesh: &Mesh, view: &StateView<'_>, gateway: &'a ApiGa
     bind_routes(mesh, view, gateway, &accepted(mesh, view, gateway, Kind::TcpRoute))
 }
 
+/// Pairs each listener of a gateway with the routes that attach to it and with its valid certificates.
 fn bind_routes<'a>(
     mesh: &Mesh,
     view: &StateView<'_>,
     gateway: &'a ApiGateway,
     routes: &[Arc<ConfigEntry>],
 ) -> Vec<BoundListener<'a>> {
-    let bound = |listener: &'a ApiGatewayListener| {
-        let mut own: Vec<_> = routes.iter().filter(|route| attaches(gateway, listener, route)).cloned().collect();
+    let bind_listener = |listener: &'a ApiGatewayListener| {
+        let mut attached: Vec<_> = routes.iter().filter(|route| attaches(gateway, listener, route)).cloned().collect();
+
+        // A TCP listener serves only one route, which displaces the others.
         let mut displaced = Vec::new();
         if listener.protocol == "tcp" {
             let owner = owner(gateway, listener, routes).map(ConfigEntry::name);
-            let others = own.extract_if(.., |route| Some(route.name()) != owner);
+            let others = attached.extract_if(.., |route| Some(route.name()) != owner);
             displaced.extend(others.map(|route| route.name().to_owned()));
         }
+
         let certificates = listener
             .tls
             .certificates
             .iter()
             .filter(|reference| check_certificate(mesh, view, reference).is_ok())
             .collect();
-        BoundListener { listener, routes: own, displaced, certificates }
+        BoundListener { listener, routes: attached, displaced, certificates }
     };
-    gateway.listeners.iter().map(bound).collect()
+
+    gateway.listeners.iter().map(bind_listener).collect()
 }
 
 /// The routes of one kind that name the gateway and are accepted or stay bound, the oldest first.
@@ -200,11 +205,16 @@ pub(super) fn parents(route: &ConfigEntry) -> &[ResourceReference] {
 /// The services of an `http-route` or `tcp-route`, or those behind the `TLSBackends` of an `api-gateway`.
 #[must_use]
 pub fn route_services(route: &ConfigEntry) -> BTreeSet<ServiceName> {
-    let rules = route.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
-    let of_http = rules.flat_map(|rule| &rule.services).map(|service| &service.name);
-    let of_tcp =
-        route.document::<TcpRoute>().into_iter().flat_map(|route| &route.services).map(|service| &service.name);
-    let backends = route.document::<ApiGateway>().into_iter().flat_map(|gateway| &gateway.tls_backends);
-    let of_backends = backends.flat_map(|backend| &backend.services).map(|service| &service.name);
-    of_http.chain(of_tcp).chain(of_backends).map(ServiceName::from).collect()
+    let mut names: Vec<&String> = Vec::new();
+    if let Some(http) = route.document::<HttpRoute>() {
+        names.extend(http.rules.iter().flat_map(|rule| &rule.services).map(|service| &service.name));
+    }
+    if let Some(tcp) = route.document::<TcpRoute>() {
+        names.extend(tcp.services.iter().map(|service| &service.name));
+    }
+    if let Some(gateway) = route.document::<ApiGateway>() {
+        names.extend(gateway.tls_backends.iter().flat_map(|backend| &backend.services).map(|service| &service.name));
+    }
+
+    names.into_iter().map(ServiceName::from).collect()
 }

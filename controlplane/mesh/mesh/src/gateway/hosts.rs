@@ -17,8 +17,11 @@ pub struct InvalidHost {
 /// # Errors
 /// The text is none of these. The message is shown to users.
 pub fn parse(text: &str) -> Result<String, InvalidHost> {
-    let is_port = |port: &str| port.parse::<u16>().is_ok();
-    let host = text.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(text, |(host, _)| host);
+    let host = match text.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        _ => text,
+    };
+
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let is_ipv6 = bracketed.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
     if host == ANY || is_ipv6 || is_name(host.strip_prefix("*.").unwrap_or(host)) {

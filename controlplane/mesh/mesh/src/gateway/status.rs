@@ -79,6 +79,7 @@ pub fn notices(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Vec<No
         .collect()
 }
 
+/// The status of a gateway: whether it is accepted, whether each certificate exists, and conflicts between routes.
 fn of_gateway(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway) -> Vec<Condition> {
     let mut references: Vec<Condition> = Vec::new();
     for certificate in gateway.listeners.iter().flat_map(|listener| &listener.tls.certificates) {
@@ -89,13 +90,16 @@ fn of_gateway(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway) -> Vec<Co
             references.push(condition);
         }
     }
-    let missing = references.iter().find(|condition| !condition.holds);
-    let policies = gateway.listeners.iter().flat_map(|listener| listener.overrides.iter().chain(&listener.default));
-    let fault = missing.map(|condition| ("InvalidCertificates", condition.message.clone())).or_else(|| {
-        missing_provider(view, policies.filter_map(|policy| policy.jwt.as_ref()))
-            .map(|why| ("InvalidJWTProviders", why))
-    });
+
+    let fault = if let Some(unresolved) = references.iter().find(|condition| !condition.holds) {
+        Some(("InvalidCertificates", unresolved.message.clone()))
+    } else {
+        let policies = gateway.listeners.iter().flat_map(|listener| listener.overrides.iter().chain(&listener.default));
+        let requirements = policies.filter_map(|policy| policy.jwt.as_ref());
+        missing_provider(view, requirements).map(|why| ("InvalidJWTProviders", why))
+    };
     let accepted = Condition::unless("Accepted", "the gateway is valid", fault);
+
     let conflicts = binding::bind_tcp(mesh, view, gateway).into_iter().map(|bound| conflict(gateway, &bound));
     std::iter::once(accepted).chain(references).chain(conflicts).collect()
 }
@@ -114,9 +118,11 @@ fn conflict(gateway: &ApiGateway, bound: &BoundListener<'_>) -> Condition {
     Condition { kind: CONFLICTED, holds, reason, message, resource: Some(listener) }
 }
 
+/// The status of a route: whether it is accepted, and whether it is bound to each of its parents.
 fn of_route(mesh: &Mesh, view: &StateView<'_>, route: &ConfigEntry) -> Vec<Condition> {
     let refusal = binding::accept(mesh, view, route).err().map(|refusal| (refusal.reason, refusal.message));
-    let bound = |parent: &ResourceReference| {
+
+    let bound_condition = |parent: &ResourceReference| {
         let mut fault = bind_to(mesh, view, route, parent).err();
         if fault.is_none()
             && let Some((_, message)) = &refusal
@@ -126,9 +132,10 @@ fn of_route(mesh: &Mesh, view: &StateView<'_>, route: &ConfigEntry) -> Vec<Condi
         }
         Condition::unless("Bound", "the route is bound", fault).about(parent)
     };
-    let parents: Vec<_> = binding::parents(route).iter().map(bound).collect();
-    let provider = missing_provider(view, binding::required_tokens(route));
-    let fault = refusal.or_else(|| provider.map(|why| ("JWTProvidersNotFound", why)));
+    let parents: Vec<_> = binding::parents(route).iter().map(bound_condition).collect();
+
+    let provider_fault = missing_provider(view, binding::required_tokens(route));
+    let fault = refusal.or_else(|| provider_fault.map(|why| ("JWTProvidersNotFound", why)));
     std::iter::once(Condition::unless("Accepted", "the route is valid", fault)).chain(parents).collect()
 }
 

@@ -42,13 +42,17 @@ struct Flattener<'a> {
 }
 
 impl Flattener<'_> {
+    /// Flattens the service's chain into routes for the peer. Returns `None` if all calls simply go to the service.
     fn routes(&mut self) -> Result<Option<Routes>, String> {
         let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
         let chain = chain::compiled(self.view, self.service, self.local, tcp)?;
         // The gateway chooses the default subset, so that a new one replaces no listener of the peer.
         let default = exported_target(self.view, self.local, self.service, "");
-        let is_other = |to: &RoutedTarget| to.service != default.service || to.subset != default.subset;
-        let connections = self.target(&chain, &chain.start_node).filter(is_other).unwrap_or_else(|| self.itself());
+        let differs_from_default = |to: &RoutedTarget| to.service != default.service || to.subset != default.subset;
+        let connections =
+            self.target(&chain, &chain.start_node).filter(differs_from_default).unwrap_or_else(|| self.itself());
+
+        // Unlike connections, requests also pass through routers and splitters.
         let chain = chain::compiled(self.view, self.service, self.local, Overrides::default())?;
         let Some(start) = chain.nodes.get(&chain.start_node) else { return Ok(None) };
         let requests = match start.kind {
@@ -56,6 +60,7 @@ impl Flattener<'_> {
             NodeKind::Resolver | NodeKind::Splitter => vec![self.forward(&chain, &chain.start_node, Route::default())],
             NodeKind::Router => start.routes.iter().filter_map(|route| self.route(&chain, route)).collect(),
         };
+
         let routes = Routes { connections, requests, has_consul_defaults: Defaults::of(self.view).are_consuls() };
         // The peer makes the same checks.
         Routes::decode(&routes.encode())?.compile(self.service, "http")?;
@@ -75,17 +80,20 @@ impl Flattener<'_> {
         if route.redirect.is_some() || route.respond.is_some() {
             return Some(FlatRoute { route, ..FlatRoute::default() });
         }
-        if let Some(to) = &mut route.destination {
-            to.service = String::new();
-            to.service_subset = String::new();
-            to.request_headers = to.request_headers.take().map(|edits| self.request_headers(edits));
-            to.response_headers = to.response_headers.take().map(|edits| self.response_headers(edits));
-            to.num_retries = to.num_retries.min(RETRIES_MAX);
-            let mirrors = to.mirror.iter().zip(&compiled.mirror_nodes).filter_map(|(mirror, node)| {
+
+        if let Some(destination) = &mut route.destination {
+            destination.service = String::new();
+            destination.service_subset = String::new();
+            destination.request_headers = destination.request_headers.take().map(|edits| self.request_headers(edits));
+            destination.response_headers =
+                destination.response_headers.take().map(|edits| self.response_headers(edits));
+            destination.num_retries = destination.num_retries.min(RETRIES_MAX);
+
+            let mirrors = destination.mirror.iter().zip(&compiled.mirror_nodes).filter_map(|(mirror, node)| {
                 let RoutedTarget { service, subset } = self.target(chain, node)?;
                 Some(RouteMirror { service: service.to_string(), service_subset: subset, percent: mirror.percent })
             });
-            to.mirror = mirrors.collect();
+            destination.mirror = mirrors.collect();
         }
         Some(self.forward(chain, &compiled.next_node, route))
     }
@@ -133,11 +141,14 @@ impl Flattener<'_> {
         let resolver = chain.nodes.get(node).and_then(|node| node.resolver.as_ref())?;
         let target = chain.targets.get(&resolver.target)?;
         let peer = self.peer;
+
+        // If the target has backends, the first one that mesh gateways can reach stands in for it.
         let resolver = self.view.document::<ServiceResolver>(target.service.as_str());
         let backends = resolver.map_or(&[][..], |resolver| &resolver.backends);
         let backend = backends.iter().find(|backend| backend.is_known_to_gateways() && backend.port_name.is_empty());
         let name = &backend.map_or_else(|| target.service.clone(), |backend| (&backend.service).into());
         let subset = backend.map_or(&target.service_subset, |backend| &backend.service_subset);
+
         let why = if !target.peer.is_empty() || !(self.local.is_empty() || target.datacenter == *self.local) {
             "peers reach only the services of this datacenter".to_owned()
         } else if backend.is_none() && !backends.is_empty() {
@@ -167,19 +178,25 @@ impl Flattener<'_> {
         let entries = self.view.config_entries(Kind::ExportedServices);
         let is_exported =
             entries.iter().any(|entry| entry.value.meta().get(EXPORT_HEADERS).is_some_and(|set| set == "true"));
+
         let mut is_withheld = |name: &String, value: &mut String| {
-            let why = match (has_command(value), is_exported) {
-                (true, _) => "its value has a command".to_owned(),
-                (false, false) => format!(
+            let why = if has_command(value) {
+                "its value has a command".to_owned()
+            } else if is_exported {
+                return false;
+            } else {
+                format!(
                     "the peer would learn its value. To allow that, set {EXPORT_HEADERS} = \"true\" in the Meta of \
                      exported-services"
-                ),
-                (false, true) => return false,
+                )
             };
             self.omitted.insert(format!("they do not get the request header {name}: {why}"));
             true
         };
+
         edits.add.retain(|name, value| !is_withheld(name, value));
+
+        // A header that cannot be set is removed, so that the caller's value does not take its place.
         edits.remove.extend(edits.set.extract_if(.., is_withheld).map(|(name, _)| name));
         edits
     }

@@ -57,11 +57,14 @@ impl Routes {
         if text.len() > SIZE_MAX {
             return Err(format!("they have more than {} KiB", SIZE_MAX >> 10));
         }
+
+        // Decoding drops unknown fields, so a round trip reveals them.
         let value: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let routes = weft_codec::json::from_value::<Self>(&value).map_err(|error| error.to_string())?;
         if weft_codec::json::to_value(&routes).ok() != Some(value) {
             return Err("they have fields that this version of weft does not know".to_owned());
         }
+
         let targets = routes.targets();
         if targets.len() > TARGETS_MAX {
             return Err(format!("they have more than {TARGETS_MAX} targets"));
@@ -72,6 +75,7 @@ impl Routes {
         if !targets.iter().all(is_valid) {
             return Err("the name of a target is not valid in a TLS server name".to_owned());
         }
+
         routes.requests.iter().try_for_each(FlatRoute::check)?;
         Ok(routes)
     }
@@ -142,11 +146,14 @@ impl FlatRoute {
         if to.is_some_and(|to| to.mirror.len() > MIRRORS_MAX || to.num_retries > RETRIES_MAX) {
             return Err(format!("a route has more than {MIRRORS_MAX} mirrors or {RETRIES_MAX} retries"));
         }
-        let own = to.into_iter().flat_map(|to| [&to.request_headers, &to.response_headers]);
-        let edits = own.chain(self.splits.iter().flat_map(|to| [&to.request_headers, &to.response_headers])).flatten();
-        let of_reply = self.route.respond.iter().map(|reply| &reply.headers);
-        let of_reply = of_reply.chain(self.route.redirect.iter().map(|reply| &reply.headers));
-        for headers in edits.flat_map(|edits| [&edits.add, &edits.set]).chain(of_reply) {
+
+        let route_edits = to.into_iter().flat_map(|to| [&to.request_headers, &to.response_headers]);
+        let edits =
+            route_edits.chain(self.splits.iter().flat_map(|to| [&to.request_headers, &to.response_headers])).flatten();
+        let reply_headers = self.route.respond.iter().map(|reply| &reply.headers);
+        let reply_headers = reply_headers.chain(self.route.redirect.iter().map(|reply| &reply.headers));
+
+        for headers in edits.flat_map(|edits| [&edits.add, &edits.set]).chain(reply_headers) {
             if headers.len() > HEADERS_MAX
                 || headers.iter().any(|(name, value)| name.len() + value.len() > HEADER_BYTES_MAX)
             {

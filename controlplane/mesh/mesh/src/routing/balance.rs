@@ -70,6 +70,7 @@ impl Balance {
         let settings = settings.unwrap_or(&unset);
         let size = |size: u64| Some(size).filter(|size| *size > 0);
         let slow_start = settings.slow_start.as_ref().map(SlowStart::of);
+
         match settings.policy {
             LoadBalancerPolicy::RoundRobin => Self::RoundRobin { slow_start },
             LoadBalancerPolicy::Unset if defaults.are_consuls() => Self::RoundRobin { slow_start },

@@ -262,12 +262,15 @@ pub(crate) fn shares(weights: &[f64]) -> Vec<u32> {
     if total <= 0.0 {
         return vec![0; weights.len()];
     }
+
     let exact: Vec<f64> = weights.iter().map(|weight| weight / total * f64::from(SHARES)).collect();
     let mut shares: Vec<u32> = exact.iter().map(|share| share.floor() as u32).collect();
-    let mut order: Vec<usize> = (0..weights.len()).collect();
-    order.sort_by(|left, right| exact[*right].fract().total_cmp(&exact[*left].fract()));
+
+    // Rounding down leaves some shares over. They go to the weights that lost the most.
+    let mut by_remainder: Vec<usize> = (0..weights.len()).collect();
+    by_remainder.sort_by(|left, right| exact[*right].fract().total_cmp(&exact[*left].fract()));
     let missing = SHARES.saturating_sub(shares.iter().sum()) as usize;
-    for position in order.into_iter().take(missing) {
+    for position in by_remainder.into_iter().take(missing) {
         shares[position] += 1;
     }
     shares

@@ -173,18 +173,22 @@ fn continued<'a>(outer: &'a Forward, leg: &'a Leg, inner: &'a Forward) -> impl I
 /// Divides the share of each leg among the legs of its target's last route.
 fn with_last_routes(outer: &Forward, inner: &BTreeMap<Target, Routing>) -> Forward {
     // The changes of the outer route stay where they are.
-    let bare =
+    let without_edits =
         Forward { request_headers: HeaderEdits::default(), response_headers: HeaderEdits::default(), ..outer.clone() };
+
+    // Multiplying two shares gives parts of `SHARES` squared.
     let mut legs = Vec::new();
     for leg in &outer.legs {
         if let Some(Route { action: Action::Forward(last), .. }) =
             inner.get(&leg.target).and_then(|routing| routing.routes.last())
         {
-            legs.extend(continued(&bare, leg, last).map(|next| Leg { share: leg.share * next.share, ..next }));
+            legs.extend(continued(&without_edits, leg, last).map(|next| Leg { share: leg.share * next.share, ..next }));
         } else {
             legs.push(Leg { share: leg.share * SHARES, ..leg.clone() });
         }
     }
+
+    // Scale back to `SHARES`, and drop the legs that round to nothing.
     let shares = shares(&legs.iter().map(|leg| f64::from(leg.share)).collect::<Vec<_>>());
     let legs = legs.into_iter().zip(shares).filter(|(_, share)| *share > 0).map(|(leg, share)| Leg { share, ..leg });
     Forward { legs: legs.collect(), ..outer.clone() }

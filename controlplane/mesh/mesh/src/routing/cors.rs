@@ -66,10 +66,13 @@ fn origins(cors: &RouteCors) -> Option<Matcher> {
     if has_wildcard(&cors.allow_origins) {
         return Some(Matcher::Present);
     }
+
     let pattern = |text: &String| {
         let text = text.to_ascii_lowercase();
         let (scheme, host, port) = RouteCors::origin(&text)?;
         let (labels, rest) = host.strip_prefix('*').map_or(("", host), |domain| ("[a-z0-9_.-]+", domain));
+
+        // The default port of a scheme is optional.
         let port = match (scheme, port) {
             ("http", None | Some(80)) => "(?::80)?".to_owned(),
             ("https", None | Some(443)) => "(?::443)?".to_owned(),
@@ -77,8 +80,9 @@ fn origins(cors: &RouteCors) -> Option<Matcher> {
         };
         Some(format!("{}://{labels}{}{port}", patterns::literal(scheme), patterns::literal(rest)))
     };
-    let all: Vec<_> = cors.allow_origins.iter().filter_map(pattern).collect();
-    (!all.is_empty()).then(|| Matcher::Text(Text::regex(format!("(?i:{})", all.join("|")))))
+
+    let alternatives: Vec<_> = cors.allow_origins.iter().filter_map(pattern).collect();
+    (!alternatives.is_empty()).then(|| Matcher::Text(Text::regex(format!("(?i:{})", alternatives.join("|")))))
 }
 
 fn of_responses(cors: &RouteCors) -> Headers {

@@ -116,6 +116,7 @@ impl HeaderEdits {
     /// The changes that proxies accept. Entries of version 0.1.0 may contain others: `ignored` gets the reason for each.
     pub(super) fn of(modifiers: Option<&HeaderModifiers>, ignored: &mut Vec<String>) -> Self {
         let Some(modifiers) = modifiers else { return Self::default() };
+
         let mut is_valid = |name: &str, value: &str| match header_fault(name, value) {
             Some(fault) => {
                 ignored.push(fault);
@@ -123,13 +124,15 @@ impl HeaderEdits {
             }
             None => true,
         };
-        let mut pairs = |map: &BTreeMap<String, String>| -> Vec<(String, String)> {
+        let mut valid_pairs = |map: &BTreeMap<String, String>| -> Vec<(String, String)> {
             let valid = map.iter().filter(|(name, value)| is_valid(name, value));
             valid.map(|(name, value)| (name.clone(), value.clone())).collect()
         };
-        let add = pairs(&modifiers.add);
-        let set = pairs(&modifiers.set);
+
+        let add = valid_pairs(&modifiers.add);
+        let set = valid_pairs(&modifiers.set);
         let mut remove: Vec<_> = modifiers.remove.iter().filter(|name| is_valid(name, "")).cloned().collect();
+
         // A value that cannot be set must not leave that of the caller in its place.
         let is_skipped =
             |name: &&String| header_fault(name, "").is_none() && !set.iter().any(|(header, _)| header == *name);
@@ -214,14 +217,19 @@ impl Rewrite {
 impl Timeouts {
     /// The timeouts of the route. `of_target` is the request timeout of the target's resolver, which applies if the route
     /// sets none.
-    pub(crate) fn of(to: Option<&RouteDestination>, of_target: Timeout) -> Self {
-        let set = |timeout: Timeout| if timeout.is_off() { Some(0) } else { timeout.limit().map(millis) };
-        let unlimited = to.filter(|to| to.no_timeout).map(|_| 0);
-        let request = unlimited.or_else(|| to.and_then(|to| set(to.request_timeout)));
+    pub(crate) fn of(destination: Option<&RouteDestination>, of_target: Timeout) -> Self {
+        // For proxies, 0 turns a timeout off, and `None` leaves the default.
+        let to_millis = |timeout: Timeout| if timeout.is_off() { Some(0) } else { timeout.limit().map(millis) };
+        let request = match destination {
+            Some(destination) if destination.no_timeout => Some(0),
+            Some(destination) => to_millis(destination.request_timeout),
+            None => None,
+        };
+
         Self {
-            request_ms: request.or_else(|| set(of_target)),
-            try_ms: to.map(|to| millis(to.per_try_timeout)).filter(|limit| *limit > 0),
-            idle_ms: to.and_then(|to| set(to.idle_timeout)),
+            request_ms: request.or_else(|| to_millis(of_target)),
+            try_ms: destination.map(|destination| millis(destination.per_try_timeout)).filter(|limit| *limit > 0),
+            idle_ms: destination.and_then(|destination| to_millis(destination.idle_timeout)),
         }
     }
 }

@@ -251,6 +251,7 @@ pub(crate) fn criteria(route_match: &HttpRouteMatch) -> Result<Criteria, Invalid
         "regex" => PathCriterion::Regex(regex(&value)?),
         _ => PathCriterion::Prefix(value),
     };
+
     let header = |named: &NamedMatch| {
         if named.name.contains(char::is_control) {
             return Err(InvalidMatch::HeaderName(named.name.clone()));
@@ -258,9 +259,10 @@ pub(crate) fn criteria(route_match: &HttpRouteMatch) -> Result<Criteria, Invalid
         Ok(HeaderCriterion { name: header_name(&named.name), matcher: matcher(named)?, invert: false })
     };
     let parameter = |named: &NamedMatch| Ok(ValueCriterion { name: named.name.clone(), matcher: matcher(named)? });
+
     Ok(Criteria {
         path,
-        methods: Some(method.clone()).filter(|method| !method.is_empty()).into_iter().collect(),
+        methods: if method.is_empty() { Vec::new() } else { vec![method.clone()] },
         headers: headers.iter().map(header).collect::<Result<_, InvalidMatch>>()?,
         query: query.iter().map(parameter).collect::<Result<_, InvalidMatch>>()?,
         ..Criteria::any()
