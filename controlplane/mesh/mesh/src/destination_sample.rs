@@ -30,16 +30,18 @@ impl DestinationSample {
 
     /// Adds the destinations for which a sidecar has settings of its own.
     pub(crate) fn add_configured(&mut self, view: &StateView<'_>, proxy: Replica<'_>) {
-        let upstreams = proxy
-            .sidecar()
-            .into_iter()
-            .flat_map(|proxy| &proxy.upstreams)
-            .map(|upstream| upstream.destination_name.clone());
-        let config = view
-            .document::<ServiceDefaults>(proxy.service.as_str())
-            .and_then(|defaults| defaults.upstream_config.as_ref());
-        let overrides = config.into_iter().flat_map(|config| &config.overrides).map(|upstream| (&upstream.name).into());
-        self.by_caller.entry(proxy.service.clone()).or_default().extend(upstreams.chain(overrides));
+        let sampled = self.by_caller.entry(proxy.service.clone()).or_default();
+        if let Some(sidecar) = proxy.sidecar() {
+            sampled.extend(sidecar.upstreams.iter().map(|upstream| upstream.destination_name.clone()));
+        }
+
+        if let Some(defaults) = view.document::<ServiceDefaults>(proxy.service.as_str())
+            && let Some(config) = &defaults.upstream_config
+        {
+            for upstream in &config.overrides {
+                sampled.insert((&upstream.name).into());
+            }
+        }
     }
 
     /// Adds each destination for the callers that its rules name. Of the other destinations, each caller gets one of every
@@ -49,8 +51,10 @@ impl DestinationSample {
             self.add_configured(view, *caller);
         }
         if destinations.len() <= COMPLETE_MAX {
-            return self.common.extend(destinations.iter().map(|destination| destination.name.clone()));
+            self.common.extend(destinations.iter().map(|destination| destination.name.clone()));
+            return;
         }
+
         let router = Router::new(view);
         let mut by_kind = BTreeMap::<_, Vec<&ServiceName>>::new();
         for destination in destinations {
@@ -59,9 +63,12 @@ impl DestinationSample {
             }
             by_kind.entry(kind(view, &router, destination)).or_default().push(&destination.name);
         }
+
+        // Give each caller one more destination of every kind.
         for sampled in self.by_caller.values_mut() {
-            let unnamed =
-                by_kind.values().filter_map(|alike| alike.iter().copied().find(|name| !sampled.contains(*name)));
+            let unnamed = by_kind
+                .values()
+                .filter_map(|same_kind| same_kind.iter().copied().find(|name| !sampled.contains(*name)));
             sampled.extend(Vec::from_iter(unnamed.cloned()));
         }
     }
@@ -80,16 +87,20 @@ pub fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceNa
     let routing = configured_routing(router, name);
     let targets = routing.iter().flat_map(|routing| routing.all_targets()).map(|target| &target.service);
     let targets = Vec::from_iter(targets.chain([name]));
-    let granted = targets.iter().flat_map(|target| view.grants_to(target)).map(|grant| grant.source);
-    let entries = targets.iter().filter_map(|target| view.document::<ServiceIntentions>(target.as_str()));
-    let of_routes = routing.iter().flat_map(|routing| &routing.routes).flat_map(|route| &route.callers);
-    entries
-        .flat_map(|entry| &entry.sources)
-        .map(|source| &source.name)
-        .chain(of_routes)
-        .cloned()
-        .chain(granted)
-        .collect()
+
+    let mut callers = BTreeSet::new();
+    for target in targets {
+        if let Some(entry) = view.document::<ServiceIntentions>(target.as_str()) {
+            callers.extend(entry.sources.iter().map(|source| source.name.clone()));
+        }
+        for grant in view.grants_to(target) {
+            callers.insert(grant.source);
+        }
+    }
+    if let Some(routing) = &routing {
+        callers.extend(routing.routes.iter().flat_map(|route| &route.callers).cloned());
+    }
+    callers
 }
 
 /// The routing of requests for a name that has a router, a splitter or a resolver.
@@ -100,10 +111,12 @@ fn configured_routing(router: &Router<'_>, name: &ServiceName) -> Option<Arc<Rou
 /// The properties of a destination that decide whether unnamed callers reach it, and which settings of the whole mesh apply
 /// to it.
 fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination) -> impl Ord + use<> {
-    let of_service = |name: &ServiceName| {
+    // The result is only a key for grouping: nothing reads its parts.
+    let service_key = |name: &ServiceName| {
         let sources = view.document::<ServiceIntentions>(name.as_str()).into_iter().flat_map(|entry| &entry.sources);
-        let for_all =
+        let wildcard_sources =
             sources.filter(|source| source.name.is_wildcard() && source.peer.is_empty() && source.is_enforced());
+
         let defaults = view.document::<ServiceDefaults>(name.as_str()).map(|defaults| {
             let is_direct = defaults.transparent_proxy.as_ref().is_some_and(|settings| settings.dialed_directly);
             let flags = [defaults.protocol.is_empty(), defaults.max_request_headers_kb.is_some(), is_direct];
@@ -113,17 +126,20 @@ fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination
                 BTreeSet::from_iter(defaults.port_protocols.values().cloned()),
             )
         });
-        let for_all =
-            Vec::from_iter(for_all.map(|source| (source.name.clone(), source.action.map(|action| action.as_str()))));
-        (name.namespace().to_owned(), protocol(view, name.as_str()), for_all, defaults)
+        let wildcard_sources = Vec::from_iter(
+            wildcard_sources.map(|source| (source.name.clone(), source.action.map(|action| action.as_str()))),
+        );
+        (name.namespace().to_owned(), protocol(view, name.as_str()), wildcard_sources, defaults)
     };
+
     let MeshDestination { name, ports, chosen_ips, is_dialed_directly, may_be_direct, .. } = destination;
-    let chain = configured_routing(router, name).map(|routing| {
+    let routing_key = configured_routing(router, name).map(|routing| {
         let targets = routing
             .all_targets()
-            .map(|target| (target.datacenter.clone(), target.peer.clone(), of_service(&target.service)));
+            .map(|target| (target.datacenter.clone(), target.peer.clone(), service_key(&target.service)));
         let has_failover = routing.targets.values().any(|target| !target.failover.is_empty());
         (BTreeSet::from_iter(targets), has_failover, routing.routes.len() > 1)
     });
-    (of_service(name), chain, [ports.is_empty(), chosen_ips.is_empty(), *is_dialed_directly || *may_be_direct])
+
+    (service_key(name), routing_key, [ports.is_empty(), chosen_ips.is_empty(), *is_dialed_directly || *may_be_direct])
 }

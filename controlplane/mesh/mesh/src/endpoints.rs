@@ -96,10 +96,13 @@ impl Endpoints {
         Self::of(weighted(instances, false), "", network)
     }
 
+    /// Turns the callable instances, which are those with a weight, into sorted endpoints. Of several instances at one
+    /// address, the first counts.
     fn of(instances: Vec<(Instance, Option<u32>)>, port: &str, network: Network) -> Self {
         let mut by_address = BTreeMap::new();
         let mut by_name = BTreeMap::new();
         let mut notices = Vec::new();
+
         for (instance, weight) in instances {
             notices.extend(refused_address(&instance));
             let Some(weight) = weight else { continue };
@@ -115,6 +118,7 @@ impl Endpoints {
                 Err(notice) => notices.push(notice),
             }
         }
+
         let endpoint = |((ip, port), (weight, locality))| Endpoint { ip, port, weight, locality };
         let named = |((host, port), (weight, locality))| Named { host, port, weight, locality };
         let list = by_address.into_iter().map(endpoint).collect();
@@ -183,10 +187,12 @@ fn applications(view: &StateView<'_>, target: &Target) -> (Weighted, Weighted) {
             Some((&proxy.node.value.name, proxy.service.value.proxy.as_ref()?.destination_service_id.as_str()))
         })
         .collect();
+
     let mut instances = view.instances(&target.service);
     instances
         .retain(|instance| instance.service.value.kind == ServiceKind::Typical && is_in(instance, &target.datacenter));
     let healthy = select(view, target, instances).into_iter().filter(|(_, weight)| weight.is_some());
+
     healthy.partition(|(instance, _)| {
         with_sidecar.contains(&(&instance.node.value.name, instance.service.value.id.as_str()))
     })
@@ -280,18 +286,19 @@ fn is_in(instance: &Instance, datacenter: &Datacenter) -> bool {
 fn unknown_port(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Option<Notice> {
     let instances = connect_instances(view, origin, target);
     let services = instances.iter().map(|instance| &instance.service.value);
-    let names: BTreeSet<&str> = services
+    let port_names: BTreeSet<&str> = services
         .flat_map(|service| &service.ports)
         .map(|port| port.name.as_str())
         .filter(|name| !name.is_empty())
         .collect();
-    if instances.is_empty() || names.contains(target.port.as_str()) {
+    if instances.is_empty() || port_names.contains(target.port.as_str()) {
         return None;
     }
-    let known = if names.is_empty() {
+
+    let known = if port_names.is_empty() {
         "it has no named ports".to_owned()
     } else {
-        format!("its ports are {}", names.into_iter().collect::<Vec<_>>().join(", "))
+        format!("its ports are {}", port_names.into_iter().collect::<Vec<_>>().join(", "))
     };
     Some(Notice::new(format!("port {} of {}", target.port, target.service), format!("no instance has it; {known}")))
 }
@@ -315,11 +322,16 @@ pub fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target)
         }
     }
     let target = &target;
+
     let mut selected = select(view, target, candidates);
     // Beside sidecars, a terminating gateway gets calls only if the target has instances behind it.
     let gateways = selected.iter().filter(|(instance, _)| is_terminating_gateway(instance)).count();
-    if origin.is_none() && (1..selected.len()).contains(&gateways) && applications(view, target).1.is_empty() {
-        selected.retain(|(instance, _)| !is_terminating_gateway(instance));
+    let is_mixed = gateways > 0 && gateways < selected.len();
+    if origin.is_none() && is_mixed {
+        let (_, without_sidecar) = applications(view, target);
+        if without_sidecar.is_empty() {
+            selected.retain(|(instance, _)| !is_terminating_gateway(instance));
+        }
     }
     selected
 }

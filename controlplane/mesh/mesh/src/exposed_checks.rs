@@ -66,13 +66,18 @@ fn with_free_port(check: &Check, taken: &mut BTreeSet<u16>) -> Result<ExposePath
 /// The sidecar that could expose a check.
 #[must_use]
 pub fn sidecar(view: &StateView<'_>, check: &Check) -> Option<Instance> {
+    if !is_request(check) {
+        return None;
+    }
+
     let represents = |proxy: &Service| {
         proxy.proxy.as_ref().is_some_and(|settings| settings.destination_service_id == check.service_id)
     };
     let is_sidecar = |proxy: &Instance| proxy.node.value.name == check.node && represents(&proxy.service.value);
+
     // Most sidecars have this ID, which saves the search among all instances.
-    let usual = is_request(check).then(|| format!("{}-sidecar-proxy", check.service_id))?;
-    let by_id = view.instance(&check.node, &usual.as_str().into()).filter(is_sidecar);
+    let usual_id = format!("{}-sidecar-proxy", check.service_id);
+    let by_id = view.instance(&check.node, &usual_id.as_str().into()).filter(is_sidecar);
     by_id.or_else(|| view.connect_instances(&check.service_name).into_iter().find(is_sidecar))
 }
 

@@ -115,9 +115,12 @@ impl<'a> Opaque<'a> {
 
     /// Reports the keys of the `Config` maps that are set but not in `known`.
     pub(crate) fn report_unknown(&self, known: &[&str], notices: &mut Vec<Notice>) {
-        let is_set = |value: &Value| !value.is_null() && value.as_str() != Some("");
-        let set = self.layers.iter().flat_map(|layer| layer.iter()).filter(|(_, value)| is_set(value));
-        for (key, _) in set.filter(|(key, _)| !known.iter().any(|known| is_same_setting(known, key))) {
+        for (key, value) in self.layers.iter().flat_map(|layer| layer.iter()) {
+            let is_unset = value.is_null() || value.as_str() == Some("");
+            if is_unset || known.iter().any(|known| is_same_setting(known, key)) {
+                continue;
+            }
+
             notices.push(match spelling_hint(key, known.iter().copied()).or_else(|| nearest_setting(key, known)) {
                 Some(hint) => {
                     let reason =

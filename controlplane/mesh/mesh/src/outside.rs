@@ -97,35 +97,49 @@ pub(crate) fn patterns(destination: &Destination) -> impl Iterator<Item = (Patte
     destination.sockets().filter_map(|(address, port)| Some((address.parse().ok()?, port)))
 }
 
+/// The rules for a caller's connections to destinations outside the mesh that are direct or have address ranges.
 pub(crate) fn rules(
-    all: &[(ServiceName, Destination)],
+    destinations: &[(ServiceName, Destination)],
     view: &StateView<'_>,
     default: DefaultPolicy,
     caller: &ServiceName,
 ) -> Rules {
     let denies_others = is_denied(view, caller);
-    let list = all.iter().filter(|(_, to)| to.direct || to.has_ranges()).flat_map(|(name, to)| {
+
+    let mut list = Vec::new();
+    for (name, destination) in
+        destinations.iter().filter(|(_, destination)| destination.direct || destination.has_ranges())
+    {
         let is_linked = view.is_linked(name);
-        let has_way = if is_linked { hosts::is_name(name.local()) } else { to.direct || !denies_others };
-        let is_allowed = has_way && authz::check(view, caller, name, default);
+        let is_reachable = if is_linked { hosts::is_name(name.local()) } else { destination.direct || !denies_others };
+        let is_allowed = is_reachable && authz::check(view, caller, name, default);
         let until = if is_allowed { end_of_grants(view, default, caller, name) } else { None };
         let via = (is_allowed && is_linked).then(|| name.to_string());
-        let own = patterns(to).filter(|(pattern, _)| to.direct || pattern.is_range());
-        own.map(move |(pattern, port)| Rule { pattern, port, is_allowed, until, via: via.clone() })
-    });
-    Rules { list: list.collect(), denies_others }.shortened()
+
+        for (pattern, port) in patterns(destination) {
+            if destination.direct || pattern.is_range() {
+                list.push(Rule { pattern, port, is_allowed, until, via: via.clone() });
+            }
+        }
+    }
+    Rules { list, denies_others }.shortened()
 }
 
 /// The rules of a terminating gateway for the wildcards and networks of a service. A closer address of another destination has
 /// other intentions, so it is refused.
-pub(crate) fn of_gateway(all: &[(ServiceName, Destination)], service: &ServiceName) -> Rules {
-    let of =
-        |is_own: bool| all.iter().filter(move |(name, _)| (name == service) == is_own).flat_map(|(_, to)| patterns(to));
-    let own = Vec::from_iter(of(true));
-    let others = of(false).filter(|socket| !own.contains(socket)).map(|socket| (socket, false));
-    let list = own.iter().filter(|(pattern, _)| pattern.is_range()).map(|socket| (socket.clone(), true)).chain(others);
-    let list = list.map(|((pattern, port), is_allowed)| Rule { pattern, port, is_allowed, until: None, via: None });
-    Rules { list: list.collect(), denies_others: true }.shortened()
+pub(crate) fn of_gateway(destinations: &[(ServiceName, Destination)], service: &ServiceName) -> Rules {
+    let served: Vec<_> =
+        destinations.iter().filter(|(name, _)| name == service).flat_map(|(_, to)| patterns(to)).collect();
+    let others = destinations.iter().filter(|(name, _)| name != service).flat_map(|(_, to)| patterns(to));
+
+    let mut list = Vec::new();
+    for (pattern, port) in served.iter().filter(|(pattern, _)| pattern.is_range()) {
+        list.push(Rule { pattern: pattern.clone(), port: *port, is_allowed: true, until: None, via: None });
+    }
+    for (pattern, port) in others.filter(|socket| !served.contains(socket)) {
+        list.push(Rule { pattern, port, is_allowed: false, until: None, via: None });
+    }
+    Rules { list, denies_others: true }.shortened()
 }
 
 /// When the last grant ends without which a caller would be refused, in milliseconds since 1970.

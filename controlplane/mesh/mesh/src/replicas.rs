@@ -94,21 +94,21 @@ impl CentralListeners {
     fn of(views: &[&StateView<'_>], service: &ServiceName) -> Self {
         let mut central = Self { ports: vec![0, TransparentProxy::PORT], ..Self::default() };
         for view in views {
-            let of_service = view
+            let service_settings = view
                 .document::<ServiceDefaults>(service.as_str())
                 .map(|defaults| (&defaults.expose, &defaults.transparent_proxy));
             let global = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
-            for (expose, transparent) in
-                of_service.into_iter().chain(global.map(|defaults| (&defaults.expose, &defaults.transparent_proxy)))
-            {
+            let global_settings = global.map(|defaults| (&defaults.expose, &defaults.transparent_proxy));
+            for (expose, transparent) in service_settings.into_iter().chain(global_settings) {
                 central.exposes_checks |= expose.checks;
                 central.ports.extend(expose.paths.iter().map(|path| path.listener_port));
                 central.ports.extend(transparent.as_ref().map(TransparentProxy::port));
             }
-            central.ports.extend(global.and_then(|global| bind_port(&global.config)));
-            central.addresses.extend(
-                global.and_then(|global| ConfigKey::BindAddress.get(&global.config)?.as_str()?.parse::<IpAddr>().ok()),
-            );
+
+            let Some(global) = global else { continue };
+            central.ports.extend(bind_port(&global.config));
+            let bind_address = ConfigKey::BindAddress.get(&global.config).and_then(|value| value.as_str());
+            central.addresses.extend(bind_address.and_then(|address| address.parse::<IpAddr>().ok()));
         }
         central
     }
@@ -125,6 +125,7 @@ pub fn groups<'a>(views: &[&StateView<'_>], proxies: impl Iterator<Item = Replic
     for proxy in proxies {
         by_service.entry(proxy.service).or_default().push(proxy);
     }
+
     let mut finished = Vec::new();
     for (service, proxies) in by_service {
         let central = CentralListeners::of(views, service);
@@ -134,8 +135,12 @@ pub fn groups<'a>(views: &[&StateView<'_>], proxies: impl Iterator<Item = Replic
                 finished.push(vec![proxy]);
                 continue;
             };
+
+            // Compare only with the latest groups, so that the work stays linear.
             let mut recent = groups.iter_mut().rev().take(COMPARED_MAX);
-            match recent.find(|(theirs, other, _)| *theirs == surroundings && is_alike(block, other)) {
+            match recent.find(|(group_surroundings, group_block, _)| {
+                *group_surroundings == surroundings && is_alike(block, group_block)
+            }) {
                 Some((.., group)) => group.push(proxy),
                 None => groups.push((surroundings, block, vec![proxy])),
             }

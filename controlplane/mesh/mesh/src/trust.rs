@@ -38,17 +38,20 @@ fn revoked_lines<'a>(domain: &str, keys: impl Iterator<Item = &'a String>) -> St
 }
 
 /// The revoked holders that may call a service, each after its trust domain.
-pub(crate) fn revoked_callers(view: &StateView<'_>, service: &ServiceName, own: &str) -> Vec<(String, Vec<String>)> {
+pub(crate) fn revoked_callers(
+    view: &StateView<'_>,
+    service: &ServiceName,
+    local_domain: &str,
+) -> Vec<(String, Vec<String>)> {
     let peers = crate::peers::consumers(view, service).into_iter().filter_map(|name| view.peer(&name));
-    let of_peers = peers
-        .filter(|peer| peer.trust_domain != own)
-        .map(|peer| (peer.trust_domain.clone(), Vec::from_iter(peer.revoked.clone())));
-    let mut revoked = Vec::from_iter(
-        std::iter::once((own.to_owned(), Vec::from_iter(view.revoked().keys().cloned()))).chain(of_peers),
-    );
-    revoked
-        .iter_mut()
-        .for_each(|(_, keys)| keys.retain(|key| holder::is_valid(key) && !mutant::active(Mutant::RevocationIsIgnored)));
+    let mut revoked = vec![(local_domain.to_owned(), Vec::from_iter(view.revoked().keys().cloned()))];
+    for peer in peers.filter(|peer| peer.trust_domain != local_domain) {
+        revoked.push((peer.trust_domain.clone(), Vec::from_iter(peer.revoked.clone())));
+    }
+
+    for (_, holders) in &mut revoked {
+        holders.retain(|key| holder::is_valid(key) && !mutant::active(Mutant::RevocationIsIgnored));
+    }
     revoked.retain(|(_, holders)| !holders.is_empty());
     revoked
 }

@@ -74,9 +74,11 @@ pub fn review_on_client(
     let service = view.own_service(node, id);
     let proxy = ProxyId { node: node.clone(), id: id.clone() };
     let omitted = plan(mesh, view, &proxy, ListenerForm::default()).map(|plan| plan.omitted).unwrap_or_default();
+
+    // Drop the notices about omitted upstreams that a client agent cannot judge.
     for upstream in service.iter().flat_map(|service| &service.value.proxy).flat_map(|proxy| &proxy.upstreams) {
-        let is_far = !upstream.datacenter.is_empty() && upstream.datacenter != mesh.scope().datacenter;
-        if is_far
+        let is_in_other_datacenter = !upstream.datacenter.is_empty() && upstream.datacenter != mesh.scope().datacenter;
+        if is_in_other_datacenter
             || !upstream.destination_peer.is_empty()
             || upstream.destination_type == DestinationType::PreparedQuery
         {
@@ -149,18 +151,21 @@ impl<'a> Neighbours<'a> {
 
     /// Only the sidecars of a node that [`Self::clashes`] names for this one.
     fn of(view: &StateView<'a>, node: &NodeName, service: &Service, may_see: &dyn Fn(&ServiceName) -> bool) -> Self {
-        let mut seen = BTreeMap::new();
-        let mut named = BTreeMap::new();
-        for own in listeners::of_sidecar(service) {
+        let mut listeners_by_id = BTreeMap::new();
+        let mut clashing_by_id = BTreeMap::new();
+
+        for listener in listeners::of_sidecar(service) {
             // The index has the listeners on sockets under the port 0.
-            let others = view.users_of_port(node, own.place.port().unwrap_or(0));
+            let others = view.users_of_port(node, listener.place.port().unwrap_or(0));
             let clashing = others.filter(|other| may_clash(service, other) && may_see(&other.name)).filter(|other| {
-                let Self(theirs) = seen.entry(&other.id).or_insert_with(|| Self::new(std::iter::once(*other)));
-                theirs.meeting(&own.place).next().is_some()
+                let Self(other_listeners) =
+                    listeners_by_id.entry(&other.id).or_insert_with(|| Self::new(std::iter::once(*other)));
+                other_listeners.meeting(&listener.place).next().is_some()
             });
-            named.extend(clashing.take(Self::CLASHES_MAX).map(|other| (&other.id, other)));
+            clashing_by_id.extend(clashing.take(Self::CLASHES_MAX).map(|other| (&other.id, other)));
         }
-        Self::new(named.into_values())
+
+        Self::new(clashing_by_id.into_values())
     }
 
     /// Notices about other sidecars that listen on the same address as this one. This is not an error, because each sidecar

@@ -334,15 +334,17 @@ fn tcp_faults(defaults: &ServiceDefaults) -> Vec<String> {
 
 /// Notices about the settings of a `service-defaults` entry because of which the TCP ports of its service are closed.
 pub(crate) fn on_tcp_ports(view: &StateView<'_>, defaults: &ServiceDefaults) -> Vec<Notice> {
-    let of = |service: &str| Protocol::parse(&protocol(view, service));
+    let protocol_of = |service: &str| Protocol::parse(&protocol(view, service));
     let has_tcp_port = defaults.port_protocols.values().any(|protocol| protocol == "tcp");
-    if of(&defaults.name).is_http() && !has_tcp_port {
+    if protocol_of(&defaults.name).is_http() && !has_tcp_port {
         return Vec::new();
     }
+
     let mut reasons = tcp_faults(defaults);
-    if defaults.ext_authz.as_ref().is_some_and(|authorizer| of(&authorizer.service) != Protocol::Grpc) {
+    if defaults.ext_authz.as_ref().is_some_and(|authorizer| protocol_of(&authorizer.service) != Protocol::Grpc) {
         reasons.push(needs_grpc("ExtAuthz"));
     }
+
     let about = format!("service-defaults {}", defaults.name);
     reasons.iter().map(|reason| Notice::new(&about, format!("{reason}; TCP ports accept no connections"))).collect()
 }
