@@ -133,8 +133,12 @@ pub fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: &dyn Fn
             .chain([WILDCARD])
             .all(reads)
     };
-    prove::services_of(view, assertion.calls).iter().all(|service| reads(service.as_str()))
-        && (assertion.mode != AssertionMode::NeverThrough || reads_all() || reads_chains(view, assertion, &reads))
+
+    if !prove::services_of(view, assertion.calls).iter().all(|service| reads(service.as_str())) {
+        return false;
+    }
+    // Only `NeverThrough` also depends on the services between the caller and the destination.
+    assertion.mode != AssertionMode::NeverThrough || reads_all() || reads_chains(view, assertion, &reads)
 }
 
 /// Whether a token may read the intentions of all services from which a chain of calls can lead to that of an assertion.

@@ -255,11 +255,18 @@ fn likely_port(
 
 /// The port of a passing check. Checks often have a port of their own, so one on the registered port comes first.
 fn checked_port(application: &Instance) -> Option<u16> {
-    let service_checks =
-        application.checks.iter().map(|check| &check.value).filter(|check| !check.service_id.is_empty());
-    let addresses = service_checks
-        .filter(|check| check.status == CheckStatus::Passing)
-        .flat_map(|check| [&check.definition.tcp, &check.definition.http]);
-    let ports = addresses.filter_map(|address| address.parse::<http::Uri>().ok()?.port_u16());
-    ports.min_by_key(|port| *port != application.service.value.port)
+    let mut ports: Vec<u16> = Vec::new();
+    for check in application.checks.iter().map(|check| &check.value) {
+        if check.service_id.is_empty() || check.status != CheckStatus::Passing {
+            continue;
+        }
+        for address in [&check.definition.tcp, &check.definition.http] {
+            if let Ok(uri) = address.parse::<http::Uri>() {
+                ports.extend(uri.port_u16());
+            }
+        }
+    }
+
+    let registered = application.service.value.port;
+    if ports.contains(&registered) { Some(registered) } else { ports.first().copied() }
 }

@@ -219,6 +219,7 @@ impl<'a> Traffic<'a> {
     fn limited(&self, Sample { age, counts, .. }: &Sample) -> Option<u32> {
         let has_limit = self.case.view.service_defaults(self.target.service.as_str())?.rate_limits.is_some();
         let interval = evidence::reports(self.case, &self.delivery.series.first()?.proxy)?.interval;
+
         let samples = self
             .delivery
             .series
@@ -227,8 +228,10 @@ impl<'a> Traffic<'a> {
             .filter(|sample| sample.age <= *age + interval);
         let arrived = samples.map(|sample| sample.counts.calls()).fold(0, u32::saturating_add);
         let opened = counts.connections.saturating_sub(counts.connect_failures);
-        (has_limit && !protocols::of_target(self.case, self.target).is_http() && opened / 2 > arrived)
-            .then(|| opened - arrived)
+
+        let has_tcp_limit = has_limit && !protocols::of_target(self.case, self.target).is_http();
+        let most_are_lost = opened / 2 > arrived;
+        if has_tcp_limit && most_are_lost { Some(opened - arrived) } else { None }
     }
 
     /// Whether TCP connections have ended without a byte in return.

@@ -366,7 +366,8 @@ fn of_entry(context: &mut Context<'_>, entry: &ConfigEntry) -> Vec<Finding> {
     problems.into_iter().filter_map(|(code, message)| code.in_entry(entry, message)).collect()
 }
 
-/// The destinations of the transparent sidecars. A mistake that all callers of a destination share needs only one of them.
+/// Chooses the destinations with which lint plans each transparent sidecar, because planning every pair is too costly.
+/// Each group holds equivalent replicas and is never empty.
 fn sample(view: &StateView<'_>, groups: &[Vec<Replica<'_>>]) -> DestinationSample {
     let callers: Vec<_> = groups
         .iter()
@@ -374,22 +375,25 @@ fn sample(view: &StateView<'_>, groups: &[Vec<Replica<'_>>]) -> DestinationSampl
         .filter(|proxy| effective::is_transparent(view, proxy.registration))
         .collect();
     let mut sample = DestinationSample::default();
-    if let Some(first) = callers.first() {
-        sample.add(view, &view.mesh_destinations(), &callers);
-        sample.add_all(view, first.service);
+    let Some(first) = callers.first() else { return sample };
 
-        // The first caller may be one that reaches nothing.
-        let to_all = Guard::stored(view, &WILDCARD.into());
-        let is_allowed = |name| {
-            to_all.iter().any(|intention| {
-                &intention.source == name
-                    && intention.source_peer.is_empty()
-                    && intention.rule == Rule::Action(Action::Allow)
-            })
-        };
-        if let Some(caller) = callers.iter().find(|caller| is_allowed(caller.service)) {
-            sample.add_all(view, caller.service);
-        }
+    // Every caller gets the destinations that name it, and one example of each other kind of destination.
+    sample.add(view, &view.mesh_destinations(), &callers);
+
+    // One caller gets every destination, which is enough to find the mistakes that affect all callers.
+    sample.add_all(view, first.service);
+
+    // The first caller may reach nothing, so do the same for one that is allowed to call `*`.
+    let wildcard_intentions = Guard::stored(view, &WILDCARD.into());
+    let may_call_all = |name| {
+        wildcard_intentions.iter().any(|intention| {
+            &intention.source == name
+                && intention.source_peer.is_empty()
+                && intention.rule == Rule::Action(Action::Allow)
+        })
+    };
+    if let Some(caller) = callers.iter().find(|caller| may_call_all(caller.service)) {
+        sample.add_all(view, caller.service);
     }
     sample
 }

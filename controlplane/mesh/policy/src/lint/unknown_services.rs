@@ -70,6 +70,7 @@ pub(super) fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Cod
     if context.view.document::<ServiceResolver>(service.as_str()).is_some_and(|resolver| !resolver.ports.is_empty()) {
         return Vec::new();
     }
+
     let Ok(routing) = chain::chain(context.view, service, local).requests else { return Vec::new() };
     let is_checked = |target: &&Target| target.datacenter != *local || !context.may_run_elsewhere(&target.service);
     let checked = routing.all_targets().filter(|target| target.is_guarded()).filter(is_checked);

@@ -105,6 +105,7 @@ pub(super) fn of_extensions(extensions: &[Value]) -> Vec<String> {
     )
 }
 
+/// Reports the listeners of an API gateway for which more than one of `Override`, `Default` and the routes needs a JWT.
 fn listener_claims(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     let Some(gateway) = entry.document::<ApiGateway>() else { return Vec::new() };
     let mut changes = Vec::new();
@@ -114,8 +115,10 @@ fn listener_claims(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
         let mut filters =
             rules.flat_map(|rule| rule.services.iter().map(|service| &service.filters).chain([&rule.filters]));
         let policies = bound.listener.overrides.iter().chain(&bound.listener.default);
-        let of_routes = usize::from(filters.any(|filters| filters.jwt.is_some()));
-        if policies.filter(|policy| policy.jwt.is_some()).count() + of_routes > 1 {
+
+        let from_routes = usize::from(filters.any(|filters| filters.jwt.is_some()));
+        let from_listener = policies.filter(|policy| policy.jwt.is_some()).count();
+        if from_listener + from_routes > 1 {
             let name = &bound.listener.name;
             changes.push(format!("on the listener {name}, the claims of Override, Default and the routes all hold"));
         }
@@ -199,19 +202,23 @@ fn assertions(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
 fn foreign_gateways(context: &Context<'_>) -> Vec<ChangedObject> {
     let gateways = context.view.instances_of(ServiceKind::MeshGateway);
     let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect();
+
     let is_shared = |name: &&ServiceName| {
         let mut instances = context.view.instances(name).into_iter().chain(context.view.connect_instances(name));
         context.may_see(name) && instances.any(|instance| instance.service.value.kind != ServiceKind::MeshGateway)
     };
+
     let message = "a mesh gateway has the name of this service, whose tokens can register more: deregister the gateway";
     names.into_iter().filter(is_shared).map(|name| ("service", name.to_string(), message.to_owned())).collect()
 }
 
+/// Reports the visible services that proxies call by another name, because theirs is ambiguous.
 fn names(context: &Context<'_>) -> Vec<ChangedObject> {
     let is_renamed = |name: &str| {
         let is_visible = |(_, parent): (&str, &str)| context.may_see(&parent.into());
         context.may_see(&name.into()) && name.split_once('.').is_none_or(is_visible) && is_ambiguous(context.view, name)
     };
+
     let names = context.registered().iter().map(|name| name.as_str()).filter(|name| is_renamed(name));
     let message =
         |name| format!("a subset or cluster of another service has this name, so proxies call it as _.{name}");

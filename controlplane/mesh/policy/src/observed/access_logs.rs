@@ -33,6 +33,7 @@ impl Refusals {
     pub fn merge(by_server: Vec<Self>) -> Self {
         let mut merged = Self::default();
         let mut pairs = BTreeMap::<RefusedPair, RefusalCount>::new();
+
         for refusals in by_server {
             merged.omitted += refusals.omitted;
             merged.recent.extend(refusals.recent);
@@ -43,6 +44,7 @@ impl Refusals {
                 (sum.last, sum.revision) = (sum.last, sum.revision).max((counted.last, counted.revision));
             }
         }
+
         merged.pairs = pairs.into_values().collect();
         merged.pairs.sort_by_key(|pair| Reverse(pair.last));
         merged.recent.sort_by_key(|refusal| Reverse(refusal.time));

@@ -106,8 +106,13 @@ impl Edited {
             let written = edits.set.iter().chain(&edits.add).map(|(name, _)| name);
             headers.extend(written.chain(&edits.remove).map(|name| header_name(name)));
         }
-        headers.extend((!forward.host.is_empty()).then(|| ":authority".to_owned()));
-        headers.extend(forward.rewrite.is_some().then(|| ":path".to_owned()));
+        if !forward.host.is_empty() {
+            headers.insert(":authority".to_owned());
+        }
+        if forward.rewrite.is_some() {
+            headers.insert(":path".to_owned());
+        }
+
         Self { path: forward.rewrite.is_some(), headers }
     }
 
@@ -163,12 +168,18 @@ impl Edited {
 fn results(end: &End, calls: &Calls) -> Vec<Expr> {
     let Disposition::Target { forward, leg, .. } = end.outcome() else { return Vec::new() };
     let header = |name: &str, value: &str| Expr::Header { name: header_name(name), text: Text::of(Form::Exact, value) };
+
     let mut known = Vec::from_iter(forward.rewrite.as_ref().and_then(|rewrite| new_path(end, rewrite, calls)));
-    known.extend((!forward.host.is_empty()).then(|| header("host", &forward.host)));
+    if !forward.host.is_empty() {
+        known.push(header("host", &forward.host));
+    }
+
     let edits = forward.request_headers.with(&leg.request_headers);
     // Proxies evaluate commands such as `%REQ(x-user)%`, and omit headers without a value.
     let literal = edits.set.iter().filter(|(_, value)| !value.is_empty() && !value.contains('%'));
     known.extend(literal.map(|(name, value)| header(name, value)));
+
+    // A removed header is absent unless another edit writes it again.
     let is_written =
         |name: &str| edits.set.iter().chain(&edits.add).any(|(written, _)| written.eq_ignore_ascii_case(name));
     let removed = edits.remove.iter().filter(|name| !is_written(name));

@@ -78,19 +78,24 @@ fn refusals(state: &Routed<'_>, call: &Call, shows: &dyn Fn(&ServiceName) -> boo
         let routed_access = access(guard, end.port());
         let refuses_all = routed_access.contains(&Access::Nothing);
         let may_be_stricter = routed_access != direct_access && routed_access != [Access::Everything];
-        let is_detour = *target != call.to || (refuses_all && end.table.listener.is_some());
-        if is_detour && (refuses_all || may_be_stricter) {
+
+        let is_stricter_detour = *target != call.to && (refuses_all || may_be_stricter);
+        // Only gateways have listeners here. Their route is useless if its service refuses them, even without a detour.
+        let is_dead_gateway_route = refuses_all && end.table.listener.is_some();
+        if is_stricter_detour || is_dead_gateway_route {
             suspects.push((end, target, refuses_all));
         }
     }
 
     // Then search each of them for a refused call that really takes the route.
+    let any_request = Calls::default();
     let mut texts = Vec::new();
     for (end, target, refuses_all) in suspects {
-        let what = match state.find(call, end, Action::Deny, &Calls::default(), budget) {
+        let what = match state.find(call, end, Action::Deny, &any_request, budget) {
             Ok(Found::NoCall | Found::NoExample) => continue,
             _ if refuses_all => "refuses it".to_owned(),
             Ok(Found::Example(example)) => {
+                // The route is not to blame if the called service refuses this request too.
                 if !direct.allows(caller, &call.port, example.request.as_ref()) {
                     continue;
                 }

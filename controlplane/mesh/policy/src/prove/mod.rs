@@ -141,6 +141,7 @@ pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&Serv
             || router.has_chain(name)
             || is_behind_gateway
     };
+
     let unknown = [&calls.from, &calls.to].into_iter().filter(|name| !name.is_wildcard() && !is_known(name));
     let notice = |name| {
         let reason = if view.is_direct_destination(name) {
@@ -150,6 +151,7 @@ pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&Serv
         };
         Notice::new(format!("service {name}"), reason)
     };
+
     let mut notices: Vec<Notice> = unknown.filter(|name| may_see(name)).map(notice).collect();
     notices.extend(destination_gaps::notices(view, &calls.to, may_see));
     notices

@@ -41,11 +41,20 @@ impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let called: Vec<_> =
             self.via.iter().chain([&self.destination]).map(|name| Caller::own(name).to_string()).collect();
-        let port = (!self.port.is_empty()).then(|| format!("port {}", self.port));
-        let routed = self.routed.as_ref().map(|(way, target)| format!("{way} {target}"));
-        let place: Vec<_> = port.into_iter().chain(routed).collect();
-        let place = if place.is_empty() { String::new() } else { format!(" ({})", place.join(", ")) };
-        write!(f, "{} -> {}{place}: {}", self.caller, called.join(" -> "), call(self.request.as_ref()))?;
+        write!(f, "{} -> {}", self.caller, called.join(" -> "))?;
+
+        let mut details = Vec::new();
+        if !self.port.is_empty() {
+            details.push(format!("port {}", self.port));
+        }
+        if let Some((way, target)) = &self.routed {
+            details.push(format!("{way} {target}"));
+        }
+        if !details.is_empty() {
+            write!(f, " ({})", details.join(", "))?;
+        }
+
+        write!(f, ": {}", call(self.request.as_ref()))?;
         if self.needs_http { f.write_str(", if a sidecar is registered with an HTTP protocol") } else { Ok(()) }
     }
 }
