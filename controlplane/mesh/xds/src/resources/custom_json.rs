@@ -31,14 +31,16 @@ use crate::set::{Resource, ResourceType};
 /// # Errors
 /// The JSON is no valid resource. The message is shown to users.
 pub(super) fn replace(built: &mut Built, json: &str) -> Result<(), String> {
-    let of_type = |wanted: ResourceType| built.resources.iter().position(|resource| resource.resource_type() == wanted);
-    if let Some(position) = of_type(ResourceType::Cluster) {
+    let position_of =
+        |wanted: ResourceType| built.resources.iter().position(|resource| resource.resource_type() == wanted);
+
+    if let Some(position) = position_of(ResourceType::Cluster) {
         let generated = decode::<Cluster>(built.resources[position].body())?;
         let custom = read::<Cluster>(json)?;
         built.resources[position] = Arc::new(Resource::of(&cluster(custom, generated)));
-    } else if let Some(position) = of_type(ResourceType::Listener) {
+    } else if let Some(position) = position_of(ResourceType::Listener) {
         let generated = decode::<Listener>(built.resources[position].body())?;
-        let routes = of_type(ResourceType::RouteConfiguration);
+        let routes = position_of(ResourceType::RouteConfiguration);
         let routes =
             routes.map(|position| decode::<RouteConfiguration>(built.resources[position].body())).transpose()?;
         let listener = listener(read::<Listener>(json)?, &generated, routes.as_ref())?;
@@ -56,9 +58,11 @@ pub(super) fn read<M: Decode + Name>(json: &str) -> Result<M, String> {
     {
         return Err(format!("@type must be {wanted}, not {found}"));
     }
-    let of = TYPES.as_ref().and_then(|types| types.get_message_by_name(&M::full_name()));
-    let of = of.ok_or_else(|| format!("the type {wanted} is unknown"))?;
-    let message = DynamicMessage::deserialize(of, value).map_err(|error| error.to_string())?;
+
+    // Convert the JSON to protobuf by reflection, then decode that as `M`.
+    let descriptor = TYPES.as_ref().and_then(|types| types.get_message_by_name(&M::full_name()));
+    let descriptor = descriptor.ok_or_else(|| format!("the type {wanted} is unknown"))?;
+    let message = DynamicMessage::deserialize(descriptor, value).map_err(|error| error.to_string())?;
     decode(&message.encode_to_vec())
 }
 
@@ -264,18 +268,21 @@ fn rename(custom: &mut HttpConnectionManager, name: &str) {
     if !custom.http_filters.iter().any(|filter| filter.name == name) {
         return;
     }
-    let new = format!("custom.{name}");
+
+    let new_name = format!("custom.{name}");
     for filter in custom.http_filters.iter_mut().filter(|filter| filter.name == name) {
-        filter.name.clone_from(&new);
+        filter.name.clone_from(&new_name);
     }
+
+    // Routes, hosts and the table key their filter settings by the filter's name.
     let Some(RouteSpecifier::RouteConfig(table)) = &mut custom.route_specifier else { return };
-    let hosts = table.virtual_hosts.iter_mut().flat_map(|host| {
+    let nested_settings = table.virtual_hosts.iter_mut().flat_map(|host| {
         let routes = host.routes.iter_mut().map(|route| &mut route.typed_per_filter_config);
         routes.chain([&mut host.typed_per_filter_config])
     });
-    for settings in hosts.chain([&mut table.typed_per_filter_config]) {
+    for settings in nested_settings.chain([&mut table.typed_per_filter_config]) {
         if let Some(config) = settings.remove(name) {
-            settings.insert(new.clone(), config);
+            settings.insert(new_name.clone(), config);
         }
     }
 }
@@ -285,19 +292,22 @@ fn limit_routes(table: &mut RouteConfiguration, generated: &RouteConfiguration) 
     let generated =
         generated.virtual_hosts.iter().flat_map(|host| &host.routes).find_map(|route| route.action.as_ref());
     let Some(Action::Route(generated)) = generated else { return };
+
     for route in table.virtual_hosts.iter_mut().flat_map(|host| &mut host.routes) {
         if let Some(Action::Route(action)) = &mut route.action {
             action.timeout = shorter(action.timeout, generated.timeout);
             action.idle_timeout = shorter(action.idle_timeout, generated.idle_timeout);
+
             // The timeout of gRPC services is the duration of the stream.
-            if let Some(generated) =
-                generated.max_stream_duration.as_ref().filter(|generated| generated.max_stream_duration.is_some())
+            if let Some(generated) = &generated.max_stream_duration
+                && generated.max_stream_duration.is_some()
             {
                 let limits = action.max_stream_duration.get_or_insert_default();
                 limits.max_stream_duration = shorter(limits.max_stream_duration, generated.max_stream_duration);
                 limits.grpc_timeout_header_max =
                     shorter(limits.grpc_timeout_header_max, generated.grpc_timeout_header_max);
             }
+
             action.rate_limits.extend(generated.rate_limits.iter().cloned());
         }
     }

@@ -178,16 +178,19 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPort, settings: &Settings) ->
         traffic_direction: TrafficDirection::Inbound.into(),
         ..listener(name, &exposed.bind, false, filter::exposed(name, exposed, settings), None)
     };
+
+    // Accept connections only from these sources and from loopback addresses.
     if let Some(sources) = &exposed.sources {
         let range = |ip: &str, length| CidrRange { address_prefix: ip.to_owned(), prefix_len: Some(uint(length)) };
-        let single = sources.iter().filter(|ip| !ip.is_loopback());
-        let single = single.map(|ip| range(&ip.to_string(), IpNet::from(*ip).prefix_len().into()));
-        let source_prefix_ranges = single.chain([range("127.0.0.0", 8), range("::1", 128)]).collect();
-        let from = FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() };
+        let host_ranges = sources.iter().filter(|ip| !ip.is_loopback());
+        let host_ranges = host_ranges.map(|ip| range(&ip.to_string(), IpNet::from(*ip).prefix_len().into()));
+        let source_prefix_ranges = host_ranges.chain([range("127.0.0.0", 8), range("::1", 128)]).collect();
+        let source_match = FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() };
         for chain in &mut listener.filter_chains {
-            chain.filter_chain_match = Some(from.clone());
+            chain.filter_chain_match = Some(source_match.clone());
         }
     }
+
     Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
 }
 

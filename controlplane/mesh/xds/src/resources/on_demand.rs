@@ -92,10 +92,12 @@ pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings
 }
 
 fn asking_filter(networks: &BTreeSet<Network>, idle_timeout_ms: u64) -> ListenerFilter {
+    // The first bytes of all /8 blocks that overlap one of the networks.
     let first_bytes = (0..=u8::MAX).filter(|first| {
-        let wide = Network::around([*first, 0, 0, 0].into(), 8);
-        networks.iter().any(|network| wide.contains(network.address()) || network.contains(wide.address()))
+        let block = Network::around([*first, 0, 0, 0].into(), 8);
+        networks.iter().any(|network| block.contains(network.address()) || network.contains(block.address()))
     });
+
     let fields = [
         (NETWORKS, on_demand::list(networks)),
         (FIRST_BYTES, on_demand::list(first_bytes)),

@@ -103,13 +103,16 @@ fn closed(built: Built) -> Built {
     Built { resources: built.resources.iter().filter_map(close).map(Arc::new).collect(), ..built }
 }
 
+/// Applies a patch to a resource of type `M`, using protobuf reflection to follow the patch's path.
 fn changed<M: Body>(resource: &Resource, patch: &PropertyPatch) -> Result<Resource, String> {
     let name = M::full_name();
-    let of = TYPES.as_ref().and_then(|types| types.get_message_by_name(&name));
-    let of = of.ok_or_else(|| format!("the type {name} is unknown"))?;
-    let mut message = DynamicMessage::decode(of, resource.body().clone()).map_err(|error| error.to_string())?;
+    let descriptor = TYPES.as_ref().and_then(|types| types.get_message_by_name(&name));
+    let descriptor = descriptor.ok_or_else(|| format!("the type {name} is unknown"))?;
+    let mut message = DynamicMessage::decode(descriptor, resource.body().clone()).map_err(|error| error.to_string())?;
+
     let value = patch.value.as_ref().map(|value| serde_json::from_str(value)).transpose();
     change(&mut message, &patch.path, value.map_err(|error| error.to_string())?.as_ref())?;
+
     let message = M::from_slice(&message.encode_to_vec()).map_err(|error| error.to_string())?;
     Ok(Resource::of(&message))
 }

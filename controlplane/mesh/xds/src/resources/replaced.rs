@@ -29,15 +29,23 @@ pub fn listeners(shared: &SharedResources, state: &State, proxy: &ProxyId) -> Re
 /// The listeners that Envoy replaces or removes. If only some filter chains of a listener change, the connections of the
 /// others stay open, and the result names the chains.
 #[must_use]
-pub fn replaced_listeners(was: &ResourceSet, is: &ResourceSet) -> Vec<String> {
+pub fn replaced_listeners(before: &ResourceSet, after: &ResourceSet) -> Vec<String> {
     let mut replaced = Vec::new();
-    for name in was.changed(is, ResourceType::Listener) {
-        let of = |set: &ResourceSet| Listener::from_slice(set.get(ResourceType::Listener, name)?.body()).ok();
-        let Some((old, chains)) = of(was).map(split) else { continue };
-        let kept = of(is).map(split).filter(|(new, _)| *new == old).map(|(_, chains)| chains).unwrap_or_default();
+    for name in before.changed(after, ResourceType::Listener) {
+        let listener_in = |set: &ResourceSet| Listener::from_slice(set.get(ResourceType::Listener, name)?.body()).ok();
+        let Some((old, chains)) = listener_in(before).map(split) else { continue };
+        // A change outside the filter chains replaces the whole listener.
+        let kept = match listener_in(after).map(split) {
+            Some((new, new_chains)) if new == old => new_chains,
+            _ => Vec::new(),
+        };
+
         let gone: Vec<_> = chains.iter().filter(|chain| !kept.contains(chain)).collect();
+        if gone.is_empty() {
+            continue;
+        }
         if gone.len() == chains.len() {
-            replaced.extend(gone.first().map(|_| name.to_string()));
+            replaced.push(name.to_string());
         } else {
             replaced.extend(gone.into_iter().map(|chain| format!("{name} ({})", label(chain))));
         }

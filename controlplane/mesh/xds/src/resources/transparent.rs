@@ -115,6 +115,7 @@ fn inspector(spec: &TransparentListener) -> Option<ListenerFilter> {
         spec.hosts.iter().filter(|(_, hosts)| !hosts.by_server_name.is_empty()).map(|(port, _)| i32::from(*port));
     let mut rules: Vec<_> =
         ports.map(|port| predicate(Rule::DestinationPortRange(Int32Range { start: port, end: port + 1 }))).collect();
+
     // Envoy rejects a set of one rule.
     let inspected = if rules.len() > 1 { predicate(Rule::OrMatch(MatchSet { rules })) } else { rules.pop()? };
     Some(ListenerFilter { filter_disabled: Some(predicate(Rule::NotMatch(Box::new(inspected)))), ..tls_inspector() })

@@ -38,10 +38,12 @@ impl Session {
     /// The resources to which the client has subscribed, and all others that it has; sorted by type and name.
     pub fn holdings(&self) -> Vec<Holding> {
         let Some(offer) = &self.offer else { return Vec::new() };
+
         let mut holdings = Vec::new();
         for (of, state) in self.types.iter() {
             let subscribed = offer.set.iter(of).map(|offered| offered.name());
             let subscribed = subscribed.filter(|name| state.subscription.covers(name));
+
             for name in subscribed.chain(state.held_names()).collect::<BTreeSet<_>>() {
                 let offered = offer.set.get(of, name).cloned();
                 let held = state.held_version(name);

@@ -21,14 +21,17 @@ const READ_BYTES: usize = 8 << 10;
 pub(super) fn named_resources<'a>(message: &str, names: impl Iterator<Item = &'a Name>) -> HashSet<Name> {
     let end = message.floor_char_boundary(READ_BYTES);
     let message = &message[..end];
-    let mut found: Vec<(usize, &Name)> = names
+
+    let mut occurrences: Vec<(usize, &Name)> = names
         .filter(|name| !name.is_empty())
         .flat_map(|name| places(message, name).map(move |place| (place, name)))
         .collect();
-    found.sort_by_key(|(place, name)| (*place, usize::MAX - name.len()));
+    // Of the names that start at one place, the longest comes first.
+    occurrences.sort_by_key(|(place, name)| (*place, std::cmp::Reverse(name.len())));
+
     let mut named_resources = HashSet::new();
     let mut covered_end = 0;
-    for (place, name) in found {
+    for (place, name) in occurrences {
         if place >= covered_end {
             covered_end = place + name.len();
             named_resources.insert(name.clone());

@@ -40,13 +40,16 @@ impl<'a> PushOrder<'a> {
         if resource.refs().iter().any(|pointer| pointer.of == ResourceType::Listener && !self.serves(pointer)) {
             return Readiness::Later;
         }
+
         let is_replaced = self.kind.of == ResourceType::Cluster && self.types[self.kind.of].holds(resource.name());
-        let Some(target) = is_replaced.then_some(ResourceType::Cluster).or(self.kind.points_to) else {
+        let awaited_type = if is_replaced { Some(ResourceType::Cluster) } else { self.kind.points_to };
+        let Some(target) = awaited_type else {
             return Readiness::Ready;
         };
         if is_replaced && self.awaits_subscription(resource) {
             return Readiness::Later;
         }
+
         let pointers = resource.refs().iter().filter(|pointer| pointer.of == target);
         let readiness = pointers.map(|pointer| self.target(pointer)).fold(Readiness::Ready, worse);
         match readiness {
@@ -117,12 +120,14 @@ impl<'a> PushOrder<'a> {
         let Some(resource) = self.set.get(pointer.of, &pointer.name) else {
             return Readiness::Ready;
         };
+
         // An Envoy with an older bootstrap configuration rejects internal listeners, and never gets their clusters. Only the
         // routes to these clusters fail.
         let is_rejected_listener = |to: &Ref| {
             to.of == ResourceType::Listener
                 && self.set.get(to.of, &to.name).is_some_and(|listener| self.types[to.of].has_rejected(listener))
         };
+
         if !state.subscription.covers(&pointer.name) || resource.refs().iter().any(is_rejected_listener) {
             Readiness::Ready
         } else if state.holds(&pointer.name) {

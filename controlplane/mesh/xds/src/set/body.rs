@@ -93,6 +93,7 @@ impl Body for Cluster {
     }
 
     fn references(&self) -> Vec<Ref> {
+        // An aggregate cluster refers to its members.
         if let Some(cluster::ClusterDiscoveryType::ClusterType(custom)) = &self.cluster_discovery_type {
             let members = custom.typed_config.as_ref().filter(|config| config.type_url == ClusterConfig::type_url());
             let members = members.and_then(|config| ClusterConfig::from_slice(&config.value).ok());
@@ -102,10 +103,14 @@ impl Body for Cluster {
                 .map(|name| pointer(ResourceType::Cluster, name))
                 .collect();
         }
+
+        // A cluster without EDS can only refer to an internal listener.
         let eds = cluster::ClusterDiscoveryType::Type(cluster::DiscoveryType::Eds.into());
         if self.cluster_discovery_type != Some(eds) {
             return Vec::from_iter(internal_listener(self).map(|name| pointer(ResourceType::Listener, name)));
         }
+
+        // An EDS cluster refers to its endpoints, by default under its own name.
         let config = self.eds_cluster_config.as_ref();
         let name = config.map(|eds| eds.service_name.as_str());
         let name = name.filter(|name| !name.is_empty()).unwrap_or(&self.name);
@@ -151,6 +156,7 @@ impl Body for TypedExtensionConfig {
         if config.type_url == TcpProxy::type_url() {
             return TcpProxy::from_slice(value).map_or_else(|_| Vec::new(), |tcp| tcp_clusters(&tcp));
         }
+
         let cluster = if config.type_url == ExtAuthz::type_url() {
             ExtAuthz::from_slice(value).ok().and_then(|filter| authorization_cluster(filter.services?))
         } else if config.type_url == ExternalProcessor::type_url() {
@@ -228,6 +234,7 @@ fn filter_references(filter: &Filter) -> Vec<Ref> {
         Some(ConfigType::ConfigDiscovery(_)) => return vec![pointer(ResourceType::ExtensionConfig, &filter.name)],
         None => return Vec::new(),
     };
+
     let value = config.value.as_slice();
     if config.type_url == <HttpConnectionManager as prost::Name>::type_url() {
         HttpConnectionManager::from_slice(value).map_or_else(|_| Vec::new(), |http| http_references(&http))

@@ -96,6 +96,7 @@ pub(in crate::resources) fn settings(extension: &Extension, datacenter: &Datacen
 
 fn wasm(plugin: &WasmPlugin) -> PluginConfig {
     let text = |text: &String| -> Option<Any> { (!text.is_empty()).then(|| any(&StringValue { value: text.clone() })) };
+
     let file = Specifier::Filename(plugin.vm_config.code.local.filename.clone());
     let file = DataSource { specifier: Some(file), ..DataSource::default() };
     let vm = VmConfig {
@@ -105,6 +106,7 @@ fn wasm(plugin: &WasmPlugin) -> PluginConfig {
         configuration: text(&plugin.vm_config.configuration),
         ..VmConfig::default()
     };
+
     // By default, a module that has failed once would answer all later requests of its thread with an error.
     let policy = if plugin.fail_open { FailurePolicy::FailOpen } else { FailurePolicy::FailReload };
     PluginConfig {

@@ -211,16 +211,18 @@ fn one_of(providers: impl IntoIterator<Item = String>, otherwise: RequiresType) 
 pub(in crate::resources) fn of_gateway(tokens: &EdgeTokens) -> Resource {
     let providers: HashMap<_, _> =
         tokens.providers.0.iter().map(|spec| (spec.name.clone(), provider(spec, &locations(spec)))).collect();
-    let of = |requirement| JwtRequirement { requires_type: Some(requirement) };
+
+    let requiring = |requirement| JwtRequirement { requires_type: Some(requirement) };
     let any_of = |names: &BTreeSet<String>| {
         let known = names.iter().filter(|name| providers.contains_key(*name));
-        let mut requirements: Vec<_> = known.map(|name| of(RequiresType::ProviderName(name.clone()))).collect();
+        let mut requirements: Vec<_> = known.map(|name| requiring(RequiresType::ProviderName(name.clone()))).collect();
         match requirements.len() {
             // Without a provider nothing is verified, so the route's RBAC rule refuses every request.
             0 | 1 => requirements.pop().unwrap_or_default(),
-            _ => of(RequiresType::RequiresAny(JwtRequirementOrList { requirements })),
+            _ => requiring(RequiresType::RequiresAny(JwtRequirementOrList { requirements })),
         }
     };
+
     let requirement_map = tokens.choices.iter().map(|names| (requirement_name(names), any_of(names))).collect();
     let filter = JwtAuthentication { providers, requirement_map, ..JwtAuthentication::default() };
     Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })

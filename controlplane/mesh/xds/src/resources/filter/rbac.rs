@@ -250,20 +250,23 @@ pub(super) fn permission(expr: &Expr) -> Permission {
 fn token(provider: &str, claim: Option<&RequiredClaim>) -> SourcedMetadata {
     let segment =
         |key: &String| metadata_matcher::PathSegment { segment: Some(path_segment::Segment::Key(key.clone())) };
-    let names = claim.map_or(&[][..], |claim| &claim.path);
-    let of = |pattern| ValueMatcher { match_pattern: Some(pattern) };
+    let claim_path = claim.map_or(&[][..], |claim| &claim.path);
+
+    let matching = |pattern| ValueMatcher { match_pattern: Some(pattern) };
     let value = match claim {
-        None => of(MatchPattern::PresentMatch(true)),
+        None => matching(MatchPattern::PresentMatch(true)),
         Some(claim) => {
-            let single = of(MatchPattern::StringMatch(exact(&claim.value)));
+            // The claim is either the required string or a list that contains it.
+            let single = matching(MatchPattern::StringMatch(exact(&claim.value)));
             let list = ListMatcher { match_pattern: Some(list_matcher::MatchPattern::OneOf(Box::new(single.clone()))) };
-            let either = vec![single, of(MatchPattern::ListMatch(Box::new(list)))];
-            of(MatchPattern::OrMatch(OrMatcher { value_matchers: either }))
+            let either = vec![single, matching(MatchPattern::ListMatch(Box::new(list)))];
+            matching(MatchPattern::OrMatch(OrMatcher { value_matchers: either }))
         }
     };
+
     let matcher = MetadataMatcher {
         filter: jwt_authn::NAME.to_owned(),
-        path: std::iter::once(&jwt_authn::payload_key(provider)).chain(names).map(segment).collect(),
+        path: std::iter::once(&jwt_authn::payload_key(provider)).chain(claim_path).map(segment).collect(),
         value: Some(value),
         ..MetadataMatcher::default()
     };

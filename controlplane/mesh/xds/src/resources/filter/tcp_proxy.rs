@@ -32,6 +32,7 @@ pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &S
 pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings) -> Any {
     let cluster = spec.cluster.as_ref().map(|cluster| cluster.name(trust_domain)).unwrap_or_default();
     let mut proxy = proxy(spec.stat_prefix.clone(), cluster, settings);
+
     if !spec.split.is_empty() {
         let clusters = spec.split.iter().map(|(cluster, weight)| weighted_cluster::ClusterWeight {
             name: cluster.name(trust_domain),
@@ -41,6 +42,7 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
         let split = WeightedCluster { clusters: clusters.collect() };
         proxy.cluster_specifier = Some(ClusterSpecifier::WeightedClusters(split));
     }
+
     let idle_timeout = spec.raised.idle_ms.map(millis);
     any(&TcpProxy {
         idle_timeout,

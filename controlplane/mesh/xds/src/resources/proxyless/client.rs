@@ -141,21 +141,23 @@ fn verifying(clusters: &[ClusterId], sni: String, domain: &str) -> TransportSock
 /// Divides the endpoints of one priority into localities.
 type Localities = fn(LocalityLbEndpoints) -> Vec<LocalityLbEndpoints>;
 
-pub(super) fn endpoints(id: &ClusterId, domain: &str, all: &Endpoints, localities: Localities) -> Built {
-    let mut usable = Endpoints { list: all.list.clone(), ..Endpoints::default() };
+pub(super) fn endpoints(id: &ClusterId, domain: &str, planned: &Endpoints, localities: Localities) -> Built {
+    let mut usable = Endpoints { list: planned.list.clone(), ..Endpoints::default() };
     // gRPC rejects a resource that has an address twice.
     usable.list.dedup_by_key(|endpoint| (endpoint.ip, endpoint.port));
+
     let ClusterLoadAssignment { cluster_name, endpoints, .. } = endpoint::with_names(id, &id.name(domain), &usable);
     let endpoints: Vec<_> = endpoints.into_iter().flat_map(localities).collect();
     // grpc-go confuses the members of an aggregate that share a resource.
     let assignments = [cluster_name, panic_name(id, domain)].map(|cluster_name| {
         Resource::of(&ClusterLoadAssignment { cluster_name, endpoints: endpoints.clone(), ..Default::default() })
     });
-    let skipped = all.names.iter().map(|named| {
+
+    let skipped = planned.names.iter().map(|named| {
         let reason = format!("gRPC without a sidecar does not call {}: register an IP address", named.host);
         Notice::new(format!("instances of {}", id.target.service), reason)
     });
-    Built { notices: all.notices.iter().cloned().chain(skipped).collect(), ..Built::of(assignments) }
+    Built { notices: planned.notices.iter().cloned().chain(skipped).collect(), ..Built::of(assignments) }
 }
 
 /// The endpoints of the cluster `name`, with only this address.

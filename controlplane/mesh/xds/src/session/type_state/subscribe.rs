@@ -32,6 +32,7 @@ impl TypeState {
             let offered = offer.and_then(|offer| offer.set.get(of, &name));
             offered.map_or_else(|| name.into(), |resource| resource.name().clone())
         };
+
         let diff = match change {
             Change::Delta { subscribe, unsubscribe, initial } => {
                 let initial = initial.into_iter().map(|(name, version)| (shared(name), version)).collect();
@@ -41,12 +42,14 @@ impl TypeState {
                 self.subscribe_sotw(of, names.into_iter().map(shared).collect(), &version)
             }
         };
+
         if diff.wildcard_on {
             let offered = offer.into_iter().flat_map(|offer| offer.set.iter(of));
             let names = offered.map(|resource| resource.name().clone());
             self.dirty.extend(names);
             self.retry_deferred();
         }
+
         self.note_requested_changes(&diff, offer.map_or(0, |offer| offer.index));
         self.parent_sent.clear();
     }
