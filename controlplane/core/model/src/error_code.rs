@@ -52,12 +52,18 @@ impl ErrorCode {
     /// nor does the operating system's refusal of a file.
     #[must_use]
     pub fn of(message: &str) -> Option<Self> {
-        let plain =
-            message.replace("\\\\", "").replace("\\\"", "").replace("denied (os error", "").to_ascii_lowercase();
-        plain.split('"').step_by(2).find_map(|part| {
-            let place = |phrase: &str| Some((part.find(&phrase.to_ascii_lowercase())?, usize::MAX - phrase.len()));
-            let found = CODES.iter().filter_map(|(code, _, phrase)| Some((place(phrase)?, *code)));
-            found.min_by_key(|(place, _)| *place).map(|(_, code)| code)
+        let without_escapes = message.replace("\\\\", "").replace("\\\"", "");
+        let text = without_escapes.replace("denied (os error", "").to_ascii_lowercase();
+
+        let mut unquoted_parts = text.split('"').step_by(2);
+        unquoted_parts.find_map(|part| {
+            // Of the phrases that start at the same position, the longest wins.
+            let matches = CODES.iter().filter_map(|(code, _, phrase)| {
+                let start = part.find(&phrase.to_ascii_lowercase())?;
+                let rank = (start, std::cmp::Reverse(phrase.len()));
+                Some((rank, *code))
+            });
+            matches.min_by_key(|(rank, _)| *rank).map(|(_, code)| code)
         })
     }
 

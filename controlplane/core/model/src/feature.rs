@@ -375,6 +375,7 @@ fn names_kind(command: &Command, kind: Kind) -> bool {
         matches!(op, FederationOp::Replicate(replication) if replication.changes.iter().any(names))
     };
     let names = |op: &TxnOp| matches!(op, TxnOp::Config(op) if op.entry().is_some_and(|(named, _)| named == kind));
+
     matches!(command, Command::ConfigUpsert { entry, .. } if entry.kind() == kind)
         || matches!(command, Command::Txn(ops) if ops.iter().any(names))
         || matches!(command, Command::ConfigDelete { kind: named, .. } if *named == kind)

@@ -105,17 +105,26 @@ impl Writer {
         Some(())
     }
 
+    /// Writes the ASCII part of a character class.
     fn class(&mut self, class: &Class) {
         let ranges: Vec<(u32, u32)> = match class {
             Class::Unicode(class) => class.iter().map(|range| (range.start().into(), range.end().into())).collect(),
             Class::Bytes(class) => class.iter().map(|range| (range.start().into(), range.end().into())).collect(),
         };
-        let ascii = ranges.into_iter().filter(|(start, _)| *start < 0x80).map(|(start, end)| (start, end.min(0x7f)));
-        let ascii: Vec<_> = ascii.filter_map(|(a, z)| Some((u8::try_from(a).ok()?, u8::try_from(z).ok()?))).collect();
+
+        let mut ascii = Vec::new();
+        for (start, end) in ranges {
+            if let Ok(start) = u8::try_from(start)
+                && start.is_ascii()
+            {
+                ascii.push((start, end.min(0x7f) as u8));
+            }
+        }
         if ascii.is_empty() {
             self.text.push_str(NOTHING);
             return;
         }
+
         self.text.push('[');
         for (start, end) in ascii {
             self.byte(start);

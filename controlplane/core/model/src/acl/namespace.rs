@@ -57,21 +57,33 @@ impl Rules {
         let mut placed = Self::default();
         let exact = self.namespaces.iter().map(|(label, block)| (label.as_str(), false, block));
         let prefixes = self.namespace_prefixes.iter().map(|(label, block)| (label.as_str(), true, block));
-        for (outer, is_outer_prefix, block) in exact.chain(prefixes).chain([("", true, self)]) {
+        // Rules outside any block may name every namespace, like those in a block with the empty prefix.
+        let top_level = ("", true, self);
+
+        for (block_label, is_prefix_block, block) in exact.chain(prefixes).chain([top_level]) {
+            // Splits `NAMESPACE/NAME`, if the enclosing block covers that namespace.
             let split = |label: &'_ str| {
-                let (own, name) = label.split_once('/')?;
-                let is_covered = if is_outer_prefix { own.starts_with(outer) } else { own == outer };
-                (namespace::is_valid(own) && is_covered).then(|| (own.to_owned(), name.to_owned()))
+                let (namespace, name) = label.split_once('/')?;
+                let is_covered =
+                    if is_prefix_block { namespace.starts_with(block_label) } else { namespace == block_label };
+                (namespace::is_valid(namespace) && is_covered).then(|| (namespace.to_owned(), name.to_owned()))
             };
+
             for (rules, is_prefix) in [(&block.exact, false), (&block.prefix, true)] {
-                let services = rules.iter().filter(|((resource, _), _)| *resource == Service);
-                for ((own, name), rule) in services.filter_map(|((_, label), rule)| Some((split(label)?, rule))) {
-                    placed.within(&own).set(Service, &name, is_prefix, *rule);
+                for ((resource, label), rule) in rules.iter() {
+                    if *resource == Service
+                        && let Some((namespace, name)) = split(label)
+                    {
+                        placed.within(&namespace).set(Service, &name, is_prefix, *rule);
+                    }
                 }
             }
+
             for (rules, is_prefix) in [(&block.grants, false), (&block.grant_prefixes, true)] {
-                for ((own, name), rule) in rules.iter().filter_map(|(label, rule)| Some((split(label)?, rule))) {
-                    placed.within(&own).set_grant(&name, is_prefix, *rule);
+                for (label, rule) in rules.iter() {
+                    if let Some((namespace, name)) = split(label) {
+                        placed.within(&namespace).set_grant(&name, is_prefix, *rule);
+                    }
                 }
             }
         }

@@ -272,14 +272,17 @@ pub(super) fn labels<'a>(
 ) -> Result<(), String> {
     match value {
         Value::Array(blocks) => {
-            let mut blocks = blocks.iter().enumerate();
-            blocks.try_for_each(|(position, block)| labels(&format!("{place}[{position}]"), block, found))
+            for (position, block) in blocks.iter().enumerate() {
+                labels(&format!("{place}[{position}]"), block, found)?;
+            }
+            Ok(())
         }
         Value::Object(labels) => {
             for (label, block) in labels {
                 let blocks = block.as_array().map_or_else(|| std::slice::from_ref(block), Vec::as_slice);
-                let place = |position: usize| format!("{place}.{label}[{position}]");
-                found.extend(blocks.iter().enumerate().map(|(at, block)| (place(at), label.as_str(), block)));
+                for (position, block) in blocks.iter().enumerate() {
+                    found.push((format!("{place}.{label}[{position}]"), label.as_str(), block));
+                }
             }
             Ok(())
         }

@@ -105,13 +105,22 @@ impl FromStr for CollectorAddress {
         }
         let address = ["http://", "grpc://"].iter().find_map(|scheme| text.strip_prefix(scheme)).unwrap_or(text);
         let address = address.strip_suffix('/').unwrap_or(address);
-        let named = || {
-            let (host, port) = address.rsplit_once(':').filter(|(host, _)| is_name(host))?;
-            Some(Self { host: host.to_owned(), port: port.parse().ok()? })
+
+        let parsed = if let Ok(socket) = address.parse::<SocketAddr>() {
+            Self { host: socket.ip().to_string(), port: socket.port() }
+        } else if let Some((host, port)) = address.rsplit_once(':')
+            && is_name(host)
+            && let Ok(port) = port.parse()
+        {
+            Self { host: host.to_owned(), port }
+        } else {
+            return Err(CollectorAddressError::Malformed(text.to_owned()));
         };
-        let ip = address.parse::<SocketAddr>().ok().map(|ip| Self { host: ip.ip().to_string(), port: ip.port() });
-        let found = ip.or_else(named).filter(|address| address.port > 0);
-        found.ok_or_else(|| CollectorAddressError::Malformed(text.to_owned()))
+
+        if parsed.port == 0 {
+            return Err(CollectorAddressError::Malformed(text.to_owned()));
+        }
+        Ok(parsed)
     }
 }
 

@@ -232,10 +232,11 @@ impl Kind {
     /// The permission to read or write a config entry of this kind; `None` if everybody may.
     #[must_use]
     pub fn permission(self, name: &str, wanted: AccessLevel) -> Option<Permission> {
-        let (own, _) = weft_names::namespace::split(name);
-        if self == Self::Invariant && own != weft_names::namespace::DEFAULT {
-            return Some(Permission::Intention(format!("{own}/*"), wanted));
+        let (namespace, _) = weft_names::namespace::split(name);
+        if self == Self::Invariant && namespace != weft_names::namespace::DEFAULT {
+            return Some(Permission::Intention(format!("{namespace}/*"), wanted));
         }
+
         let mesh = Permission::Global(GlobalResource::Mesh, wanted);
         let service = || Permission::Named(NamedResource::Service, name.to_owned(), wanted);
         match (self.row().map_or(Access::Mesh, |row| row.access), wanted) {

@@ -19,14 +19,18 @@ const STEPS_MAX: usize = 16;
 pub(super) fn apply(document: &mut Value) -> Result<(), DecodeError> {
     let Some(fields) = document.as_object() else { return Ok(()) };
     let meta = fields.iter().find(|(key, _)| is_same_setting(key, "meta")).and_then(|(_, meta)| meta.as_object());
-    let is_field = |(key, _): &(&String, &Value)| key.starts_with(PREFIX);
-    let found: Vec<(String, Value)> =
-        meta.into_iter().flatten().filter(is_field).map(|(key, value)| (key.clone(), value.clone())).collect();
-    for (key, text) in found {
+    let Some(meta) = meta else { return Ok(()) };
+
+    // The pairs are copied, because the loop changes the document.
+    let prefixed = meta.iter().filter(|(key, _)| key.starts_with(PREFIX));
+    let assignments: Vec<(String, Value)> = prefixed.map(|(key, value)| (key.clone(), value.clone())).collect();
+
+    for (key, text) in assignments {
         if key.len() > LENGTH_MAX || key.split('.').count() > STEPS_MAX {
             let start: String = key.chars().take(LENGTH_MAX).collect();
             return Err(DecodeError::new(format!("Meta {start:?}: the path is too long")));
         }
+
         let fault = |why: &str| DecodeError::new(format!("Meta {key:?}: {why}"));
         let value = text.as_str().and_then(|text| serde_json::from_str(text).ok());
         let value = value.ok_or_else(|| fault("the value is not JSON in a string"))?;
@@ -38,14 +42,16 @@ pub(super) fn apply(document: &mut Value) -> Result<(), DecodeError> {
 /// Sets the field at a path such as `Routes[0].Mirror`, unless it has a value.
 fn set(mut place: &mut Value, path: &str, value: Value) -> Result<(), String> {
     for step in path.split('.') {
-        let (name, positions) = step.split_once('[').map_or((step, ""), |(name, rest)| (name, rest));
+        let (name, positions) = step.split_once('[').unwrap_or((step, ""));
         place = field(place, name).ok_or_else(|| format!("there is no place for {step}"))?;
+
         for position in positions.split('[').filter(|position| !position.is_empty()) {
             let position = position.strip_suffix(']').and_then(|position| position.parse::<usize>().ok());
             let item = position.and_then(|position| place.get_mut(position));
             place = item.ok_or_else(|| format!("there is no {step}"))?;
         }
     }
+
     if place.is_null() {
         *place = value;
     }

@@ -175,13 +175,18 @@ impl Entry for ServiceResolver {
     }
 
     fn destinations(&self) -> Vec<&str> {
-        let redirect = self.redirect.iter().map(|redirect| redirect.service.as_str());
-        let failover = self.failover.values().flat_map(|failover| {
-            let targets = failover.targets.iter().map(|target| target.service.as_str());
-            targets.chain([failover.service.as_str()])
-        });
-        let backends = self.backends.iter().chain(self.ports.iter().flat_map(|port| &port.backends));
-        redirect.chain(failover).chain(backends.map(|backend| backend.service.as_str())).collect()
+        let mut services = Vec::new();
+        if let Some(redirect) = &self.redirect {
+            services.push(redirect.service.as_str());
+        }
+        for failover in self.failover.values() {
+            services.extend(failover.targets.iter().map(|target| target.service.as_str()));
+            services.push(failover.service.as_str());
+        }
+
+        let port_backends = self.ports.iter().flat_map(|port| &port.backends);
+        services.extend(self.backends.iter().chain(port_backends).map(|backend| backend.service.as_str()));
+        services
     }
 }
 

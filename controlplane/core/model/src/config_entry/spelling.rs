@@ -29,12 +29,15 @@ const LACKS_SERVICE: u32 = 8;
 pub struct Spelling(BTreeMap<(&'static str, String), VecDeque<u32>>);
 
 impl Spelling {
+    /// Records how each reference of a config entry was written: which defaults it spells out, and what it omits.
+    ///
     /// Without `keeps_omissions`, a reference is read with the namespace and the service that it inherits.
     #[must_use]
     pub fn of(mut document: Value, keeps_omissions: bool) -> Self {
         let Some(object) = document.as_object_mut() else { return Self::default() };
         let Some(kind) = Kind::parse(&text(object, "Kind")) else { return Self::default() };
         let is_default = namespace::is_default(&text(object, NAMESPACE));
+
         let flags = map(kind, &mut document, |object, Reference(_, key, form)| {
             let given = text(object, NAMESPACE);
             let name = text(object, key);
@@ -46,6 +49,8 @@ impl Spelling {
             ];
             flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum::<u32>()
         });
+
+        // The flags are stored under the places that the references have once their names are qualified.
         let mut spelling = Self::default();
         if flags.iter().any(|flags| *flags != 0) && to_full_names(kind, &mut document).is_ok() {
             for (place, flags) in places(kind, &mut document).into_iter().zip(flags) {

@@ -75,24 +75,28 @@ impl DecodeError {
 
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unknown = |mismatch: &&Mismatch| matches!(mismatch.cause, Cause::Unknown { .. });
+        let is_unknown_key = |mismatch: &&Mismatch| matches!(mismatch.cause, Cause::Unknown { .. });
+
         match (self.flavor, self.mismatches.as_slice()) {
             (Flavor::File, _) => {
                 let lines: Vec<_> = self.faults().0.iter().map(Fault::in_file).collect();
                 f.write_str(&lines.join("; "))
             }
             (Flavor::Body, mismatches) => {
-                let keys: Vec<_> = mismatches.iter().filter(unknown).map(Mismatch::unknown_in_go).collect();
-                match mismatches.iter().find(|mismatch| !unknown(mismatch)) {
+                // Unknown keys take precedence. Without any, only the first mismatch is reported.
+                let keys: Vec<_> = mismatches.iter().filter(is_unknown_key).map(Mismatch::unknown_in_go).collect();
+                match mismatches.first() {
                     Some(other) if keys.is_empty() => f.write_str(&other.in_go()),
                     _ => write!(f, "json: unknown field {}", keys.join(", ")),
                 }
             }
-            (Flavor::ConfigEntry, [only]) if !unknown(&only) => f.write_str(&only.in_go()),
+            (Flavor::ConfigEntry, [only]) if !is_unknown_key(&only) => f.write_str(&only.in_go()),
             (Flavor::ConfigEntry, mismatches) => {
                 let noun = if mismatches.len() == 1 { "error" } else { "errors" };
                 write!(f, "{} {noun} occurred:", mismatches.len())?;
-                mismatches.iter().try_for_each(|mismatch| write!(f, "\n\t* {}", mismatch.in_go()))?;
+                for mismatch in mismatches {
+                    write!(f, "\n\t* {}", mismatch.in_go())?;
+                }
                 f.write_str("\n\n")
             }
         }

@@ -62,6 +62,7 @@ fn resolve(selector: &[String], schema: &'static Schema) -> Result<(Vec<Step>, &
             steps.push(Step::Each);
             here = item;
         }
+
         let inner = match here {
             Schema::Fields(fields) => {
                 steps.push(Step::Field(name.clone()));

@@ -182,10 +182,12 @@ fn selector_first(input: &mut Input<'_>) -> Parse<Written> {
         words(&[NOT, ("matches", "\"matches\"")], Operator::NotMatches),
     ));
     let with_value = (equality, value);
+
     let emptiness = alt((
         closing_words(&[("is", "\"is\""), ("empty", "\"empty\"")], Operator::IsEmpty),
         closing_words(&[("is", "\"is\""), NOT, ("empty", "\"empty\"")], Operator::IsNotEmpty),
     ));
+
     let (operator, value) = alt((with_value, emptiness.map(|operator| (operator, String::new())))).parse_next(input)?;
     Ok(Written { selector, operator, value })
 }
@@ -259,19 +261,24 @@ fn value(input: &mut Input<'_>) -> Parse<String> {
     alt((selector.map(|names| names.join(".")), number, quoted)).parse_next(input)
 }
 
+/// Parses a decimal number without leading zeros, and returns it as it was written.
 fn number(input: &mut Input<'_>) -> Parse<String> {
     let start = input.checkpoint();
     let from = input.current_token_start();
+
     let digit = |c: char| c.is_ascii_digit();
     opt(token("-", "\"-\"")).parse_next(input)?;
     let whole = (class(|c| matches!(c, '1'..='9'), "[1-9]"), take_while(0.., digit)).void();
     alt((token("0", "\"0\""), whole)).parse_next(input)?;
     opt((literal("."), take_while(1.., digit))).parse_next(input)?;
     let to = input.current_token_start();
+
     let follows = input.peek_token();
     if follows.is_some_and(|next| next != ')' && !is_space(next)) {
         return fail(input, "rule \"number\": Invalid number literal");
     }
+
+    // Go back, and take the text that was just recognized.
     input.reset(&start);
     let text: &str = winnow::token::take(to - from).parse_next(input)?;
     Ok(text.to_owned())

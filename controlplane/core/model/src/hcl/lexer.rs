@@ -170,18 +170,27 @@ impl Lexer<'_> {
         if written == "---" {
             return Ok(Token::Mark('-'));
         }
+
         let digits = written.trim_start_matches('-');
         if digits.len() > 1 && digits.starts_with('0') && digits.bytes().all(|digit| digit.is_ascii_digit()) {
             self.leading_zeros.push((place, written.clone()));
         }
-        let hexadecimal = written.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        let whole = hexadecimal.map(Number::from).or_else(|| written.parse::<i64>().ok().map(Number::from));
-        let whole = whole.or_else(|| written.parse::<u64>().ok().map(Number::from));
-        let number = whole.or_else(|| written.parse().ok().and_then(Number::from_f64));
-        number.map_or_else(
-            || Self::fault(place, format!("{written:?} is not a number (strings need quotes)")),
-            |number| Ok(Token::Number(number)),
-        )
+
+        if let Some(digits) = written.strip_prefix("0x")
+            && let Ok(hexadecimal) = u64::from_str_radix(digits, 16)
+        {
+            return Ok(Token::Number(Number::from(hexadecimal)));
+        }
+        if let Ok(signed) = written.parse::<i64>() {
+            return Ok(Token::Number(Number::from(signed)));
+        }
+        if let Ok(unsigned) = written.parse::<u64>() {
+            return Ok(Token::Number(Number::from(unsigned)));
+        }
+        match written.parse().ok().and_then(Number::from_f64) {
+            Some(float) => Ok(Token::Number(float)),
+            None => Self::fault(place, format!("{written:?} is not a number (strings need quotes)")),
+        }
     }
 
     /// Reads a quoted string, starting at its opening quote.

@@ -148,9 +148,10 @@ impl HeaderPermission {
         } else if !self.name.bytes().all(token) {
             faults.add(format!("{place}.Name"), format!("{:?} is not a valid header name", self.name));
         }
+
         let texts = [&self.exact, &self.prefix, &self.suffix, &self.contains, &self.regex];
-        let set = texts.iter().filter(|text| !text.is_empty()).count() + usize::from(self.present);
-        if set != 1 {
+        let matcher_count = texts.iter().filter(|text| !text.is_empty()).count() + usize::from(self.present);
+        if matcher_count != 1 {
             faults.add(place, "should contain exactly one of Present, Exact, Prefix, Suffix, Contains, or Regex");
         }
         if self.ignore_case && (self.present || !self.regex.is_empty()) {

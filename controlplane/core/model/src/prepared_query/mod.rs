@@ -105,6 +105,7 @@ impl Failover {
             "" => known(target.datacenter.as_str()),
             peer => Some(Origin::Peer(peer.to_owned())),
         });
+
         let mut order = Vec::new();
         for origin in datacenters.chain(targets) {
             if !order.contains(&origin) {

@@ -111,10 +111,12 @@ impl ServiceDefinition {
         builder.finish()
     }
 
+    /// Builds the checks in the fields `check` and `checks`, skipping empty ones. Default IDs are numbered if there are several.
     fn build_checks(&self, node: &NodeName, faults: &mut Faults) -> Vec<Check> {
         let one = self.check.iter().map(|body| ("check".to_owned(), body));
         let several = self.checks.iter().enumerate().map(|(position, body)| (format!("checks[{position}]"), body));
         let bodies: Vec<_> = one.chain(several).filter(|(_, body)| **body != CheckBody::default()).collect();
+
         let id = self.local_id();
         let mut checks = Vec::with_capacity(bodies.len());
         for (position, (place, body)) in bodies.iter().enumerate() {
@@ -122,6 +124,7 @@ impl ServiceDefinition {
                 1 => format!("service:{id}"),
                 _ => format!("service:{id}:{}", position + 1),
             };
+
             if let Err(text) = body.validate() {
                 faults.say_at(place, text);
             }

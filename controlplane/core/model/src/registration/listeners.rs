@@ -160,6 +160,7 @@ pub fn possible_ports(service: &Service) -> impl Iterator<Item = u16> {
         let mut sockets =
             proxy.upstreams.iter().map(|upstream| &upstream.local_bind_socket_path).chain([&service.socket_path]);
         let socket = sockets.any(|path| !path.is_empty()).then_some(0);
+
         let transparent = proxy.is_transparent().then(|| transparent_port(proxy));
         service.port_numbers().chain(of_upstreams).chain(bind_port(proxy)).chain(transparent).chain(socket)
     })

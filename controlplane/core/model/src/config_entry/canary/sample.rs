@@ -58,13 +58,25 @@ impl Sample {
     /// limits the mean of a bucket, whatever the times in the other ones are: requests of 101 ms would otherwise seem to take
     /// up to 250 ms.
     fn ranges(&self) -> impl Iterator<Item = (f64, f64, f64)> {
-        let sums = |(least, most), (count, low, high)| (least + count * low, most + count * high);
-        let (least, most): (f64, f64) = self.whole_ranges().fold((0.0, 0.0), sums);
-        let sum = self.sum_us as f64 / 1000.0;
+        // The sums if all times were at the lower, or at the upper, bounds of their buckets.
+        let mut min_sum = 0.0_f64;
+        let mut max_sum = 0.0_f64;
+        for (count, low, high) in self.whole_ranges() {
+            min_sum += count * low;
+            max_sum += count * high;
+        }
+        let sum_ms = self.sum_us as f64 / 1000.0;
+
         self.whole_ranges().filter(|(count, ..)| *count > 0.0).map(move |(count, low, high)| {
-            let [above, below] = [sum - least, most - sum].map(|room| (room / count / (high - low)).clamp(0.01, 1.0));
-            let mean = above.midpoint(1.0 - below);
-            let [start, end] = [2.0 * mean - 1.0, 2.0 * mean].map(|part| low + part.clamp(0.0, 1.0) * (high - low));
+            // How far the bucket's mean can be from each bound, as a fraction of its width.
+            let width = high - low;
+            let above_low = ((sum_ms - min_sum) / count / width).clamp(0.01, 1.0);
+            let below_high = ((max_sum - sum_ms) / count / width).clamp(0.01, 1.0);
+            let mean = above_low.midpoint(1.0 - below_high);
+
+            // The widest part of the bucket that is centered on the mean.
+            let start = low + (2.0 * mean - 1.0).clamp(0.0, 1.0) * width;
+            let end = low + (2.0 * mean).clamp(0.0, 1.0) * width;
             (count, start, end)
         })
     }

@@ -50,7 +50,7 @@ impl RouteCors {
         (is_scheme && (is_ipv6 || is_host_pattern(host))).then_some((scheme, host, port))
     }
 
-    /// `changes` are those of the route's request headers.
+    /// Validates the CORS policy of a route. `changes` are the route's changes to request headers.
     pub(super) fn validate(&self, place: &str, changes: Option<&HeaderModifiers>, faults: &mut Faults) {
         let mut check = |field: &str, list: &[String], is_valid: fn(&str) -> bool, expected: &str| {
             if list.len() > ITEMS_MAX || list.iter().map(String::len).sum::<usize>() > BYTES_MAX {
@@ -62,11 +62,13 @@ impl RouteCors {
                     .add(format!("{place}.{field}[{position}]"), format!("must be \"*\" or {expected}, not {item:?}"));
             }
         };
+
         let origin = "an origin without a path, such as \"https://shop.example\" or \"https://*.shop.example:8443\"";
         check("AllowOrigins", &self.allow_origins, |text| Self::origin(text).is_some(), origin);
         check("AllowMethods", &self.allow_methods, is_token, "one method");
         check("AllowHeaders", &self.allow_headers, is_token, "one header name");
         check("ExposeHeaders", &self.expose_headers, is_token, "one header name");
+
         let mut changed =
             changes.into_iter().flat_map(|edits| edits.add.keys().chain(edits.set.keys()).chain(&edits.remove));
         if changed.any(|name| name.eq_ignore_ascii_case("origin")) {

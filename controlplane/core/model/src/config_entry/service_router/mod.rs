@@ -60,7 +60,9 @@ impl Entry for ServiceRouter {
             let methods = http.into_iter().flat_map(|http| &mut http.methods);
             let retried = route.destination.iter_mut().flat_map(|destination| &mut destination.retry_methods);
             let allowed = route.cors.iter_mut().flat_map(|cors| &mut cors.allow_methods);
-            methods.chain(retried).chain(allowed).for_each(|method| method.make_ascii_uppercase());
+            for method in methods.chain(retried).chain(allowed) {
+                method.make_ascii_uppercase();
+            }
         }
     }
 
@@ -115,16 +117,18 @@ impl Route {
         if let Some(http) = http {
             http.validate(place, faults);
         }
+
         let actions = [self.destination.is_some(), self.redirect.is_some(), self.respond.is_some()];
         if actions.into_iter().filter(|is_set| *is_set).count() > 1 {
             faults.add(place, "should only contain one of Destination, Redirect, or Respond");
         }
+
+        let has_prefix = http.is_some_and(RouteHttpMatch::has_prefix);
         if let Some(destination) = &self.destination {
-            let has_prefix = http.is_some_and(RouteHttpMatch::has_prefix);
             destination.validate(place, has_prefix, faults);
         }
         if let Some(redirect) = &self.redirect {
-            redirect.validate(&format!("{place}.Redirect"), http.is_some_and(RouteHttpMatch::has_prefix), faults);
+            redirect.validate(&format!("{place}.Redirect"), has_prefix, faults);
         }
         if let Some(cors) = &self.cors {
             let changes = self.destination.as_ref().and_then(|to| to.request_headers.as_ref());
