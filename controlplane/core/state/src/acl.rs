@@ -79,17 +79,15 @@ impl State {
         let Some(token) = self.derived.tokens.get(secret).and_then(|accessor| self.acl.tokens.get(accessor)) else {
             return [AclTable::Tokens, AclTable::Policies, AclTable::Roles].map(Topic::Acl).into();
         };
+
         let Token { accessor, policies, roles, .. } = &*token.value;
         let of_roles =
             roles.iter().filter_map(|link| self.acl.roles.get(&link.id)).flat_map(|role| &role.value.policies);
-        policies
-            .iter()
-            .chain(roles)
-            .chain(of_roles)
-            .map(|link| link.id)
-            .chain([*accessor])
-            .map(Topic::AclObject)
-            .collect()
+
+        let links = policies.iter().chain(roles).chain(of_roles);
+        let mut topics: BTreeSet<Topic> = links.map(|link| Topic::AclObject(link.id)).collect();
+        topics.insert(Topic::AclObject(*accessor));
+        topics
     }
 
     /// Whether the first management token is still to be created in this datacenter.

@@ -23,20 +23,29 @@ impl State {
     /// All topics that differ from the state `older`, to wake their readers.
     #[must_use]
     pub fn changes_since(&self, older: &Self) -> Changes {
-        let of_federation = differences(&older.federation.touched, &self.federation.touched);
-        let topics = differences(&older.touched, &self.touched).chain(of_federation);
-        let topics = topics.chain(differences(&older.narrow.0, &self.narrow.0)).map(|(topic, ..)| topic.clone());
-        let keys = differences(&older.kv.entries, &self.kv.entries).map(|(key, ..)| Topic::Kv(key.clone()));
-        let instances = self.changed_instances(older).map(|(node, id)| Topic::Instance(node.clone(), id.clone()));
-        let sessions = self.session_changes(older).map(|(id, _)| Topic::Session(id));
-        let policy = (self.default_policy != older.default_policy).then_some(Topic::DefaultPolicy);
-        let jwt_keys = (self.jwt_keys != older.jwt_keys).then_some(Topic::JwtKeys);
-        let destinations =
-            (self.destinations_changed_at.0 != older.destinations_changed_at.0).then_some(Topic::MeshDestinations);
-        let without_rows =
-            [policy, jwt_keys, destinations].into_iter().flatten().chain(self.changed_acl_objects(older));
-        let topics = topics.chain(self.transparent_indexes.since(&older.transparent_indexes));
-        Changes(topics.chain(keys).chain(instances).chain(sessions).chain(without_rows).collect())
+        // These topics have a row that records their last change.
+        let touched = differences(&older.touched, &self.touched)
+            .chain(differences(&older.federation.touched, &self.federation.touched))
+            .chain(differences(&older.narrow.0, &self.narrow.0));
+        let mut topics: Vec<Topic> = touched.map(|(topic, ..)| topic.clone()).collect();
+        topics.extend(self.transparent_indexes.since(&older.transparent_indexes));
+
+        // The others are found by comparing the data itself.
+        topics.extend(differences(&older.kv.entries, &self.kv.entries).map(|(key, ..)| Topic::Kv(key.clone())));
+        topics.extend(self.changed_instances(older).map(|(node, id)| Topic::Instance(node.clone(), id.clone())));
+        topics.extend(self.session_changes(older).map(|(id, _)| Topic::Session(id)));
+        topics.extend(self.changed_acl_objects(older));
+
+        if self.default_policy != older.default_policy {
+            topics.push(Topic::DefaultPolicy);
+        }
+        if self.jwt_keys != older.jwt_keys {
+            topics.push(Topic::JwtKeys);
+        }
+        if self.destinations_changed_at.0 != older.destinations_changed_at.0 {
+            topics.push(Topic::MeshDestinations);
+        }
+        Changes(topics.into_iter().collect())
     }
 
     /// The topics of the ACL tokens, policies and roles that differ from the state `older`.

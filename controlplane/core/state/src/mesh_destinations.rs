@@ -102,6 +102,7 @@ impl Sidecar {
             redirected: redirected.collect(),
             excluded: listed(EXCLUDED_PORTS_META).into_iter().flatten().chain(exposed).collect(),
         });
+
         let address = Self::address(node, service)?;
         let ports = view.sidecar_ports(&node.name, service);
         Some(Self {
@@ -269,20 +270,31 @@ impl StateView<'_> {
     pub fn sidecars_at(&self, address: IpAddr) -> Vec<(ServiceName, Sidecar)> {
         self.note(Topic::Transparent(TransparentTopic::Address(address)));
         let State { derived, services, nodes, .. } = self.state;
+
         let first = (address, ServiceName::default(), NodeName::default(), ServiceId::default());
-        let own = derived.instances_at.range(first..).take_while(|(at, ..)| *at == address);
-        let own = own.filter_map(|(_, _, node, id)| Some((node, services.get(&(node.clone(), id.clone()))?)));
+        let keys = derived.instances_at.range(first..).take_while(|(at, ..)| *at == address);
+        let with_own_address =
+            keys.filter_map(|(_, _, node, id)| Some((node, services.get(&(node.clone(), id.clone()))?)));
+
+        // An instance without an address has those of its node.
         let hosts = [&derived.nodes_at, &derived.nodes_also_at]
             .into_iter()
             .flat_map(|nodes| nodes.range((address, NodeName::default())..).take_while(|(at, _)| *at == address));
         let hosted = hosts.flat_map(|(_, node)| self.state.services_on(node).map(move |service| (node, service)));
-        let all = own.chain(hosted.filter(|(_, service)| service.value.address.is_empty()));
-        let mut found = Vec::from_iter(all.filter_map(|(node, service)| {
-            let mut all = Sidecar::at_each_address(self, &nodes.get(node)?.value, &service.value);
-            Some((service.value.mesh_destination()?.clone(), all.find(|sidecar| sidecar.address == address)?))
-        }));
-        found.sort_by(|one, other| one.0.cmp(&other.0));
-        found
+        let with_node_address = hosted.filter(|(_, service)| service.value.address.is_empty());
+
+        let mut sidecars = Vec::new();
+        for (node, service) in with_own_address.chain(with_node_address) {
+            let Some(node) = nodes.get(node) else { continue };
+            let mut candidates = Sidecar::at_each_address(self, &node.value, &service.value);
+            if let Some(destination) = service.value.mesh_destination()
+                && let Some(sidecar) = candidates.find(|sidecar| sidecar.address == address)
+            {
+                sidecars.push((destination.clone(), sidecar));
+            }
+        }
+        sidecars.sort_by(|(left, _), (right, _)| left.cmp(right));
+        sidecars
     }
 
     /// The port of a sidecar for each port of its application.

@@ -209,11 +209,16 @@ impl State {
         }
     }
 
-    /// Lists what a restore has undone, besides the deletions of rules and credentials.
+    /// Adds to `revived` what a restore has undone, besides the deletions of rules and credentials. `self` is the restored
+    /// state, and `before` the one that it replaces.
     fn record_changed_back(&mut self, before: &Self) {
-        // Rules and credentials that have older content again, and restrictions that are gone.
-        let later = differing(before, self);
-        let restored = differing(self, before);
+        // The values of `revived`: the restore has overwritten or removed a later form, or has brought a deleted object back.
+        const OVERWRITTEN: bool = true;
+        const UNDELETED: bool = false;
+
+        // Rules and credentials that have older content again are in both maps. Of the removed ones, only restrictions count.
+        let changed_or_removed = differing(before, self);
+        let changed_or_added = differing(self, before);
         let restricts = |object: &Object| match object {
             Object::Intention { allows, destination, peer, source } => {
                 *allows != Some(true) && intention(self, destination, peer, source).is_none()
@@ -224,24 +229,35 @@ impl State {
             }
             Object::Query(_) | Object::Instance(..) | Object::DefaultPolicy => false,
         };
-        let changed = later.into_keys().filter(|object| restored.contains_key(object) || restricts(object));
-        let with_tokens = before
+        let changed =
+            changed_or_removed.into_keys().filter(|object| changed_or_added.contains_key(object) || restricts(object));
+
+        // An entry of intentions stands only for its JWT requirement, because its sources are separate objects.
+        let jwt_requirements = before
             .entries_of(Kind::ServiceIntentions)
             .map(|(name, _)| Object::Entry(Kind::ServiceIntentions, name.clone()));
-        let changed =
-            changed.chain(with_tokens).chain([Object::DefaultPolicy]).filter(|object| !is_same(object, before, self));
-        let mut undone = Vec::from_iter(changed.map(|object| (object, true)));
 
-        let queries = self.queries.keys().map(|id| (Object::Query(*id), before.queries.contains_key(id)));
-        undone.extend(queries.filter(|(object, _)| !is_same(object, before, self)));
+        let mut undone = Vec::new();
+        for object in changed.chain(jwt_requirements).chain([Object::DefaultPolicy]) {
+            if !is_same(&object, before, self) {
+                undone.push((object, OVERWRITTEN));
+            }
+        }
+        for id in self.queries.keys() {
+            let query = Object::Query(*id);
+            if !is_same(&query, before, self) {
+                undone.push((query, if before.queries.contains_key(id) { OVERWRITTEN } else { UNDELETED }));
+            }
+        }
 
         // Instances that are back on a node without an agent that would remove them again.
         let has_agent =
             |node: &NodeName| self.checks.contains_key(&(node.clone(), weft_model::health::SERF_HEALTH.into()));
         let instances = self.services.keys().filter(|key| !before.services.contains_key(*key) && !has_agent(&key.0));
-        undone.extend(
-            instances.take(TOMBSTONES_MAX).map(|(node, id)| (Object::Instance(node.clone(), id.clone()), false)),
-        );
+        for (node, id) in instances.take(TOMBSTONES_MAX) {
+            undone.push((Object::Instance(node.clone(), id.clone()), UNDELETED));
+        }
+
         self.recovery.revived.extend(undone);
     }
 }
@@ -303,6 +319,7 @@ fn differing(state: &State, other: &State) -> BTreeMap<Object, u64> {
     ) -> impl Iterator<Item = (Object, u64)> + 'a {
         differences(own, other).filter_map(move |(key, row, _)| Some((object(key.clone()), row?.create_index)))
     }
+
     let entries = differences(&state.config, &other.config).filter_map(|(_, row, _)| row);
     let own = &state.acl;
     let theirs = &other.acl;

@@ -92,11 +92,13 @@ impl Requests {
     pub(crate) fn without_messages(&self) -> Self {
         fn without_message(answer: &Answer) -> Answer {
             match answer {
+                // Any error without a text would do as the placeholder.
                 Err(_) => Err(ApplyError::Stale),
                 Ok(Reply::Txn(Err(_))) => Ok(Reply::Txn(Err(Vec::new()))),
                 Ok(reply) => Ok(reply.clone()),
             }
         }
+
         let origins = self.origins.iter().map(|(number, origin)| {
             let answers =
                 origin.answers.iter().map(|(sequence, answer)| (*sequence, without_message(answer))).collect();

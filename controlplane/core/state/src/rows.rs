@@ -52,6 +52,7 @@ impl State {
             }
             Rows::Mesh => self.nodes.len() + self.services.len() + self.checks.len() + self.count(Rows::Config, most),
             Rows::Keys(prefix) => {
+                // A large value counts as several rows, and a tombstone as one.
                 let sizes = self.kv.under(prefix).map(|(_, entry)| 1 + entry.value.value.len() / ROW_BYTES);
                 sum(sizes.chain(self.kv.graves_under(prefix).map(|_| 1)), most)
             }

@@ -329,6 +329,8 @@ impl State {
         let rows = self.derived.ports.range((node.clone(), first, ServiceId::default())..);
         let rows = rows.take_while(move |((on, ..), _)| on == node).filter(|(_, is_own)| **is_own);
         let mut used = rows.map(|((_, port, _), _)| *port).peekable();
+
+        // Both sequences are sorted, so one pass over the used ports is enough.
         (first..=last).filter(move |port| {
             while used.next_if(|used| used < port).is_some() {}
             used.peek() != Some(port)

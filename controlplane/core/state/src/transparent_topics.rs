@@ -177,15 +177,21 @@ impl State {
     fn changed_virtual_ips(&self, older: &Self) -> Vec<IpAddr> {
         let automatic = differences(&older.virtual_ips.by_name, &self.virtual_ips.by_name).map(|(name, ..)| name);
         let chosen = differences(&older.chosen_ips, &self.chosen_ips).map(|(name, ..)| name);
-        let mut found = Vec::new();
-        for name in automatic.chain(chosen).chain(self.derived.properties.changed(&older.derived.properties)) {
+        let with_new_properties = self.derived.properties.changed(&older.derived.properties);
+
+        let mut addresses = Vec::new();
+        for name in automatic.chain(chosen).chain(with_new_properties) {
             for state in [older, self] {
-                found.extend(state.virtual_ips.of(name).map(IpAddr::V4));
-                found.extend(state.chosen_ips.get(name).into_iter().flatten().copied());
+                addresses.extend(state.virtual_ips.of(name).map(IpAddr::V4));
+                addresses.extend(state.chosen_ips.get(name).into_iter().flatten().copied());
             }
         }
-        let imported = differences(&older.imported_ips, &self.imported_ips).flat_map(|(_, was, is)| [was, is]);
-        found.extend(imported.flatten().map(|offset| IpAddr::V4(address(*offset))));
-        found
+
+        for (_, old_offset, new_offset) in differences(&older.imported_ips, &self.imported_ips) {
+            for offset in [old_offset, new_offset].into_iter().flatten() {
+                addresses.push(IpAddr::V4(address(*offset)));
+            }
+        }
+        addresses
     }
 }

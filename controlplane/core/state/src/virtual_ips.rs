@@ -107,7 +107,9 @@ impl State {
         let (origin, name) = key;
         let listing = Listing::Connect(name.clone());
         let is_copied = self.federation.imported_from(origin, &listing).next().is_some_and(|(row, _)| row.1 == listing);
-        match (self.imported_ips.get(key).copied(), is_copied && self.level >= MORE_VIRTUAL_IPS) {
+        let needs_address = is_copied && self.level >= MORE_VIRTUAL_IPS;
+
+        match (self.imported_ips.get(key).copied(), needs_address) {
             (None, true) => {
                 let qualified = match origin {
                     Origin::Datacenter(datacenter) => format!("{name}?dc={datacenter}"),
@@ -117,8 +119,9 @@ impl State {
                         _ => format!("{name}?peer={peer}"),
                     },
                 };
-                let offset = self.virtual_ips.take(preferred_offset(&qualified.into()));
-                self.imported_ips.extend(offset.map(|offset| (key.clone(), offset)));
+                if let Some(offset) = self.virtual_ips.take(preferred_offset(&qualified.into())) {
+                    self.imported_ips.insert(key.clone(), offset);
+                }
             }
             (Some(offset), false) => {
                 self.imported_ips.remove(key);
@@ -131,6 +134,8 @@ impl State {
     /// Assigns and frees all virtual IPs. States that former versions of weft encoded lack some or all.
     pub(crate) fn derive_virtual_ips(&mut self) {
         self.virtual_ips.taken = self.virtual_ips.by_name.values().chain(self.imported_ips.values()).copied().collect();
+
+        // The local services that have an address, or may need one.
         let served = self.derived.by_destination.iter().map(|(name, ..)| name);
         let mut names: BTreeSet<ServiceName> = self.virtual_ips.by_name.keys().chain(served).cloned().collect();
         names.extend(CHAIN_KINDS.into_iter().flat_map(|kind| self.entries_of(kind)).map(|(name, _)| name.into()));
@@ -139,10 +144,15 @@ impl State {
         for name in names {
             self.update_virtual_ip(&name);
         }
-        let copied = self.federation.imported.keys().filter_map(|(origin, listing, ..)| {
-            if let Listing::Connect(name) = listing { Some((origin.clone(), name.clone())) } else { None }
-        });
-        for key in copied.chain(self.imported_ips.keys().cloned()).collect::<BTreeSet<_>>() {
+
+        // The same for the services of other clusters.
+        let mut imported: BTreeSet<_> = self.imported_ips.keys().cloned().collect();
+        for (origin, listing, ..) in self.federation.imported.keys() {
+            if let Listing::Connect(name) = listing {
+                imported.insert((origin.clone(), name.clone()));
+            }
+        }
+        for key in imported {
             self.update_imported_ip(&key);
         }
     }
@@ -160,9 +170,11 @@ impl StateView<'_> {
     pub fn all_virtual_ips(&self) -> impl Iterator<Item = (IpAddr, Option<&Origin>, &ServiceName)> {
         self.note(Topic::MeshDestinations);
         let State { virtual_ips, chosen_ips, imported_ips, .. } = self.state;
+
         let automatic = virtual_ips.by_name.iter().map(|(name, offset)| (IpAddr::V4(address(*offset)), None, name));
-        let chosen = chosen_ips.iter().flat_map(|(name, all)| all.iter().map(move |ip| (*ip, None, name)));
-        let imported = imported_ips.iter().map(|((of, name), offset)| (IpAddr::V4(address(*offset)), Some(of), name));
+        let chosen = chosen_ips.iter().flat_map(|(name, ips)| ips.iter().map(move |ip| (*ip, None, name)));
+        let imported =
+            imported_ips.iter().map(|((origin, name), offset)| (IpAddr::V4(address(*offset)), Some(origin), name));
         automatic.chain(chosen).chain(imported)
     }
 

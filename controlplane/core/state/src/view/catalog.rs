@@ -45,9 +45,12 @@ impl<'a> StateView<'a> {
     pub fn proxies_of(&self, services: Option<&BTreeSet<ServiceName>>) -> Vec<(&'a NodeName, &'a Service)> {
         let Some(services) = services else { return self.registrations().collect() };
         self.note(Topic::Services);
+
         let state = self.state;
         let gateways = state.derived.gateways.iter().filter_map(|key| Some((&key.0, &*state.services.get(key)?.value)));
         let proxies = services.iter().flat_map(|name| self.mesh_registrations(name)).chain(gateways);
+
+        // The map sorts the proxies and removes duplicates.
         let sorted: BTreeMap<_, _> = proxies.map(|(node, proxy)| ((node, &proxy.id), proxy)).collect();
         sorted.into_iter().map(|((node, _), proxy)| (node, proxy)).collect()
     }

@@ -83,6 +83,7 @@ impl StateView<'_> {
         if let Some(query) = known(name) {
             return Some(query);
         }
+
         let ends = (0..name.len()).rev().filter(|end| name.is_char_boundary(*end));
         ends.filter_map(|end| known(&name[..end])).find(|query| query.value.is_template())
     }

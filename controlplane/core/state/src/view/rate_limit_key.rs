@@ -13,6 +13,7 @@ impl StateView<'_> {
         let Some(ca) = self.ca() else { return Vec::new() };
         let mut roots: Vec<_> = ca.value.roots.iter().filter(|root| !root.signing_key.0.is_empty()).collect();
         roots.sort_by_key(|root| !root.active);
+
         let key = |secret: &str| {
             let secret = Sha256::digest(secret.as_bytes());
             let mut hash = Sha256::new_with_prefix(secret);
