@@ -24,12 +24,15 @@ pub fn replace(path: &Path, bytes: &[u8], durability: Durability) -> io::Result<
     // An existing temporary file is never reused: it may have another mode or owner, or be a link.
     remove(&temporary)?;
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+
     let sync = |file: &File| if durability == Durability::Synced { file.sync_all() } else { Ok(()) };
     if let Err(error) = file.write_all(bytes).and_then(|()| sync(&file)).and_then(|()| fs::rename(&temporary, path)) {
         // The first error is the one to report.
         let _ = remove(&temporary);
         return Err(error);
     }
+
+    // The rename survives a crash only once the directory is synced.
     if durability == Durability::Synced {
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
         File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;

@@ -56,10 +56,11 @@ impl<Q: Message, A: Message> Call<Q, A> {
         let mut next = |mark| lines.next().and_then(|line| line.strip_prefix(mark)).map(str::trim);
         let Some(question) = next('>') else { panic!("wire.table lacks {}", self.name) };
         let Some(answer) = next('<') else { panic!("wire.table lacks {}", self.name) };
-        let written =
-            [Q::decode(question.as_bytes()).map(|q| q.encode()), A::decode(answer.as_bytes()).map(|a| a.encode())];
+
+        let rewritten_question = Q::decode(question.as_bytes()).and_then(|decoded| decoded.encode());
+        let rewritten_answer = A::decode(answer.as_bytes()).and_then(|decoded| decoded.encode());
         assert_eq!(
-            written.map(Result::flatten),
+            [rewritten_question, rewritten_answer],
             [question, answer].map(|text| Ok(text.to_owned().into())),
             "{}",
             self.name

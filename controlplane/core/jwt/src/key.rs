@@ -110,25 +110,34 @@ impl Key {
     /// The text is not a key set.
     pub fn read_set_as_envoy(text: &[u8]) -> Result<Vec<Self>, KeySetError> {
         let set = json(text)?;
+
         let certified =
             |(id, pem): (&String, &Value)| Some(Self { id: Some(id.clone()), ..Self::from_pem(pem.as_str()?)? });
         if let Some(keys) = set.as_object().and_then(|by_id| by_id.iter().map(certified).collect()) {
             return Ok(keys);
         }
+
+        // The usual exponents are 3 and 65537, here in big-endian bytes.
         let is_unusual = |key: &Self| matches!(&key.material, Material::Rsa { e, .. } if *e != [3] && *e != [1, 0, 1]);
         Ok(jwks(&set)?.iter().filter_map(Self::from_jwk).filter(|key| !is_unusual(key)).collect())
     }
 
     /// The key of a JWK, if its type is supported.
     fn from_jwk(jwk: &Value) -> Option<Self> {
+        /// The first byte of an uncompressed point (SEC 1, 2.3.3).
+        const UNCOMPRESSED: u8 = 4;
+
         let text = |name: &str| jwk[name].as_str().filter(|text| !text.is_empty());
         let number = |name: &str| base64url(text(name)?).filter(|bytes| !bytes.is_empty());
+
         // Some issuers leave out the leading zeros of a coordinate, or add one.
         let coordinate = |name: &str, length: usize| {
             let digits = stripped(&number(name)?);
-            Some([vec![0; length.checked_sub(digits.len())?], digits].concat())
+            let padding = vec![0; length.checked_sub(digits.len())?];
+            Some([padding, digits].concat())
         };
-        let point = |length| Some([vec![4], coordinate("x", length)?, coordinate("y", length)?].concat());
+        let point = |length| Some([vec![UNCOMPRESSED], coordinate("x", length)?, coordinate("y", length)?].concat());
+
         let material = match (text("kty")?, text("crv"), text("alg")) {
             ("RSA", ..) => Material::Rsa { n: stripped(&number("n")?), e: stripped(&number("e")?) },
             ("EC", Some("P-256"), _) | ("EC", None, None | Some("ES256")) => Material::P256(point(32)?),

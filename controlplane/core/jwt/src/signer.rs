@@ -66,6 +66,7 @@ impl Signer {
                 json!({"kty": "RSA", "n": n, "e": "AQAB"})
             }
             Private::Ecdsa(key, curve) => {
+                // The first byte only marks the point as uncompressed.
                 let point = &key.public_key().as_ref()[1..];
                 let (x, y) = point.split_at(point.len() / 2);
                 json!({"kty": "EC", "crv": curve, "x": number(x), "y": number(y)})
@@ -73,6 +74,7 @@ impl Signer {
             Private::Ed25519(key) => json!({"kty": "OKP", "crv": "Ed25519", "x": number(key.public_key().as_ref())}),
             Private::Symmetric(secret) => json!({"kty": "oct", "k": number(secret)}),
         };
+
         jwk["kid"] = json!(self.id);
         jwk["use"] = json!("sig");
         jwk["alg"] = json!(self.algorithm);

@@ -40,7 +40,9 @@ impl<'a> Token<'a> {
         let [header, claims, signature] = text.split('.').collect::<Vec<_>>()[..] else {
             return Err("expected three parts separated by dots");
         };
+        // The signature covers the first two parts and the dot between them.
         let message = &text.as_bytes()[..header.len() + 1 + claims.len()];
+
         let part = |text: &str| base64url(text).ok_or("a part is not base64url");
         let header = object(&part(header)?).ok_or("the header is not valid")?;
         let Header { alg, kid, crit } = Header::deserialize(&header).map_err(|_| "the header is not valid")?;
@@ -49,6 +51,7 @@ impl<'a> Token<'a> {
         if !crit.is_empty() {
             return Err("critical extensions are not supported");
         }
+
         let claims = object(&part(claims)?).ok_or("the claims are not a JSON object")?;
         let key_id = kid.filter(|id| !id.is_empty());
         Ok(Self { algorithm: alg, header, claims, key_id, message, signature: part(signature)? })

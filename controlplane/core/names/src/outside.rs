@@ -74,14 +74,22 @@ impl FromStr for Pattern {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let single = text.parse().ok().map(|address: IpAddr| Network::around(address.to_canonical(), 128));
-        let named = || match text.strip_prefix("*.") {
+        if let Ok(address) = text.parse::<IpAddr>() {
+            return Ok(Self::Network(Network::around(address.to_canonical(), 128)));
+        }
+
+        // The written address differs from that of the network if it has host bits.
+        if let Some(network) = Network::parse(text) {
+            let written_address = text.split('/').next().and_then(|address| address.parse().ok());
+            if written_address == Some(network.address()) {
+                return Ok(Self::Network(network));
+            }
+        }
+
+        let pattern = match text.strip_prefix("*.") {
             Some(parent) => host_name(parent).map(|parent| Self::Suffix(format!(".{parent}"))),
             None => host_name(text).map(Self::Host),
         };
-        let is_exact =
-            |network: &Network| text.split('/').next().and_then(|first| first.parse().ok()) == Some(network.address());
-        let pattern = single.or_else(|| Network::parse(text).filter(is_exact)).map(Self::Network).or_else(named);
         pattern.ok_or(
             "must be an IP address, a network without host bits, a host name, or a wildcard such as *.example.com",
         )
@@ -228,13 +236,20 @@ impl fmt::Display for Rules {
 }
 
 impl Rules {
+    /// Parses the default action and the rules after it, separated by spaces. A rule is `+PATTERN,PORT[,UNTIL][>VIA]`, with
+    /// `-` instead of `+` if it denies.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let rule = |word: &str| {
-            let (word, via) = word.split_once('>').map_or((word, None), |(word, via)| (word, Some(via.to_owned())));
-            let (pattern, port) = word.strip_prefix(['+', '-'])?.split_once(',')?;
-            let (port, until) = port.split_once(',').map_or((port, None), |(port, until)| (port, Some(until)));
-            let until = until.map(str::parse).transpose().ok()?;
+            let (word, via) = match word.split_once('>') {
+                Some((word, via)) => (word, Some(via.to_owned())),
+                None => (word, None),
+            };
+            let (pattern, rest) = word.strip_prefix(['+', '-'])?.split_once(',')?;
+            let (port, until) = match rest.split_once(',') {
+                Some((port, until)) => (port, Some(until.parse().ok()?)),
+                None => (rest, None),
+            };
             Some(Rule {
                 pattern: pattern.parse().ok()?,
                 port: port.parse().ok()?,
@@ -243,8 +258,11 @@ impl Rules {
                 via,
             })
         };
+
         let mut words = text.split(' ');
-        Some(Self { denies_others: words.next()? != "allow", list: words.map(rule).collect::<Option<_>>()? })
+        let denies_others = words.next()? != "allow";
+        let list = words.map(rule).collect::<Option<_>>()?;
+        Some(Self { denies_others, list })
     }
 }
 

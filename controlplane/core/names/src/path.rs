@@ -106,24 +106,31 @@ fn escaped(text: &str) -> Option<u8> {
 /// Escapes each percent sign that is no escape, but would become one when the characters after it are decoded, as in
 /// `%%32e`. The application would decode that again, and some decode `%u002e`. Others stay, as in `/100%`.
 fn without_nested_escapes(path: &str) -> Cow<'_, str> {
-    let is_nested = |at: &usize| {
-        let mut rest = &path[at + 1..];
-        let mut next = || {
-            let (byte, length) =
-                escaped(rest).map(|byte| (byte, 3)).or_else(|| Some((*rest.as_bytes().first()?, 1)))?;
-            rest = &rest[length..];
-            Some(byte)
-        };
-        let is_start = next().is_some_and(|byte| byte.is_ascii_hexdigit() || byte.eq_ignore_ascii_case(&b'u'));
-        escaped(&path[*at..]).is_none() && is_start && next().is_some_and(|byte| byte.is_ascii_hexdigit())
-    };
     let mut safe = String::new();
     let mut copied = 0;
-    for at in path.match_indices('%').map(|(at, _)| at).filter(is_nested) {
-        safe.extend([&path[copied..=at], "25"]);
-        copied = at + 1;
+    for (at, _) in path.match_indices('%') {
+        if is_nested_escape(&path[at..]) {
+            safe.extend([&path[copied..=at], "25"]);
+            copied = at + 1;
+        }
     }
     if copied == 0 { Cow::Borrowed(path) } else { Cow::Owned(safe + &path[copied..]) }
+}
+
+/// Whether the percent sign at the start of `text` begins an escape only after the rest has been decoded.
+fn is_nested_escape(text: &str) -> bool {
+    let mut rest = &text[1..];
+    let mut next_decoded = || {
+        let (byte, length) = match escaped(rest) {
+            Some(byte) => (byte, "%00".len()),
+            None => (*rest.as_bytes().first()?, 1),
+        };
+        rest = &rest[length..];
+        Some(byte)
+    };
+
+    let is_start = next_decoded().is_some_and(|byte| byte.is_ascii_hexdigit() || byte.eq_ignore_ascii_case(&b'u'));
+    escaped(text).is_none() && is_start && next_decoded().is_some_and(|byte| byte.is_ascii_hexdigit())
 }
 
 fn has_escaped_slash(path: &str) -> bool {

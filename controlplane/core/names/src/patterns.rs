@@ -66,15 +66,24 @@ fn segment_but(words: Vec<&[u8]>) -> String {
     if words.is_empty() {
         return "[^/]*".to_owned();
     }
+
     let mut by_first = BTreeMap::<u8, Vec<&[u8]>>::new();
     for (first, rest) in words.iter().filter_map(|word| word.split_first()) {
         by_first.entry(*first).or_default().push(rest);
     }
-    let letters: String = by_first.keys().map(|byte| format!("\\x{byte:02x}")).collect();
-    let mut ways = vec![format!("[^/{letters}][^/]*")];
-    ways.extend(by_first.into_iter().map(|(first, rest)| format!("\\x{first:02x}{}", segment_but(rest))));
-    let end = if words.iter().any(|word| word.is_empty()) { "" } else { "|" };
-    format!("(?:{}{end})", ways.join("|"))
+
+    // A segment either starts unlike all words, or starts like some and differs later.
+    let first_bytes: String = by_first.keys().map(|byte| format!("\\x{byte:02x}")).collect();
+    let mut branches = vec![format!("[^/{first_bytes}][^/]*")];
+    for (first, rests) in by_first {
+        branches.push(format!("\\x{first:02x}{}", segment_but(rests)));
+    }
+
+    // It may also end here, unless a word does.
+    if !words.iter().any(|word| word.is_empty()) {
+        branches.push(String::new());
+    }
+    format!("(?:{})", branches.join("|"))
 }
 
 /// A regular expression that matches no SPIFFE ID and no path.

@@ -164,6 +164,7 @@ impl ServerName {
 pub fn for_tls(name: &str) -> String {
     const LABEL_MAX: usize = 63;
     const NAME_MAX: usize = 253;
+
     let hashed = |text: &str| {
         let hash = Sha256::digest(text.to_ascii_lowercase());
         hash.iter().take(12).fold(String::from("_sha256-"), |label, byte| format!("{label}{byte:02x}"))
@@ -172,11 +173,14 @@ pub fn for_tls(name: &str) -> String {
         let has_valid_bytes = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
         has_valid_bytes && (1..=LABEL_MAX).contains(&label.len()) && !label.starts_with('-') && !label.ends_with('-')
     };
+
     if name.is_empty() {
         return String::new();
     }
     let mut labels =
         Vec::from_iter(name.split('.').map(|label| if is_valid(label) { label.into() } else { hashed(label) }));
+
+    // While the name is too long, merge its first two labels into one hash. Each label is counted with a dot.
     while labels.iter().map(|label| label.len() + 1).sum::<usize>() > NAME_MAX + 1 {
         let first = labels.remove(0);
         labels[0] = hashed(&format!("{first}.{}", labels[0]));

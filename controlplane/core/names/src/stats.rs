@@ -74,10 +74,13 @@ fn cluster_regex(tag: &str) -> String {
 pub fn of_cluster(name: &ClusterName) -> Vec<(&'static str, String)> {
     let prefixes = name.prefixes.iter().map(ToString::to_string).collect::<Vec<_>>().join("~");
     let (Place::Datacenter(place) | Place::Peer(place)) = &name.place;
+
+    // The name has the form `TARGET.ROUTING.CLUSTER_ID.SUFFIX`, where only the target contains dots.
     let text = name.to_string();
     let (full_target, _) = text.rsplit_once('.').unwrap_or_default();
     let (rest, cluster_id) = full_target.rsplit_once('.').unwrap_or_default();
     let (target, routing) = rest.rsplit_once('.').unwrap_or_default();
+
     let subset = &name.labels.subset;
     let (namespace, service) = namespace::split(&name.labels.service);
     let values = [prefixes.as_str(), subset, service, namespace, place, routing, cluster_id, target, full_target];
