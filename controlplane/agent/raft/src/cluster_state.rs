@@ -70,8 +70,11 @@ pub(crate) fn read(core: &Core) -> ClusterState {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
     let status = Status::new(&metrics, core);
+
+    // The log may be empty after a purge or after the installation of a snapshot.
     let (last, purged) = core.storage().map_or((None, None), |storage| storage.log.ends());
     let last = last.max(purged).max(metrics.snapshot);
+
     let members = &metrics.membership_config;
     ClusterState {
         initialized: last.is_some() || status.term > 0,
@@ -91,9 +94,13 @@ pub(crate) fn read(core: &Core) -> ClusterState {
 
 fn member(core: &Core, metrics: &Metrics, id: u64, server: &Server) -> Member {
     let leader = core.leader_id(metrics);
-    let here = id == core.id && leader == Some(id);
-    let reported = core.reports.of(id).filter(|(disk, _)| *disk == DiskState::Full && leader == Some(core.id));
-    let silence = since_last_answer(metrics, id).into_iter().chain(reported.map(|(_, age)| age)).min();
+    let is_local_leader = id == core.id && leader == Some(id);
+
+    // For the leader, a member's report of a full disk also counts as contact.
+    let full_disk_report = core.reports.of(id).filter(|(disk, _)| *disk == DiskState::Full && leader == Some(core.id));
+    let report_age = full_disk_report.map(|(_, age)| age);
+    let silence = since_last_answer(metrics, id).into_iter().chain(report_age).min();
+
     let matched = metrics.replication.as_ref().and_then(|replication| *replication.get(&id)?);
     Member {
         id,
@@ -101,8 +108,8 @@ fn member(core: &Core, metrics: &Metrics, id: u64, server: &Server) -> Member {
         recorded_address: server.address.clone(),
         voter: metrics.membership_config.voter_ids().any(|voter| voter == id),
         leader: leader == Some(id),
-        last_contact: if here { Some(Duration::ZERO) } else { silence },
-        matched: if here { metrics.last_log_index } else { matched.map(|matched| matched.index) },
+        last_contact: if is_local_leader { Some(Duration::ZERO) } else { silence },
+        matched: if is_local_leader { metrics.last_log_index } else { matched.map(|matched| matched.index) },
         disk: core.disk_of(id),
     }
 }

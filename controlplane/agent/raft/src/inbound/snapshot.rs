@@ -70,6 +70,7 @@ async fn spool(core: &Core, header: &Header, mut frames: FrameStream) -> io::Res
     let stopped = || io::Error::other("this server is stopping");
     let snapshot_store = core.storage().ok_or_else(stopped)?.snapshots;
     let mut file = blocking(move || snapshot_store.create_temporary()).await?;
+
     let mut length = 0;
     while length < header.length {
         let piece = next(&mut frames).await?;
@@ -77,6 +78,7 @@ async fn spool(core: &Core, header: &Header, mut frames: FrameStream) -> io::Res
         file = blocking(move || write(file, &piece)).await?;
         core.last_contact.record(tokio::time::Instant::now());
     }
+
     if length != header.length {
         return Err(io::Error::other(format!("expected {} bytes, received {length}", header.length)));
     }

@@ -278,6 +278,7 @@ fn refuse_missing(path: &Path) -> Result<(), StartError> {
         if missing { StartError::damaged(path, "it is missing") } else { StartError::io(path)(error) }
     })?;
     let names: Vec<_> = files.filter_map(Result::ok).map(|file| file.path()).collect();
+
     if !names.iter().any(|file| file.extension().is_some_and(|ext| ext == "log")) {
         return Err(StartError::damaged(path, "its write-ahead log is missing"));
     }

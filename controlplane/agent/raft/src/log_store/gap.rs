@@ -42,17 +42,20 @@ impl LogStore {
         let Some(gap) = self.inner.cache.lock().gap else { return Ok(()) };
         let path = self.inner.records.path();
         let index = gap.index;
+
         if let Some(upto) = gap.closed_by_purge(snapshot.last_log_id) {
             self.purge_gap(upto).map_err(StartError::io(path))?;
             tracing::warn!(index, "a purge has deleted a live entry of the raft log; the raft snapshot replaces it");
             return Ok(());
         }
+
         // Raft begins with the members of the raft snapshot. As their only voter, this server would elect itself.
         let has_peers = |members: &Membership| members.voter_ids().any(|voter| voter != id);
         let newest = log_membership(&*self.inner.records, index).map_err(StartError::io(path))?;
         if !has_peers(snapshot.last_membership.membership()) || !newest.as_ref().is_none_or(has_peers) {
             return Err(StartError::MissingEntry { path: path.to_owned(), index });
         }
+
         self.hide_from_gap(id).map_err(StartError::io(path))?;
         tracing::warn!(
             index,

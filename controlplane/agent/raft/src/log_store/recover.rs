@@ -66,10 +66,14 @@ fn scan(records: &dyn Records, recovered: &mut Recovered) -> io::Result<()> {
         let last = recovered.last;
         let next = codec::decode_log_id(index, value)?;
         let mut expected = last.map_or(0, |last| last.index + 1);
+
+        // The only gap that is tolerated is a single missing entry right after the purged ones.
         if last.is_some() && expected == start && index == start + 1 {
             recovered.gap = Some(Gap { index: start, next: Some(next) });
             expected = index;
         }
+
+        // Indexes must be consecutive, and terms must not decrease.
         if index != expected || Some(next.leader_id) < last.map(|last| last.leader_id) {
             return Err(io::Error::other(format!("entry {next} follows {}", log_id_text(last))));
         }

@@ -21,12 +21,19 @@ const HEADER: usize = 7;
 /// zeros. The database must not be open. Returns whether a file was truncated.
 pub(super) fn repair(database: &Path) -> io::Result<bool> {
     let files = fs::read_dir(database)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+
     // RocksDB gives newer files greater names.
-    let newest = |is: fn(&str) -> bool| {
-        files.iter().filter(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(is)).max()
+    let newest = |has_name: fn(&str) -> bool| {
+        files.iter().filter(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(has_name)).max()
     };
-    let ends = [newest(|name| name.ends_with(".log")), newest(|name| name.starts_with("MANIFEST-"))];
-    ends.into_iter().flatten().try_fold(false, |repaired, path| Ok(truncate_zeros(path)? || repaired))
+    let write_ahead_log = newest(|name| name.ends_with(".log"));
+    let manifest = newest(|name| name.starts_with("MANIFEST-"));
+
+    let mut repaired = false;
+    for path in [write_ahead_log, manifest].into_iter().flatten() {
+        repaired |= truncate_zeros(path)?;
+    }
+    Ok(repaired)
 }
 
 fn truncate_zeros(path: &Path) -> io::Result<bool> {

@@ -79,10 +79,13 @@ impl GrpcClient {
         let mut request =
             tonic::Request::new(RequestFrames { frames, stopped: Box::pin(stop.clone().cancelled_owned()) });
         headers.write(request.metadata_mut());
+
         let stop = stop.drop_guard();
         let mut client = self.client.clone();
         Box::pin(async move {
             let answers = client.stream(request).await.map_err(|status| request_error(&status))?.into_inner();
+
+            // The stream of answers keeps the client alive, and owns the guard that ends the request when it is dropped.
             let held = (self, stop);
             let answers = answers.map(move |answer| {
                 let _held = &held;

@@ -58,6 +58,7 @@ impl RequestHeaders {
             value.ok_or_else(|| format!("the header {key} is missing"))
         };
         let number = |key: &str| text(key)?.parse().map_err(|_| format!("the header {key} is not a number"));
+
         let protocol = u32::try_from(number(VERSION)?).unwrap_or(u32::MAX);
         let method = text(METHOD)?;
         Ok(Self {
