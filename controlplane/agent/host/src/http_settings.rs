@@ -119,16 +119,26 @@ impl Origin {
         &self.0
     }
 
+    /// Parses `SCHEME://HOST[:PORT]`, and drops a trailing slash and the scheme's default port.
     fn normalized(url: &str) -> Option<Self> {
         let (scheme, rest) = url.strip_suffix('/').unwrap_or(url).split_once("://")?;
-        let (_, usual) = [("http", 80), ("https", 443)].into_iter().find(|(known, _)| *known == scheme)?;
+        let default_port = match scheme {
+            "http" => 80,
+            "https" => 443,
+            _ => return None,
+        };
         let (host, port) = match rest.split_once(':') {
             Some((host, port)) => (host, port.parse::<u16>().ok()?),
-            None => (rest, usual),
+            None => (rest, default_port),
         };
+
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.');
-        let port = if port == usual { String::new() } else { format!(":{port}") };
-        (!host.is_empty() && host.chars().all(is_plain)).then(|| Self(format!("{scheme}://{host}{port}")))
+        if host.is_empty() || !host.chars().all(is_plain) {
+            return None;
+        }
+
+        let port_suffix = if port == default_port { String::new() } else { format!(":{port}") };
+        Some(Self(format!("{scheme}://{host}{port_suffix}")))
     }
 }
 

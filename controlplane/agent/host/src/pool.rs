@@ -70,10 +70,13 @@ impl Queue {
                 |queue| if queue == Queue::Documents as usize || queue == Queue::Notices as usize { 4 } else { 1 };
             std::array::from_fn(|queue| Semaphore::new((cores / 2).max(least(queue))))
         });
+
         if Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
             return work();
         }
         let _permit = PERMITS[self as usize].acquire().await;
+
+        // `in_place` takes an `FnMut` without a result, so the work and its result pass through options.
         let mut work = Some(work);
         let mut result = None;
         in_place(&mut || result = work.take().map(|work| work()));

@@ -68,17 +68,22 @@ fn seal_command(keys: &Keyring, state: &State, command: &mut Command) -> Result<
     Ok(())
 }
 
+/// Seals the private key of an inline certificate. An unchanged key keeps its stored ciphertext.
 fn seal_entry(keys: &Keyring, state: &State, entry: &mut ConfigEntry) -> Result<(), SealError> {
     // A rollback writes the key in its stored form.
     let Some(certificate) = entry.document::<InlineCertificate>().filter(|new| new.sealed_key().is_none()) else {
         return Ok(());
     };
+
     let digest = state.key_digest(certificate);
     let stored = StateView::new(state).config_entry(Kind::InlineCertificate, &certificate.name);
     let stored = stored.as_ref().and_then(|stored| stored.value.document::<InlineCertificate>());
     // Writing an entry again replaces a form whose sealing key is lost.
     let usable = stored.filter(|stored| keys.is_empty() || open_key(keys, stored).is_ok());
-    let sealed = match usable.and_then(InlineCertificate::sealed_key).filter(|(_, known)| *known == digest) {
+    let unchanged_key =
+        usable.and_then(InlineCertificate::sealed_key).filter(|(_, stored_digest)| *stored_digest == digest);
+
+    let sealed = match unchanged_key {
         Some((ciphertext, _)) => certificate.with_sealed_key(ciphertext, &digest),
         None if keys.is_empty() => return allow_clear_text(state),
         None => seal_key(keys, state, certificate)?,

@@ -20,8 +20,10 @@ impl TransparentSidecars {
         let sidecars =
             registration.services.iter_mut().map(|entry| &mut entry.service).filter(|service| service.proxy.is_some());
         if !self.0.load(Ordering::Relaxed) {
-            return sidecars.for_each(transparent::remove_defaults);
+            sidecars.for_each(transparent::remove_defaults);
+            return;
         }
+
         let has_ipv6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
         for sidecar in sidecars {
             let own_ports = Vec::from_iter(sidecar.port_numbers().chain(listeners::possible_ports(sidecar)));

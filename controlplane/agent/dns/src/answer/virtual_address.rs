@@ -29,14 +29,18 @@ impl Question<'_> {
             Origin::Datacenter(datacenter) => self.view.datacenters().contains_key(datacenter),
         };
         let Some(origin) = origins.iter().find(is_known) else { return Reply::missing() };
+
         let is_readable = |service: &ServiceName| match origin {
             Origin::Peer(_) => self.readable.imported(),
             Origin::Datacenter(_) => self.readable.service(service.as_str()),
         };
         let spellings =
             self.view.imported_ips(origin).filter(|(service, _)| service.as_str().eq_ignore_ascii_case(name));
-        let found = spellings.filter(|(service, _)| is_readable(service)).max_by_key(|(service, _)| **service == name);
-        self.with_virtual_ip(found.map(|(_, address)| address))
+
+        // DNS ignores case, so several services may match. The one with the exact spelling wins.
+        let readable = spellings.filter(|(service, _)| is_readable(service));
+        let best_match = readable.max_by_key(|(service, _)| **service == name);
+        self.with_virtual_ip(best_match.map(|(_, address)| address))
     }
 
     fn with_virtual_ip(&self, found: Option<Ipv4Addr>) -> Reply {

@@ -214,8 +214,9 @@ pub fn of_callers(
     service: &ServiceName,
 ) -> Enforcement {
     let calls = CallView::of(mesh, view, Some(crate::now()));
-    let receivers = view.state().splits_in_effect(service.as_str()).splits;
-    let receivers = Vec::from_iter(receivers.iter().map(|split| Version::of(service.as_str(), split).service));
+    let splits = view.state().splits_in_effect(service.as_str()).splits;
+    let receivers = Vec::from_iter(splits.iter().map(|split| Version::of(service.as_str(), split).service));
+
     enforcement.open.retain(|UnconfirmedProxy { node, proxy, service: caller, standing, .. }| {
         let is_sidecar = view.own_service(node, proxy).is_some_and(|registered| !registered.value.kind.is_gateway());
         let is_denied = is_sidecar && receivers.iter().all(|to| calls.ruling(caller, to).action == Some(Action::Deny));

@@ -40,17 +40,23 @@ pub fn leaf(entry: &InlineCertificate) -> Result<CertificateInfo, CertificateErr
 
 /// Checks that Envoy can read the CA certificates of a gateway. It would reject their listener or cluster.
 pub fn check_authorities(gateway: &ApiGateway) -> Result<(), CertificateError> {
-    const END: &str = "-----END CERTIFICATE-----";
-    let check = |place: String, pem: &str| {
-        let pem: String = pem.lines().flat_map(|line| [line.trim(), "\n"]).collect();
-        let mut blocks = pem.split_inclusive(END).filter(|block| block.contains("-----"));
-        blocks
-            .try_for_each(|block| CertificateInfo::from_pem(block).map(drop))
-            .map_err(|why| CertificateError::unreadable(&place, why))
-    };
-    for (at, listener) in gateway.listeners.iter().enumerate() {
-        check(format!("Listeners[{at}].TLS.ClientCACertificates"), &listener.tls.client_ca_certificates)?;
+    for (position, listener) in gateway.listeners.iter().enumerate() {
+        let field = format!("Listeners[{position}].TLS.ClientCACertificates");
+        check_ca_bundle(&field, &listener.tls.client_ca_certificates)?;
     }
-    let mut backends = gateway.tls_backends.iter().enumerate();
-    backends.try_for_each(|(at, backend)| check(format!("TLSBackends[{at}].CACertificates"), &backend.ca_certificates))
+    for (position, backend) in gateway.tls_backends.iter().enumerate() {
+        check_ca_bundle(&format!("TLSBackends[{position}].CACertificates"), &backend.ca_certificates)?;
+    }
+    Ok(())
+}
+
+/// Checks that each block of a PEM bundle is a readable certificate. The error names `field`.
+fn check_ca_bundle(field: &str, pem: &str) -> Result<(), CertificateError> {
+    const END: &str = "-----END CERTIFICATE-----";
+
+    let unindented: String = pem.lines().flat_map(|line| [line.trim(), "\n"]).collect();
+    for block in unindented.split_inclusive(END).filter(|block| block.contains("-----")) {
+        CertificateInfo::from_pem(block).map_err(|why| CertificateError::unreadable(field, why))?;
+    }
+    Ok(())
 }

@@ -69,7 +69,7 @@ impl LocalAuthority {
         let checked = checked.map_err(|fault| invalid(format!("invalid CSR: {fault}")))?;
 
         // The proxy keeps a valid leaf until its renewal is due. The answer then has no chain.
-        if let Some(leaf) = reusable_leaf(current, (&uri, key.holder), &ca, now()) {
+        if let Some(leaf) = reusable_leaf(current, &uri, key.holder, &ca, now()) {
             let schedule = Schedule::of(&leaf, rand::random());
             if !schedule.is_due(now()) {
                 return Ok(answer(None, &leaf, schedule));
@@ -93,19 +93,24 @@ impl CsrResponse {
 }
 
 /// The first certificate of `chain`, if it has this SPIFFE ID and holder, is valid, and was signed by the active root.
-fn reusable_leaf(chain: &str, (uri, holder): (&str, Option<uuid::Uuid>), ca: &CaState, now: Timestamp) -> Option<Leaf> {
+fn reusable_leaf(chain: &str, uri: &str, holder: Option<uuid::Uuid>, ca: &CaState, now: Timestamp) -> Option<Leaf> {
     let end = chain.find(END)? + END.len();
     let info = CertificateInfo::from_pem(chain.get(..end)?).ok()?;
     let root = ca.active_root()?;
-    let names = |holder: String| info.subject.windows(holder.len()).any(|part| part == holder.as_bytes());
+
+    let is_in_subject = |holder: String| info.subject.windows(holder.len()).any(|part| part == holder.as_bytes());
     // With revocation turned off again, no holder is expected, but earlier revocations still apply.
-    let is_revoked = holder.is_none() && ca.revoked.keys().cloned().any(names);
+    let is_revoked = holder.is_none() && ca.revoked.keys().cloned().any(is_in_subject);
     let is_reusable = info.uris == [uri]
         && !is_revoked
-        && holder.map(weft_state::holders::holder_text).is_none_or(names)
+        && holder.map(weft_state::holders::holder_text).is_none_or(is_in_subject)
         && info.is_valid_at(now)
         && info.is_issued_by(&CertificateInfo::from_pem(&root.root_cert).ok()?);
-    is_reusable.then(|| Leaf {
+    if !is_reusable {
+        return None;
+    }
+
+    Some(Leaf {
         serial_number: info.serial_number,
         cert_pem: String::new(),
         private_key_pem: PrivateKeyPem::default(),

@@ -34,19 +34,23 @@ pub(super) enum KeyHolder {
 /// Issues a new leaf. Its index is that of its record in the Raft log, so that it stays the same after a restart.
 pub(super) async fn issue(leaves: &Leaves, key: &LeafKey, holder: KeyHolder) -> Result<IssuedLeaf, AuthorityError> {
     let Leaves { store, keys, datacenter, .. } = leaves;
+
     // Check the CA's signing key first, so that failed attempts use up no serial numbers.
-    let ready = || leaves.signer.of(current_ca(store)?.value, keys).map_err(|error| unavailable(&error));
-    let lifetime = ready()?.settings.leaf_cert_ttl.0;
+    let current_signer = || leaves.signer.of(current_ca(store)?.value, keys).map_err(|error| unavailable(&error));
+    let lifetime = current_signer()?.settings.leaf_cert_ttl.0;
+
     let until = (store.current().level() >= REVOCABLE_LEAVES).then(|| now().plus(lifetime));
     let command = Command::CaIssue { service: key.service.clone(), holder: key.holder, until };
     let (index, reply) = store.propose(command).await.map_err(|error| unavailable(&error))?;
     let Reply::Serial(serial_number) = reply else {
         return Err(AuthorityError::Unavailable("the servers returned no serial number".to_owned()));
     };
-    let ready = ready()?;
+
+    // The CA may have changed while the command was being committed.
+    let signer = current_signer()?;
     let datacenter = datacenter.clone();
     let key = key.clone();
-    let signing = weft_tasks::spawn_blocking(move || sign(&ready, &datacenter, &key, holder, serial_number));
+    let signing = weft_tasks::spawn_blocking(move || sign(&signer, &datacenter, &key, holder, serial_number));
     let leaf = signing.await.map_err(|error| unavailable(&error))?;
     let leaf = leaf.map_err(|error| unavailable(&error))?;
     Ok(IssuedLeaf { leaf: leaf.into(), index, create_index: index })

@@ -102,13 +102,21 @@ impl Leaves {
     /// The current leaf certificate of a service, or why it could not be issued. Never one that is not valid.
     pub(super) async fn current(self: &Arc<Self>, key: LeafKey) -> Result<IssuedLeaf, AuthorityError> {
         let mut leaf_state = self.leaf_state(key)?;
-        let is_begun = |leaf_state: &LeafState| leaf_state.issued.is_some() || leaf_state.failure.is_some();
-        drop(leaf_state.wait_for(is_begun).await.map_err(|_| gone())?);
+        let was_attempted = |leaf_state: &LeafState| leaf_state.issued.is_some() || leaf_state.failure.is_some();
+        drop(leaf_state.wait_for(was_attempted).await.map_err(|_| gone())?);
+
+        // If the certificate is not valid, give its renewal a moment to finish.
         let is_settled = |leaf_state: &LeafState| leaf_state.valid().is_some() || leaf_state.failure.is_some();
         drop(timeout(RENEWAL_WAIT, leaf_state.wait_for(is_settled)).await);
+
         let leaf_state = leaf_state.borrow();
-        let late = || AuthorityError::Unavailable("the certificate is not valid, and is being renewed".to_owned());
-        leaf_state.valid().cloned().ok_or_else(|| leaf_state.failure.clone().unwrap_or_else(late))
+        if let Some(leaf) = leaf_state.valid() {
+            return Ok(leaf.clone());
+        }
+        match &leaf_state.failure {
+            Some(failure) => Err(failure.clone()),
+            None => Err(AuthorityError::Unavailable("the certificate is not valid, and is being renewed".to_owned())),
+        }
     }
 
     /// Waits for a leaf certificate of the service with a Raft index above `index`.

@@ -75,11 +75,13 @@ impl LocalAuthority {
             if ca.request_key.is_some() && !new_key {
                 return Ok(None);
             }
+
             let key = CaKey::generate(config::key_spec(&config::settings(&ca.config)?)?)?;
             let next = CaState { request_key: Some(key.private_pem().clone()), ..ca.clone() };
             Ok(Some(seal::state::seal(&keys, ca, next)?))
         })
         .await?;
+
         let ca = current_ca(&self.store)?.value;
         let key = seal::state::open_request(&self.keys, &ca).map_err(|error| refused(&error.into()))?;
         let key = CaKey::from_pem(&key.ok_or_else(contended)?)
@@ -123,9 +125,11 @@ impl LocalAuthority {
             let next = weft_tasks::spawn_blocking(move || plan(&value)).await;
             let next = next.map_err(|error| unavailable(&error))?;
             let Some(next) = next.map_err(|error| refused(&error))? else { return Ok(None) };
+
             let command = Command::CaUpdate { expected_modify_index: modify_index, ca: Box::new(next) };
             match self.store.propose_proven(by.author.clone(), by.note.clone(), command, None).await {
                 Ok((index, _)) => return Ok(Some(index)),
+                // The CA has changed since it was read, so plan again.
                 Err(ProposeError::Refused(ApplyError::Stale)) => {}
                 Err(error) => return Err(unavailable(&error)),
             }

@@ -108,11 +108,16 @@ pub(crate) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive
         .skip_while(|revision| revision.index > change.index)
         .take_while(|revision| revision.index >= change.since);
     let subjects: BTreeSet<&Subject> = of_change.flat_map(Revision::subjects).collect();
+
     move |indexes| {
+        let overlaps_change = *indexes.start() <= change.index && *indexes.end() >= change.since;
+        if overlaps_change {
+            return true;
+        }
+
         let mut earlier =
             state.revisions().filter(|revision| revision.index < change.index && indexes.contains(&revision.index));
-        (*indexes.start() <= change.index && *indexes.end() >= change.since)
-            || earlier.any(|revision| revision.subjects().any(|subject| subjects.contains(subject)))
+        earlier.any(|revision| revision.subjects().any(|subject| subjects.contains(subject)))
     }
 }
 

@@ -98,15 +98,18 @@ impl ProxyLedger for LedgerView {
     fn gauges(&self) -> Vec<Gauge> {
         let states: Vec<_> = self.ledger.records(|record| Some(sync_state(record).0));
         let names = [("in-step", SyncState::InStep), ("waiting", SyncState::Waiting), ("refused", SyncState::Refused)];
-        let proxies = names.map(|(name, state)| {
+
+        let mut gauges = Vec::new();
+        for (name, state) in names {
             let count = states.iter().filter(|known| **known == state).count();
-            Gauge::count("xds.server.proxies", vec![("state", name.to_owned())], count)
-        });
-        let rejections = ResourceType::all().map(|of| {
-            Gauge::new("xds.server.rejections", vec![("type", of.kind().short.to_owned())], self.ledger.rejections(of))
-        });
-        let streams = Gauge::count("xds.server.streams", vec![("version", "v3".to_owned())], states.len());
-        proxies.into_iter().chain(rejections).chain([streams]).collect()
+            gauges.push(Gauge::count("xds.server.proxies", vec![("state", name.to_owned())], count));
+        }
+        for resource_type in ResourceType::all() {
+            let labels = vec![("type", resource_type.kind().short.to_owned())];
+            gauges.push(Gauge::new("xds.server.rejections", labels, self.ledger.rejections(resource_type)));
+        }
+        gauges.push(Gauge::count("xds.server.streams", vec![("version", "v3".to_owned())], states.len()));
+        gauges
     }
 
     fn streams(&self, query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {

@@ -25,11 +25,14 @@ pub(super) async fn answer(ledger: Ledger, query: ResourcesQuery) -> Result<Opti
     Ok(Some((opened_ms, weft_tasks::spawn_blocking(rows).await.map_err(|error| error.to_string())?)))
 }
 
+/// Describes one xDS resource of a proxy. With `bodies`, the row includes the resource as JSON.
 fn row(holding: &Holding, bodies: bool) -> ResourceRow {
     let Holding { of, name, offered, held, acked, is_rejected } = holding;
     let sent = offered.as_ref().map(|offered| offered.version());
+    // Until the proxy accepts the version that was sent, it uses the last one that it acknowledged.
     let in_use = if *held == sent { offered.as_deref() } else { acked.as_deref() };
     let references = in_use.into_iter().flat_map(Resource::refs);
+
     ResourceRow {
         r#type: of.kind().short.into(),
         name: name.to_string(),

@@ -69,16 +69,18 @@ impl Client<'_> {
         self.send("POST", path, body, Repeat::Harmful).await.map(drop)
     }
 
+    /// Sends a request to Vault, with the retries that `repeat` allows, and returns the body of a successful response.
     async fn send(&self, method: &str, path: &str, body: &Value, repeat: Repeat) -> Result<String, RequestError> {
         let url = format!("{}/v1/{path}", self.settings.endpoint.address);
         let mut outcome = timeout(TIMEOUT, self.exchange(method, &url, body)).await;
         for attempt in 1..=REPEATS {
-            let Some(pause) = outcome.as_ref().ok().and_then(|ended| pause_after(ended, repeat, attempt)) else {
-                break;
-            };
+            // A timeout is not retried.
+            let Ok(finished) = &outcome else { break };
+            let Some(pause) = pause_after(finished, repeat, attempt) else { break };
             sleep(pause).await;
             outcome = timeout(TIMEOUT, self.exchange(method, &url, body)).await;
         }
+
         let (status, why) = match outcome {
             Ok(Ok(Answer { status: 200..300, text, .. })) => return Ok(text),
             Ok(Ok(Answer { status: status @ 300..400, .. })) => {
@@ -128,18 +130,23 @@ impl Client<'_> {
     /// The files for TLS are read for each connection, so that they can be replaced at any time.
     fn options(&self) -> Options<'_> {
         let endpoint = self.settings.endpoint.clone();
-        let own = self.settings.client_certificate.clone();
+        let client_certificate = self.settings.client_certificate.clone();
         let read = move || {
             let ca = (!endpoint.ca.is_empty()).then(|| Path::new(&endpoint.ca));
             let trust = if endpoint.skip_verify { Trust::Anyone } else { Trust::of(ca) };
-            let own = own.as_ref().map(|(certificate, key)| (Path::new(certificate), Path::new(key)));
+            let identity =
+                client_certificate.as_ref().map(|(certificate, key)| (Path::new(certificate), Path::new(key)));
+
             // A device or a pipe could be read without end.
-            let mut files = ca.into_iter().chain(own.into_iter().flat_map(<[&Path; 2]>::from));
-            if let Some(odd) = files.find(|path| !is_regular(path)) {
-                return Err(format!("{}: expected a regular file, or a folder of them", odd.display()));
+            let identity_files = identity.into_iter().flat_map(<[&Path; 2]>::from);
+            for path in ca.into_iter().chain(identity_files) {
+                if !is_regular(path) {
+                    return Err(format!("{}: expected a regular file, or a folder of them", path.display()));
+                }
             }
-            tls::config(trust, own).map_err(|error| format!("{error:#}"))
+            tls::config(trust, identity).map_err(|error| format!("{error:#}"))
         };
+
         let tls = Box::pin(async { weft_tasks::spawn_blocking(read).await.map_err(|error| error.to_string())? });
         Options { dialer: Dialer::Restricted, server_name: &self.settings.endpoint.server_name, tls }
     }
@@ -148,10 +155,16 @@ impl Client<'_> {
     fn reason(&self, answer: &str, request: &Value) -> String {
         let answer: Value = serde_json::from_str(answer).unwrap_or_default();
         let Some(errors) = answer["errors"].as_array() else { return "the response is not Vault's JSON".to_owned() };
-        let text = errors.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("; ");
-        let fields = request.as_object().into_iter().flatten().filter(|(name, _)| secrets::is_secret(name));
-        let sent = fields.filter_map(|(_, value)| value.as_str()).chain([self.token.reveal()]);
-        let text = sent.filter(|secret| !secret.is_empty()).fold(text, |text, secret| text.replace(secret, "<hidden>"));
+        let mut text = errors.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("; ");
+
+        let secret_fields = request.as_object().into_iter().flatten().filter(|(name, _)| secrets::is_secret(name));
+        let sent_secrets = secret_fields.filter_map(|(_, value)| value.as_str()).chain([self.token.reveal()]);
+        for secret in sent_secrets {
+            if !secret.is_empty() {
+                text = text.replace(secret, "<hidden>");
+            }
+        }
+
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
         line.chars().filter(|character| !character.is_control()).take(REASON_MAX_CHARS).collect()
     }

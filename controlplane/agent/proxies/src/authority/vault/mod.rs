@@ -32,6 +32,7 @@ impl LocalAuthority {
         } else {
             None
         };
+
         let keys = self.keys.clone();
         let store = Arc::clone(&self.store);
         self.change_as(by, move |ca| {
@@ -41,7 +42,10 @@ impl LocalAuthority {
             } else {
                 vault::configure(&open, wanted.clone(), signed.as_ref(), &PlanInputs::new(now()))?
             };
-            Ok((next != *open).then(|| seal::state::seal(&keys, ca, next)).transpose()?)
+            if next == *open {
+                return Ok(None);
+            }
+            Ok(Some(seal::state::seal(&keys, ca, next)?))
         })
         .await
         .map(drop)

@@ -52,6 +52,7 @@ struct Mount<'a> {
 }
 
 impl Mount<'_> {
+    /// Generates a key, and has Vault's CA sign an intermediate certificate for it.
     async fn sign(&self, purpose: Purpose<'_>) -> Result<Signed, String> {
         let (certificate, renews) = match purpose {
             Purpose::Setup => (self.find_or_create_ca().await?, None),
@@ -59,9 +60,11 @@ impl Mount<'_> {
         };
         let issuer = Issuer::read(&certificate, &self.client.get(&self.at("ca_chain")).await?).map_err(text)?;
         let ttl = issuer.lifetime(self.settings.intermediate_cert_ttl.0, renews, now()).map_err(text)?;
+
         let spec = self.key_spec;
         let key = weft_tasks::spawn_blocking(move || CaKey::generate(spec)).await.map_err(text)?.map_err(text)?;
         let csr = outside::request(&self.trust_domain, &key).map_err(text)?;
+
         let request = json!({ "csr": csr, "use_csr_values": true, "ttl": seconds(ttl) });
         let answer = self.client.post(&self.at("root/sign-intermediate"), &request).await?;
         issuer.signed(key, answer["data"]["certificate"].as_str().unwrap_or_default(), now()).map_err(text)
