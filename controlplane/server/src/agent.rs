@@ -24,15 +24,16 @@ pub fn run(config: Config) -> anyhow::Result<()> {
         format!("log_file {}", file.unwrap_or_default())
     })?;
     let _pid_file = config.pid_file.as_deref().map(PidFile::write).transpose()?;
-    for words in config.warnings() {
-        tracing::warn!("{words}");
+    for warning in config.warnings() {
+        tracing::warn!("{warning}");
     }
-    let own = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
+
+    let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         runtime.block_on(serve(config, log))
     })?;
     // The panic hook has already reported the panic.
-    own.join().unwrap_or_else(|_| anyhow::bail!("the agent has panicked"))
+    thread.join().unwrap_or_else(|_| anyhow::bail!("the agent has panicked"))
 }
 
 /// Starts the agent and runs it until a signal stops it or it ends by itself.

@@ -122,21 +122,27 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
     let mut short_lived = ShortLived::Always;
     let mut clock = ClockJumps::subscribe();
     loop {
-        let own = tls_listeners
-            .iter()
-            .map(|listener| listener.certificate())
-            .chain(servers.iter().map(|files| files.cert.clone()));
-        let own: BTreeSet<_> = own.collect();
-        let look = move || {
+        let mut paths: BTreeSet<_> = tls_listeners.iter().map(|listener| listener.certificate()).collect();
+        if let Some(files) = &servers {
+            paths.insert(files.cert.clone());
+        }
+
+        let inspect = move || {
             let mut report = Report::default();
-            own.iter().for_each(|file| report.check_validity(file, short_lived));
+            for path in &paths {
+                report.check_validity(path, short_lived);
+            }
             report
         };
         // A panic while the certificates are inspected must not prevent the next inspection.
-        let report = weft_tasks::spawn_blocking(look).await.unwrap_or_default();
-        let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect();
-        words.difference(&logged).for_each(|words| tracing::warn!("{words}"));
-        logged = words;
+        let report = weft_tasks::spawn_blocking(inspect).await.unwrap_or_default();
+
+        let warnings: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect();
+        for warning in warnings.difference(&logged) {
+            tracing::warn!("{warning}");
+        }
+        logged = warnings;
+
         short_lived = ShortLived::Late;
         clock.sleep(CHECK_INTERVAL).await;
     }

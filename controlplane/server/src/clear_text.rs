@@ -60,6 +60,7 @@ fn has_clear_text(state: &State) -> bool {
     let certificates = view.config_entries(Kind::InlineCertificate);
     let peerings = view.peerings();
     let mut certificates = certificates.iter().filter_map(|entry| entry.value.document::<InlineCertificate>());
+
     of_ca
         || certificates.any(|certificate| certificate.sealed_key().is_none())
         || view.auth_methods().iter().any(|method| method.value.secrets().iter().any(|(_, text)| is_clear(text)))

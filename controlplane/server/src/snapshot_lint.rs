@@ -27,10 +27,12 @@ pub fn findings(file: impl Read, join_secrets: &str) -> anyhow::Result<BTreeSet<
         }
         archive::open(sealed.as_slice(), &mut bytes, &keys, &unpacked.meta_bytes)?;
     }
+
     let state = State::decode(&bytes)?;
     let view = StateView::new(&state);
     let of_server = || Some(view.instances(&SERVERS.into()).first()?.node.value.datacenter.clone());
     let datacenter = view.federation().map(|federation| federation.own).or_else(of_server).unwrap_or_default();
+
     let mesh = Mesh::new(Scope {
         datacenter,
         default_policy: DefaultPolicy::default(),

@@ -32,6 +32,7 @@ pub(crate) fn bind(socket: &Socket) -> anyhow::Result<(UnixListener, SocketFile)
         tracing::warn!("replacing the stale socket {}", path.display());
         fs::remove_file(path).with_context(|| path.display().to_string())?;
     }
+
     let listener = UnixListener::bind(path).with_context(|| format!("the HTTP socket {}", path.display()))?;
     let file = SocketFile { path: path.clone(), identity: identity(path) };
     set_owner(path, owner).with_context(|| format!("unix_sockets: {}", path.display()))?;
@@ -85,10 +86,11 @@ fn id_of(name: &str, list: &str) -> anyhow::Result<u32> {
     if let Ok(number) = name.parse() {
         return Ok(number);
     }
-    let known = fs::read_to_string(list).with_context(|| list.to_owned())?;
-    let mut rows = known.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    let found = rows.find(|row| row.first() == Some(&name)).and_then(|row| row.get(2)?.parse().ok());
-    found.with_context(|| format!("{name:?} not found in {list}"))
+
+    let text = fs::read_to_string(list).with_context(|| list.to_owned())?;
+    let line = text.lines().find(|line| line.split(':').next() == Some(name));
+    let id = line.and_then(|line| line.split(':').nth(2)?.parse().ok());
+    id.with_context(|| format!("{name:?} not found in {list}"))
 }
 
 impl Drop for SocketFile {

@@ -129,10 +129,13 @@ impl OtherAgents for AgentListener {
         cut: CancellationToken,
     ) -> BoxFuture<'static, ()> {
         let chain: Arc<[_]> = stream.get_ref().1.peer_certificates().unwrap_or_default().into();
-        let caller = |inside: &Services| inside.datacenters.caller(chain.first()?);
-        let Some((inside, caller)) = self.0.get().and_then(|inside| Some((inside.clone(), caller(inside)?))) else {
+        let Some(inside) = self.0.get().cloned() else {
             return std::future::ready(()).boxed();
         };
+        let Some(caller) = chain.first().and_then(|leaf| inside.datacenters.caller(leaf)) else {
+            return std::future::ready(()).boxed();
+        };
+
         let ip = remote.ip();
         let stop = inside.stop.clone();
         let answer = move |request: Request<Incoming>| {

@@ -52,11 +52,20 @@ impl AgentHandler {
             self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
             valid = self.valid_tokens(caller, held)?;
         }
-        let random = || Secret::from(Uuid::new_v4().to_string().as_str());
-        let services: BTreeMap<_, _> =
-            valid.into_iter().map(|(name, is_valid)| (name, (!is_valid).then(random))).collect();
-        let issued = services.iter().filter_map(|(name, secret)| Some((name.clone(), secret_hash(secret.as_ref()?))));
-        let tokens: BTreeMap<_, _> = issued.map(|(name, secret)| (name, (Uuid::new_v4(), secret))).collect();
+
+        // The machine gets each new secret, and the state only its hash. `None` means that the machine keeps its token.
+        let mut services = BTreeMap::new();
+        let mut tokens = BTreeMap::new();
+        for (name, is_valid) in valid {
+            if is_valid {
+                services.insert(name, None);
+                continue;
+            }
+            let secret = Secret::from(Uuid::new_v4().to_string().as_str());
+            tokens.insert(name.clone(), (Uuid::new_v4(), secret_hash(&secret)));
+            services.insert(name, Some(secret));
+        }
+
         if !tokens.is_empty() {
             let MachineIdentity { node, root } = caller.clone();
             self.propose(MachineOp::IssueTokens { node, root, tokens }).await?;

@@ -142,12 +142,13 @@ impl Plan {
     /// for its node.
     fn deregister_unknown(&mut self, local: &Local, remote: &Rows) {
         let node = &local.node.name;
-        let gone: BTreeSet<_> = remote.services.iter().map(|service| &service.id).collect();
-        let gone: BTreeSet<_> = gone.into_iter().filter(|id| !local.services.contains_key(*id)).collect();
+        let registered = remote.services.iter().map(|service| &service.id);
+        let gone: BTreeSet<_> = registered.filter(|id| !local.services.contains_key(*id)).collect();
         for id in &gone {
             let command = Command::Deregister { node: node.clone(), target: Target::Service((*id).clone()) };
             self.write(Some(Key::Service((*id).clone())), command);
         }
+
         for check in &remote.checks {
             let is_own = check.id == SERF_HEALTH || local.checks.contains_key(&check.id);
             // Deregistering a service removes its checks, so they need no write of their own.

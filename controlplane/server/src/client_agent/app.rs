@@ -169,17 +169,19 @@ async fn servers(
 ) -> anyhow::Result<Servers> {
     let hello = Arc::new(Hello { protocol: PROTOCOL, node: Node::clone(node), version: crate::VERSION.to_owned() });
     let seeds = config.cluster.retry_join.iter().cloned().collect();
-    let with = |tls| Servers::new(tls, hello, Arc::clone(node), seeds, Some("any server".to_owned()));
+    let servers_with = |tls| Servers::new(tls, hello, Arc::clone(node), seeds, Some("any server".to_owned()));
+
     if let Some(machine) = &config.machine {
         let mut machine = Machine::open(config, machine, acl, tokens.clone()).await?;
-        let servers = with(machine.tls.tls());
+        let servers = servers_with(machine.tls.tls());
         machine.connect(&servers).await;
         tasks.spawn("machine credentials", machine.keep_fresh(servers.clone()));
         return Ok(servers);
     }
+
     let config = config.clone();
     let link = weft_tasks::spawn_blocking(move || agent_tls::client_tls(&config)).await??;
-    let servers = with(link.tls());
+    let servers = servers_with(link.tls());
     tasks.spawn("agent certificate", link.keep_fresh());
     Ok(servers)
 }

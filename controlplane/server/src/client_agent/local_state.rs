@@ -404,11 +404,13 @@ fn keys(command: &Command, view: &StateView<'_>, node: &NodeName) -> BTreeSet<Ke
         let services = registration.services.iter().map(|service| Key::Service(service.service.id.clone()));
         return services.chain(registration.checks.iter().map(Key::of)).collect();
     }
+
     if let Command::Deregister { target: Target::Service(id), .. } = command {
         let services = view.node_services(node).into_iter();
         let gone = services.filter(|service| service.value.id == *id || service.value.sidecar_of.as_ref() == Some(id));
         return gone.map(|service| Key::Service(service.value.id.clone())).collect();
     }
+
     // Besides registrations and deregistrations, only updates of checks reach the local state.
     let (Command::Deregister { target: Target::Check(id), .. } | Command::UpdateCheck { check: id, .. }) = command
     else {

@@ -125,19 +125,22 @@ impl RegistrationFiles {
     /// Loads all saved registrations of services and checks. Blocks.
     pub(super) fn load(&self) -> anyhow::Result<Vec<SavedRegistration>> {
         let Some(folder) = &self.0 else { return Ok(Vec::new()) };
-        let mut all = BTreeMap::new();
+        let mut registrations = BTreeMap::new();
         for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
             let path = entry?.path();
             if path.extension().is_none_or(|ending| ending != "json") {
                 continue;
             }
+
             let bytes = fs::read(&path).with_context(|| path.display().to_string())?;
             let kept: SavedRegistration = weft_codec::json::from_slice(&bytes).with_context(|| {
                 format!("{} is damaged: remove the file, then register its service or check again", path.display())
             })?;
-            all.extend(kept.key().map(|key| (key, kept)));
+            if let Some(key) = kept.key() {
+                registrations.insert(key, kept);
+            }
         }
-        Ok(all.into_values().collect())
+        Ok(registrations.into_values().collect())
     }
 
     /// Writes the changed registrations of services and checks and deletes the files of removed ones. Blocks.

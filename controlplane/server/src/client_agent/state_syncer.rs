@@ -263,23 +263,30 @@ impl StateSyncer {
         owners: &[Option<Key>],
         commands: Vec<Command>,
     ) -> Result<Written, RequestError> {
-        let is_lent =
-            |owner: &Option<Key>| owner.as_ref().is_some_and(|owner| self.tokens.uses_agent_token(owner, &self.acl));
-        let lent = owners.iter().zip(&commands).enumerate().filter(|(_, (owner, _))| is_lent(owner));
-        let mut lent: Vec<(usize, Command)> = lent.map(|(place, (_, command))| (place, command.clone())).collect();
+        let mut retries: Vec<(usize, Command)> = Vec::new();
+        for (position, (owner, command)) in owners.iter().zip(&commands).enumerate() {
+            if let Some(owner) = owner
+                && self.tokens.uses_agent_token(owner, &self.acl)
+            {
+                retries.push((position, command.clone()));
+            }
+        }
+
         let mut written = self.apply(token, commands).await?;
-        lent.retain(|(place, _)| {
-            written.outcomes.get(*place).and_then(|why| ErrorCode::of(why.as_ref()?)) == Some(ErrorCode::Denied)
+        retries.retain(|(position, _)| {
+            let error_code = written.outcomes.get(*position).and_then(|why| ErrorCode::of(why.as_ref()?));
+            error_code == Some(ErrorCode::Denied)
         });
-        if lent.is_empty() {
+        if retries.is_empty() {
             return Ok(written);
         }
-        let (places, commands): (Vec<_>, Vec<_>) = lent.into_iter().unzip();
-        let again = self.apply(&Secret::default(), commands).await?;
-        for (place, outcome) in places.into_iter().zip(again.outcomes) {
-            written.outcomes[place] = outcome;
+
+        let (positions, commands): (Vec<_>, Vec<_>) = retries.into_iter().unzip();
+        let anonymous = self.apply(&Secret::default(), commands).await?;
+        for (position, outcome) in positions.into_iter().zip(anonymous.outcomes) {
+            written.outcomes[position] = outcome;
         }
-        Ok(Written { rows: again.rows, ..written })
+        Ok(Written { rows: anonymous.rows, ..written })
     }
 
     async fn apply(&self, token: &Secret, commands: Vec<Command>) -> Result<Written, RequestError> {

@@ -26,6 +26,7 @@ pub(super) fn router(way: Arc<Forwarder>, opened: impl Fn() + Clone + Send + Syn
         opened();
         of_xds.pass_on(request)
     };
+
     let certificates = async move |request: Request<Body>| match of_certificates.pass_on(request).await {
         // An older server does not have this gRPC service, and answers from its REST API instead.
         response if !is_grpc(response.headers()) => {
@@ -33,6 +34,7 @@ pub(super) fn router(way: Arc<Forwarder>, opened: impl Fn() + Clone + Send + Syn
         }
         response => response,
     };
+
     let pass_on = move |request: Request<Body>| way.pass_on(request);
     Router::new()
         .route(&path(<Ads<Proxies> as NamedService>::NAME), post(xds))

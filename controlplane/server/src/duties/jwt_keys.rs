@@ -172,6 +172,7 @@ fn read(bytes: &[u8]) -> Result<FetchedKeys, String> {
 async fn trusted_ca(remote: &RemoteKeySet) -> Result<String, String> {
     let tls = remote.jwks_cluster.as_ref().and_then(|cluster| cluster.tls_certificates.as_ref());
     let Some(trusted) = tls.and_then(|tls| tls.trusted_ca.as_ref()) else { return Ok(String::new()) };
+
     if !trusted.filename.is_empty() {
         return read_file(&trusted.filename).await.map_err(|error| format!("{}: {error}", trusted.filename));
     }

@@ -118,10 +118,12 @@ fn parts(path: &Path) -> (PathBuf, (String, String)) {
     if path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
         return (path.to_owned(), (NAME.to_owned(), ".log".to_owned()));
     }
+
     let text = |part: Option<&std::ffi::OsStr>| part.map(|part| part.to_string_lossy().into_owned());
+    let stem = text(path.file_stem()).unwrap_or_else(|| NAME.to_owned());
     let ending = text(path.extension()).unwrap_or_else(|| "log".to_owned());
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    (directory.to_owned(), (text(path.file_stem()).unwrap_or_else(|| NAME.to_owned()), format!(".{ending}")))
+    (directory.to_owned(), (stem, format!(".{ending}")))
 }
 
 fn create(directory: &Path, name: &(String, String)) -> io::Result<Open> {

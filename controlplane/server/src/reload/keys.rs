@@ -45,9 +45,15 @@ pub(super) fn need_restart(started: &Config, config: &Config) -> Vec<String> {
     if config.security.certificates != started.security.certificates {
         keys.push("tls.internal_rpc (certificate files)".to_owned());
     }
-    let opens = |former: bool, now: bool, port: &str| (former != now).then(|| port.to_owned());
-    keys.extend(opens(started.client_tls.https.is_some(), config.client_tls.https.is_some(), "ports.https"));
-    keys.extend(opens(started.client_tls.grpc.is_some(), config.client_tls.grpc.is_some(), "ports.grpc_tls"));
+
+    // A reload can replace the certificates of a TLS port, but cannot open or close it.
+    if started.client_tls.https.is_some() != config.client_tls.https.is_some() {
+        keys.push("ports.https".to_owned());
+    }
+    if started.client_tls.grpc.is_some() != config.client_tls.grpc.is_some() {
+        keys.push("ports.grpc_tls".to_owned());
+    }
+
     // `verify_incoming` changes these listeners without a change of their own keys.
     if started.client_tls.requires_client_certificates != config.client_tls.requires_client_certificates {
         let plain = [
@@ -57,6 +63,7 @@ pub(super) fn need_restart(started: &Config, config: &Config) -> Vec<String> {
         ];
         keys.extend(plain.into_iter().filter(|(_, bound, wanted)| bound != wanted).map(|(key, ..)| key.to_owned()));
     }
+
     keys.sort();
     keys.dedup();
     keys

@@ -13,25 +13,25 @@ use weft_settings::watches::Query;
 /// Runs the watch's query, which blocks until the result changes after `index`; returns the new index and the
 /// result.
 pub(super) async fn run(query: &Query, router: &Router, index: u64) -> Result<(u64, Value), String> {
-    let plain = |error: &dyn std::fmt::Display| error.to_string();
     let mut request = Request::builder().uri(target(query, index));
     if !query.token.is_empty() {
         request = request.header("x-consul-token", query.token.reveal());
     }
-    let request = request.body(Body::empty()).map_err(|error| plain(&error))?;
-    let answer = router.clone().oneshot(request).await.map_err(|never: Infallible| plain(&never))?;
-    let status = answer.status();
-    let headers = answer.headers();
-    let seen = headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
-    let body = answer.into_body().collect().await.map_err(|error| plain(&error))?.to_bytes();
-    match (status, seen) {
-        (StatusCode::OK, seen) => {
-            let found: Value = serde_json::from_slice(&body).map_err(|error| plain(&error))?;
-            let found = if query.single { found.get(0).cloned().unwrap_or_default() } else { found };
-            Ok((seen.unwrap_or(0), found))
+    let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
+
+    let response = router.clone().oneshot(request).await.map_err(|never: Infallible| never.to_string())?;
+    let status = response.status();
+    let new_index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
+    let body = response.into_body().collect().await.map_err(|error| error.to_string())?.to_bytes();
+
+    match (status, new_index) {
+        (StatusCode::OK, new_index) => {
+            let result: Value = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+            let result = if query.single { result.get(0).cloned().unwrap_or_default() } else { result };
+            Ok((new_index.unwrap_or(0), result))
         }
         // A 404 with an index means that the key does not exist yet.
-        (StatusCode::NOT_FOUND, Some(seen)) => Ok((seen, Value::Null)),
+        (StatusCode::NOT_FOUND, Some(new_index)) => Ok((new_index, Value::Null)),
         (status, _) => Err(format!("{status}: {}", String::from_utf8_lossy(&body))),
     }
 }

@@ -20,11 +20,14 @@ pub(super) fn publish(dir: &Path, tokens: &BTreeMap<String, Secret>) -> anyhow::
     write_tokens(dir, tokens).with_context(|| format!("service_token_dir {}", dir.display()))
 }
 
+/// Writes one file for each service's token, and removes the token files of other services.
 fn write_tokens(dir: &Path, tokens: &BTreeMap<String, Secret>) -> std::io::Result<()> {
     const SETGID: u32 = 0o2000;
+
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     // Files get the group of such a directory, with which an operator admits the user of the sidecars.
     let is_shared = fs::metadata(dir)?.permissions().mode() & SETGID != 0;
+
     let file = |service: &String| dir.join(service.replace('/', ".")).with_added_extension(SERVICE_TOKEN_EXTENSION);
     let wanted: BTreeMap<_, _> = tokens.iter().map(|(service, token)| (file(service), token.reveal())).collect();
     for entry in fs::read_dir(dir)? {
@@ -34,6 +37,7 @@ fn write_tokens(dir: &Path, tokens: &BTreeMap<String, Secret>) -> std::io::Resul
             weft_base::secret_file::remove(&file)?;
         }
     }
+
     for (file, token) in wanted {
         if fs::read_to_string(&file).ok().as_deref() != Some(token) {
             replace(&file, token.as_bytes(), Durability::Replaceable)?;

@@ -58,12 +58,15 @@ impl Machine {
         files::publish(&token_dir, &saved)?;
         tokens.issued(saved.into_values());
         let credentials = join::credentials(config, machine).await?;
+
+        // The machine's token is the agent token, and stands in for the other two unless they are configured.
         let unset = [AgentToken::Registration, AgentToken::Dns]
             .into_iter()
             .filter(|kind| !config.acl.tokens.contains_key(kind));
         acl.set_machine_tokens(
             unset.chain([AgentToken::Agent]).map(|kind| (kind, credentials.agent_token.clone())).collect(),
         );
+
         let is_new = machine.saved.as_ref() != Some(&credentials);
         Ok(Self { tls: MachineTls::new(config, &credentials)?, credentials, is_new, file, token_dir, tokens })
     }

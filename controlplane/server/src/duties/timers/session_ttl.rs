@@ -124,13 +124,16 @@ impl SessionTimers {
                 Some(Command::LockDelayOver { key: key.clone(), since })
             }
             Expired::Tombstones => {
+                // Each mark records the index at some time. The newest one that is old enough says how far to reap.
                 self.marks.push_back((now, self.seen.index()));
                 let mut upto = None;
                 while let Some((_, index)) = self.marks.front().filter(|(at, _)| now - *at >= TOMBSTONES_KEPT) {
                     upto = Some(*index);
                     self.marks.pop_front();
                 }
-                upto.filter(|upto| self.seen.has_tombstones(*upto)).map(|upto| Command::KvReap { upto })
+
+                let upto = upto?;
+                self.seen.has_tombstones(upto).then_some(Command::KvReap { upto })
             }
         }
     }
