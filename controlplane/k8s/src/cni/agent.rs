@@ -31,7 +31,7 @@ const MESSAGE_BYTES_MAX: u64 = 8192;
 
 /// Writes the rules for these flags of `weft connect redirect-traffic` in the network namespace of the calling thread,
 /// unless it has rules. The author of a pod chooses the flags.
-pub type Redirect = fn(&[String]) -> Result<(), String>;
+pub type Redirect = fn(&[String]) -> io::Result<()>;
 
 /// The settings of the agent.
 pub struct Agent {

@@ -134,7 +134,7 @@ impl Agent {
             bin_dir: self.bin_dir.clone(),
             net_dir: self.net_dir.clone(),
             netns_dir: self.netns_dir.clone(),
-            redirect: |flags| redirect_pod(flags).map_err(|failure| failure.to_string()),
+            redirect: |flags| redirect_pod(flags).map_err(io::Error::other),
             proxies: self.proxies.controller.as_ref().map(|controller| self.proxies(controller)),
         };
 
