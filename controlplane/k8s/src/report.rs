@@ -187,6 +187,7 @@ async fn report(context: &Context, replica: &str, findings: Findings, problems: 
         failures.insert("servers".to_owned(), error.to_string());
         Default::default()
     });
+
     let line =
         |problem: &Problem| format!("{} {}: {}", problem.resource.kind, problem.key, shortened(&problem.message));
     Report {

@@ -94,8 +94,14 @@ fn body_with_dns_names(body: kube::client::Body, owner: String) -> Body {
     let lines = pieces.map(move |piece| {
         let is_last = piece.is_none();
         let piece = piece.transpose()?.unwrap_or_default();
-        let end = if is_last { Some(0) } else { piece.iter().rposition(|byte| *byte == b'\n').map(|at| at + 1) };
-        let end = end.map_or(0, |end| unfinished.len() + end);
+        let end = if is_last {
+            unfinished.len()
+        } else if let Some(newline) = piece.iter().rposition(|byte| *byte == b'\n') {
+            unfinished.len() + newline + 1
+        } else {
+            0
+        };
+
         unfinished.extend_from_slice(&piece);
         let whole: Vec<_> = unfinished.drain(..end).collect();
         Ok::<_, kube::Error>(Bytes::from(with_dns_names(&String::from_utf8_lossy(&whole), &owner)))

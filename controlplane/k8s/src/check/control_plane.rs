@@ -156,7 +156,10 @@ impl Installation<'_> {
         Ok(std::iter::once(summary).chain(reasons).collect())
     }
 
+    /// Describes each permission that the controller needs with these settings, but does not have.
     async fn missing_rights(&self) -> Result<Vec<String>, Error> {
+        const CONCURRENT_REVIEWS: usize = 8;
+
         let settings = &self.settings;
         let is_needed = |right: &Right| match right.when {
             When::Always => true,
@@ -167,11 +170,13 @@ impl Installation<'_> {
             When::NodeProxies => settings.inject.node_proxies,
         };
         let needed: Vec<_> = rights().into_iter().filter(is_needed).collect();
+
         let reviews = needed.iter().flat_map(|right| right.verbs.iter().map(move |verb| self.lacks(right, verb)));
-        let lacking: Vec<_> = futures::stream::iter(reviews).buffered(8).try_collect().await?;
+        let lacking: Vec<_> = futures::stream::iter(reviews).buffered(CONCURRENT_REVIEWS).try_collect().await?;
         Ok(lacking.into_iter().flatten().collect())
     }
 
+    /// Asks the API server whether the controller's service account may use a verb. Returns a message if it may not.
     async fn lacks(&self, right: &Right, verb: &str) -> Result<Option<String>, Error> {
         let settings = &self.settings;
         let (resource, subresource) = right.resource.split_once('/').unwrap_or((&right.resource, ""));
@@ -181,11 +186,13 @@ impl Installation<'_> {
             Scope::OwnNamespace => Key::new(&settings.namespace, ""),
             Scope::SyncNamespace => Key::new(&settings.sync.write_namespace, ""),
         };
+
         let attributes = json!({
             "verb": verb, "group": right.group, "resource": resource, "subresource": subresource, "namespace": object.namespace, "name": object.name,
         });
         let user = format!("system:serviceaccount:{}:{}-controller", settings.namespace, settings.name);
         let review = json!({"spec": {"user": user, "resourceAttributes": attributes}});
+
         let is_allowed = self.kubernetes.is_allowed(&ACCESS_REVIEW, review).await?;
         Ok((!is_allowed).then(|| format!("it may not {verb} {}", right.resource)))
     }

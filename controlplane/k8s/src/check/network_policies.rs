@@ -30,14 +30,13 @@ impl Member {
     pub(super) fn of(namespace: &Object, pod: &PodObject, services: &[Service]) -> Option<Self> {
         let workload = Workload::read(pod).ok()?;
         let services: Vec<_> = services.iter().filter(|service| service.selects(pod.labels())).collect();
+
         let mut ports = Ports::of(&workload, &workload.account, &services).all;
         ports.retain(|port| !workload.is_excluded(port.number) && workload.gateway.is_none());
-        let merged = workload.merged_metrics.map(|probe| Port {
-            name: String::new(),
-            number: probe.port,
-            public: probe.listener_port,
-        });
-        ports.extend(merged);
+        if let Some(metrics) = workload.merged_metrics {
+            ports.push(Port { name: String::new(), number: metrics.port, public: metrics.listener_port });
+        }
+
         let is_on_node = namespace.label(INJECT_LABEL) == Some(ON_NODE);
         let probed = if is_on_node { probes::ports(&pod.spec) } else { BTreeSet::new() };
         Some(Self { namespace: namespace.clone(), labels: pod.labels().clone(), ports, probed })
@@ -248,16 +247,20 @@ fn add(path: &str, value: &Value) -> Value {
     json!({"op": "add", "path": path, "value": value})
 }
 
-fn reaches_control_plane(settings: &Settings, own: &Object, member: &Member, policies: &[NetworkPolicy]) -> bool {
+/// Whether a pod's egress rules let it reach the servers and the controller, which run in `namespace`.
+fn reaches_control_plane(settings: &Settings, namespace: &Object, member: &Member, policies: &[NetworkPolicy]) -> bool {
     let needed = [
         ("server", settings.servers.http_port),
         ("server", settings.servers.grpc_port),
         ("controller", CONTROLLER_PORT),
     ];
+
     needed.into_iter().all(|(component, port)| {
         let labels = [("app.kubernetes.io/name", "weft"), ("app.kubernetes.io/component", component)];
         let labels = BTreeMap::from_iter(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        let called = Member { namespace: own.clone(), labels, ports: Vec::new(), probed: BTreeSet::new() };
+        let called = Member { namespace: namespace.clone(), labels, ports: Vec::new(), probed: BTreeSet::new() };
+
+        // External servers have no pods that a rule could select, so only the port is checked.
         let is_external = component == "server" && settings.servers.replicas == 0;
         member
             .rules(policies, Direction::Egress)

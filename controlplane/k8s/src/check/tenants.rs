@@ -15,6 +15,7 @@ pub(super) fn check(settings: &Settings, namespaces: &[Object], moves: Result<Ve
     });
     let remedy = "change the objects above that would be refused, and run \"weft k8s install --set connectInject.enforceNameOwners=true\"";
     lines.advise("the owners of names are enforced", Ok(open.into_iter().collect()), remedy);
+
     let mislabelled = namespaces.iter().filter_map(|namespace| {
         let value = namespace.label(NAMESPACE_KEY).filter(|value| Mirroring::parse(value).is_none())?;
         Some(format!(

@@ -166,19 +166,22 @@ fn owned_entry(
     check_owner(settings, cluster, object, &entry).map(|()| entry).map_err(Fault::with("NotOwner"))
 }
 
+/// Checks that the namespace of a resource owns everything that its config entry affects.
 fn check_owner(settings: &Settings, cluster: &Cluster, object: &Object, entry: &ConfigEntry) -> Result<(), String> {
     // A discovery chain that leads to an entry of the controller would keep it from being deleted.
     let is_in_chain =
         matches!(entry.kind(), Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver | Kind::Canary);
     let fields = is_in_chain.then(|| entry.to_json());
     let reserved = fields.iter().flat_map(mentions).filter(|name| settings.is_reserved(name)).map(Subject::Service);
+
     // The status of a canary has the callers and figures of its versions. A name without an owner may be a subset.
     let versions = entry.document().into_iter().flat_map(Canary::possible_services).map(|name| name.to_string());
     let versions = versions.filter(|name| !cluster.owners.of(&name.to_lowercase()).is_empty()).map(Subject::Service);
-    reserved
-        .chain(versions)
-        .chain(Subject::of_entry(entry))
-        .try_for_each(|subject| cluster.owners.check(settings, object.namespace(), &subject))
+
+    for subject in reserved.chain(versions).chain(Subject::of_entry(entry)) {
+        cluster.owners.check(settings, object.namespace(), &subject)?;
+    }
+    Ok(())
 }
 
 /// The entry of a resource, without a look at the owners of its names.
@@ -196,6 +199,7 @@ pub(crate) fn entry(
             format!("names that begin with {}_ belong to the controller", settings.owner()),
         ));
     }
+
     // A terminating gateway gets the identities of its services.
     let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
     // A Destination concerns the calls of all transparent proxies.

@@ -60,7 +60,10 @@ impl VirtualIps {
         // services therefore do not wait behind the others.
         for (queue, has_pods) in self.audit_queues.iter_mut().zip([true, false]) {
             if queue.is_empty() {
-                let services = self.confirmed.iter().filter(|(_, addresses)| (addresses.generation != 0) == has_pods);
+                let services = self
+                    .confirmed
+                    .iter()
+                    .filter(|(_, addresses)| (addresses.generation != Addresses::GENERATION_WITHOUT_PODS) == has_pods);
                 queue.extend(services.map(|(service, _)| service.clone()));
             }
             for service in queue.drain(..AUDITED.min(queue.len())) {

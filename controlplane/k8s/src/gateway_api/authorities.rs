@@ -19,15 +19,21 @@ const BYTES_MAX: usize = 64 << 10;
 
 /// The certificates of a ConfigMap in PEM, without the other text of its field.
 pub(super) fn read(config_map: &Object) -> Result<Value, String> {
+    /// In base64, these are the 64 characters of a PEM line.
+    const BYTES_PER_LINE: usize = 48;
+
     let given = config_map.config_value(FIELD).trim_start_matches('\u{feff}');
     let block = |der: Result<CertificateDer<'_>, _>| {
         let der = der.ok().filter(|der| x509_parser::parse_x509_certificate(der).is_ok())?;
-        let lines: Vec<_> = der.chunks(48).map(|chunk| STANDARD.encode(chunk)).collect();
+        let lines: Vec<_> = der.chunks(BYTES_PER_LINE).map(|chunk| STANDARD.encode(chunk)).collect();
         Some(format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n")))
     };
+
     let pem: Option<String> = CertificateDer::pem_slice_iter(given.as_bytes()).map(block).collect();
-    let pem = pem.filter(|pem| (1..=BYTES_MAX).contains(&pem.len()));
-    pem.map(Value::from).ok_or_else(|| format!("expected certificates in PEM in {FIELD}, of at most {BYTES_MAX} bytes"))
+    match pem {
+        Some(pem) if (1..=BYTES_MAX).contains(&pem.len()) => Ok(Value::from(pem)),
+        _ => Err(format!("expected certificates in PEM in {FIELD}, of at most {BYTES_MAX} bytes")),
+    }
 }
 
 /// The `validation` of a Gateway or a BackendTLSPolicy.
@@ -90,7 +96,11 @@ impl<'a> Validation<'a> {
                 Err(fault) => unresolved = unresolved.or(Some(fault)),
             }
         }
-        let why = unresolved.as_ref().map_or("expected caCertificateRefs", |fault| &fault.message);
-        (if pem.is_empty() { Err(Fault::new("NoValidCACertificate", why)) } else { Ok(pem) }, unresolved)
+
+        if pem.is_empty() {
+            let why = unresolved.as_ref().map_or("expected caCertificateRefs", |fault| &fault.message);
+            return (Err(Fault::new("NoValidCACertificate", why)), unresolved);
+        }
+        (Ok(pem), unresolved)
     }
 }

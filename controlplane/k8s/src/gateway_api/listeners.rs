@@ -103,29 +103,28 @@ pub(crate) async fn read_certificates(
     Ok(certificates)
 }
 
+/// The Secrets and ConfigMaps with certificates that the Gateways and the TLS policies refer to.
 fn referenced(settings: &Settings, cluster: &Cluster) -> BTreeSet<(Resource, Key)> {
     let mut gateways = own_gateways(settings, cluster);
     gateways.retain(|gateway| cluster.mesh_namespace(settings, gateway.namespace()).is_some());
+
     let policies =
         cluster.tls_policies.values().filter(|policy| !gateways.is_empty() && settings.watches(policy.namespace()));
     let mut validations: Vec<_> = policies.map(|policy| tls_policy::validation(policy)).collect();
-    let mut found = BTreeSet::new();
+
+    let mut objects = BTreeSet::new();
     for gateway in gateways {
         for listener in &gateway.spec.listeners {
             let secrets =
                 listener.tls.certificate_refs.iter().flat_map(|reference| secret(cluster, gateway, reference));
-            found.extend(secrets.map(|key| (SECRET, key)));
+            objects.extend(secrets.map(|key| (SECRET, key)));
             validations.extend(Validation::of_clients(gateway, listener));
         }
     }
-    found.extend(
-        validations
-            .iter()
-            .flat_map(|validation| validation.config_maps(cluster))
-            .flatten()
-            .map(|key| (CONFIG_MAP, key)),
-    );
-    found
+
+    let config_maps = validations.iter().flat_map(|validation| validation.config_maps(cluster)).flatten();
+    objects.extend(config_maps.map(|key| (CONFIG_MAP, key)));
+    objects
 }
 
 /// The fields of the `inline-certificate` of a Secret.

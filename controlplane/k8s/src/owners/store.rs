@@ -97,18 +97,26 @@ async fn claim_names(context: Context, mut watched: watch::Receiver<Cluster>, se
     }
 }
 
+/// Whether the changes since `former` can affect which namespace claims which name.
 fn may_change_claims(settings: &Settings, former: &Cluster, cluster: &Cluster) -> bool {
     let kinds = [&NAMESPACE, &SERVICE_ACCOUNT, &GATEWAY_CLASS, &GATEWAY].into_iter();
     let kinds = kinds.chain(settings.sync.to_catalog.then_some(&SERVICE));
-    let mut of_pods =
-        changes(&former.pods, &cluster.pods).filter_map(|(key, _, pod)| Use::of_pod(settings, cluster, key, pod?));
-    let is_new = |usage: Use| {
-        usage
-            .subject
-            .claimed_name()
-            .is_some_and(|name| cluster.owners.lacks(settings, &usage.key.namespace, &name, true))
-    };
-    cluster.differs(former, kinds.chain(CUSTOM_KINDS.iter().map(|kind| &kind.resource))) || of_pods.any(is_new)
+    if cluster.differs(former, kinds.chain(CUSTOM_KINDS.iter().map(|kind| &kind.resource))) {
+        return true;
+    }
+
+    // Pods change all the time, so they count only if they run a service whose claim is not recorded yet.
+    let runs_service = true;
+    for (key, _, pod) in changes(&former.pods, &cluster.pods) {
+        if let Some(pod) = pod
+            && let Some(usage) = Use::of_pod(settings, cluster, key, pod)
+            && let Some(name) = usage.subject.claimed_name()
+            && cluster.owners.lacks(settings, &usage.key.namespace, &name, runs_service)
+        {
+            return true;
+        }
+    }
+    false
 }
 
 /// Works out the owners of names in a cluster, and stores the claims that have changed. An audit starts from the stored
@@ -180,15 +188,22 @@ async fn read_all(context: &Context) -> Result<Claims, Error> {
     unless(StatusCode::NOT_FOUND, rows)?.into_iter().flatten().map(decode).collect()
 }
 
+/// Writes the differences between the stored and the wanted claims to the KV store.
 async fn write(context: &Context, stored: &Claims, wanted: &Claims) -> Result<(), Error> {
     let key = |name: &str| key(&context.settings, name);
-    let written = wanted.iter().filter(|(name, claims)| stored.get(*name) != Some(claims)).map(|(name, claims)| {
-        let value = STANDARD.encode(json!({"name": name, "claims": claims}).to_string());
-        json!({"KV": {"Verb": "set", "Key": key(name), "Value": value}})
-    });
-    let deleted = stored.keys().filter(|name| !wanted.contains_key(*name));
-    let deleted = deleted.map(|name| json!({"KV": {"Verb": "delete", "Key": key(name)}}));
-    let operations: Vec<_> = written.chain(deleted).map(|operation| operation.to_string()).collect();
+    let mut operations = Vec::new();
+    for (name, claims) in wanted {
+        if stored.get(name) != Some(claims) {
+            let value = STANDARD.encode(json!({"name": name, "claims": claims}).to_string());
+            operations.push(json!({"KV": {"Verb": "set", "Key": key(name), "Value": value}}).to_string());
+        }
+    }
+    for name in stored.keys() {
+        if !wanted.contains_key(name) {
+            operations.push(json!({"KV": {"Verb": "delete", "Key": key(name)}}).to_string());
+        }
+    }
+
     for batch in operations.chunks(OPERATIONS_MAX) {
         let batch: Vec<_> = batch.iter().map(String::as_str).collect();
         if let Err(refusals) = context.servers.transact::<IgnoredAny>(&batch, "").await? {
@@ -222,9 +237,11 @@ pub(crate) async fn read(context: &Context, namespace: &Object, subjects: &[Subj
     // Only all lists together tell the owner.
     let mut owners = Owners { lists: Vec::new(), ..Owners::new(settings, Claims::new(), std::iter::once(namespace)) };
     for name in subjects.iter().filter_map(Subject::claimed_name).filter(|name| is_in_default(name)) {
-        let record = context.servers.value::<Record>(&key(settings, &name)).await?;
-        owners.claims.extend(record.map(|record| (name, record.claims)));
+        if let Some(record) = context.servers.value::<Record>(&key(settings, &name)).await? {
+            owners.claims.insert(name, record.claims);
+        }
     }
+
     // The leader removes a claim when another namespace lists the name, so the usual case needs no list of namespaces.
     if subjects.iter().all(|subject| owners.owns(settings, namespace.name(), subject).is_ok()) {
         return Ok(owners);

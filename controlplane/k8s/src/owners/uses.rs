@@ -39,6 +39,7 @@ impl Subject {
         if entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.destination.is_some()) {
             return vec![Self::Mesh(format!("the entry {kind} with a destination"))];
         }
+
         // A terminating gateway gets the identities of its services.
         let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
         let subject = |name: &str| match name {

@@ -15,17 +15,20 @@ const PORT: &str = "prometheus.io/port";
 const PATH: &str = "prometheus.io/path";
 
 /// Records where a new pod has its own metrics, if the prober is to merge them.
-pub(super) fn record_own(settings: &Settings, all: &mut Labels) -> Result<(), String> {
-    let given = Annotations(all);
+pub(super) fn record_own(settings: &Settings, pod_annotations: &mut Labels) -> Result<(), String> {
+    let given = Annotations(pod_annotations);
     let is_scraped = given.text(SCRAPE) == Some("true")
         && given.text(PORT).is_some_and(|port| port.parse::<u16>().is_ok())
         && given.text("prometheus.io/scheme").is_none_or(|scheme| scheme == "http");
     let by_default = is_scraped && settings.get(&MERGE_METRICS);
-    if given.switch(annotations::MERGE_METRICS)?.unwrap_or(by_default) {
-        all.insert(annotations::MERGE_METRICS.to_owned(), "true".to_owned());
-        for (own, of_prometheus) in [(annotations::OWN_METRICS_PORT, PORT), (annotations::OWN_METRICS_PATH, PATH)] {
-            let value = all.get(own).or_else(|| all.get(of_prometheus)).cloned();
-            all.extend(value.map(|value| (own.to_owned(), value)));
+    if !given.switch(annotations::MERGE_METRICS)?.unwrap_or(by_default) {
+        return Ok(());
+    }
+
+    pod_annotations.insert(annotations::MERGE_METRICS.to_owned(), "true".to_owned());
+    for (key, prometheus_key) in [(annotations::OWN_METRICS_PORT, PORT), (annotations::OWN_METRICS_PATH, PATH)] {
+        if let Some(value) = pod_annotations.get(prometheus_key).cloned() {
+            pod_annotations.entry(key.to_owned()).or_insert(value);
         }
     }
     Ok(())

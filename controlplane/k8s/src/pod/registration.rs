@@ -239,6 +239,7 @@ impl AdmittedPod<'_> {
     fn sidecar_tags(&self) -> Value {
         let cluster = self.settings.cluster.as_str();
         let namespace = self.key.namespace.as_str();
+
         let annotated = self.workload.tags.iter().filter(|tag| !names::is_selection_tag(cluster, tag)).cloned();
         let selected = self.services.iter().map(|service| names::selected_by(cluster, namespace, service.name()));
         let labels = self.pod.labels.iter().map(|(key, value)| names::label_tag((cluster, namespace), key, value));

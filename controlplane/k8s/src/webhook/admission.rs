@@ -143,12 +143,14 @@ async fn injection(context: &Context, namespace: &str, mut pod: Object) -> Resul
 pub(super) async fn validate(context: &Context, Review { request }: Review) -> Value {
     let kind = CUSTOM_KINDS.iter().find(|kind| request.kind.kind == kind.resource.kind);
     let Some((kind, object)) = kind.zip(request.object) else { return reviewed(&request.uid, Ok(json!({}))) };
+
     let checked = async {
         let key = Key::new("", &request.namespace);
         let Ok(Ok(Some(namespace))) = timeout(OWNERS_TIMEOUT, context.kubernetes.get(&NAMESPACE, &key)).await else {
             // The leader checks the names again before the resource takes effect.
             return kind.entry(&object, DEFAULT, &Owners::default()).map(|entry| json!({"warnings": notices(&entry)}));
         };
+
         let entry = kind.entry(&object, mirror(&context.settings, &namespace), &Owners::default())?;
         let mut warnings = notices(&entry);
         warnings.extend(check_owners(context, &namespace, Subject::of_entry(&entry)).await?);

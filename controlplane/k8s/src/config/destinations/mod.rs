@@ -43,6 +43,13 @@ pub(crate) struct Addresses {
     pub(crate) is_new: bool,
 }
 
+impl Addresses {
+    /// The generation of a service without pods. Those of groups of pods start at 1.
+    pub(crate) const GENERATION_WITHOUT_PODS: u64 = 0;
+    /// The generation of a Service's own resolver. It is constant, because a resolver keeps its addresses without instances.
+    const RESOLVER_GENERATION: u64 = 1;
+}
+
 /// The Services of the cluster as destinations in the mesh.
 pub(crate) struct Destinations<'a> {
     settings: &'a Settings,
@@ -340,13 +347,13 @@ impl<'a> Destinations<'a> {
     }
 
     /// Whether the sync has created a Service for a service of the catalog.
-    fn is_copy(&self, service: &Service) -> bool {
+    fn is_synced_from_catalog(&self, service: &Service) -> bool {
         service.namespace() == self.settings.sync.write_namespace && service.label(names::SYNCED_LABEL).is_some()
     }
 
     /// The services of other namespaces to which the annotation, splitters and resolvers of a backend lead.
     pub(crate) fn foreign_targets(&self, entries: &Entries<'_>, service: &Service, port: u16) -> Vec<String> {
-        if self.is_copy(service) {
+        if self.is_synced_from_catalog(service) {
             return Vec::new();
         }
 
@@ -366,7 +373,7 @@ impl<'a> Destinations<'a> {
     }
 
     fn check_name(&self, service: &Service, name: &str) -> Result<(), String> {
-        if self.is_copy(service) {
+        if self.is_synced_from_catalog(service) {
             return Ok(());
         }
         self.cluster.namespace(service.namespace()).map_or(Ok(()), |namespace| may_use(namespace, name))
@@ -386,19 +393,36 @@ impl<'a> Destinations<'a> {
 
 /// The full names of the services that Services without a selector name in their annotation.
 pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Key, String> {
-    let of_service = |service: &Service| {
-        let name = Annotations(service.annotations()).text(annotations::SERVICE)?;
-        let namespace = service.namespace();
-        let is_valid = name.len() <= NAME_MAX && name.contains(char::is_alphanumeric);
-        let is_for_copies = namespace == settings.sync.write_namespace;
-        let is_copy = is_for_copies && service.label(names::SYNCED_LABEL).is_some();
-        let name = cluster.owners.resolve(if is_copy { DEFAULT } else { cluster.mirror(settings, namespace) }, name);
-        // Other addresses could displace the cluster IP of a Service's resolver.
-        let is_alias = settings.is_reserved(&name);
-        let may_name = is_for_copies || cluster.mesh_namespace(settings, namespace).is_some();
-        (may_name && is_valid && !is_alias && service.spec.selector.is_none()).then(|| (service.key(), name))
-    };
-    cluster.services.values().filter_map(|service| of_service(service)).collect()
+    let mut represented = BTreeMap::new();
+    for service in cluster.services.values() {
+        if let Some(name) = represented_by(settings, cluster, service) {
+            represented.insert(service.key(), name);
+        }
+    }
+    represented
+}
+
+/// The full name in a Service's annotation, if the Service may stand for that mesh service.
+fn represented_by(settings: &Settings, cluster: &Cluster, service: &Service) -> Option<String> {
+    let name = Annotations(service.annotations()).text(annotations::SERVICE)?;
+    let is_valid = name.len() <= NAME_MAX && name.contains(char::is_alphanumeric);
+    if !is_valid || service.spec.selector.is_some() {
+        return None;
+    }
+
+    let namespace = service.namespace();
+    let is_sync_namespace = namespace == settings.sync.write_namespace;
+    if !is_sync_namespace && cluster.mesh_namespace(settings, namespace).is_none() {
+        return None;
+    }
+
+    let is_synced = is_sync_namespace && service.label(names::SYNCED_LABEL).is_some();
+    let name = cluster.owners.resolve(if is_synced { DEFAULT } else { cluster.mirror(settings, namespace) }, name);
+    // Other addresses could displace the cluster IP of a Service's resolver.
+    if settings.is_reserved(&name) {
+        return None;
+    }
+    Some(name)
 }
 
 /// Adds a backend, or its endpoints to the one with the same instances.

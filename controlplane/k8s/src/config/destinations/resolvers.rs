@@ -100,20 +100,27 @@ impl Destinations<'_> {
                     let _ = entries.shared(Kind::ServiceResolver, name);
                 }
 
+                // The servers drop the addresses with the last instance, which cannot happen while the oldest group of pods
+                // exists. When that group goes, the generation changes, and the addresses are checked again.
                 let groups = self.groups.get(name).into_iter().flatten();
-                let generation = groups.map(|(_, generation)| *generation).min().unwrap_or_default();
+                let oldest = groups.map(|(_, generation)| *generation).min();
+                let generation = oldest.unwrap_or(Addresses::GENERATION_WITHOUT_PODS);
                 return Ok((name.to_owned(), Addresses { generation, ..Addresses::default() }));
             }
         }
 
         self.add_resolver(entries, service)?;
-        Ok((self.alias(service), Addresses { ips: Vec::new(), generation: 1, is_new }))
+        Ok((self.alias(service), Addresses { ips: Vec::new(), generation: Addresses::RESOLVER_GENERATION, is_new }))
     }
 
     /// Whether the mesh service `name` can take a Service's cluster IPs: it has room, and no port needs a different router.
     fn can_assign_addresses(&self, service: &Service, name: &str, known: &BTreeMap<String, Addresses>) -> bool {
         // A namespace that does not own the name must not displace the addresses that operators have assigned.
-        let limit = if self.is_copy(service) || self.check_owner(service, name).is_ok() { ADDRESSES_MAX } else { 1 };
+        let limit = if self.is_synced_from_catalog(service) || self.check_owner(service, name).is_ok() {
+            ADDRESSES_MAX
+        } else {
+            1
+        };
         let has_room =
             known.get(name).is_none_or(|addresses| addresses.ips.len() + service.cluster_ips().count() <= limit);
 
