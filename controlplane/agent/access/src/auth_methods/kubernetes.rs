@@ -97,17 +97,22 @@ async fn annotated(settings: &KubernetesConfig, account: &Verified) -> Result<Op
     let part = |name: &str| account.values.get(name).map(String::as_str).unwrap_or_default();
     let namespace = part("serviceaccount.namespace");
     let name = part("serviceaccount.name");
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-    if !namespace.chars().chain(name.chars()).all(plain) {
+
+    // Both names become part of a URL.
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
+    if !namespace.chars().chain(name.chars()).all(is_allowed) {
         return Err(failed(format!("{namespace}:{name} is not a valid service account name")));
     }
+
     let url = format!("{}/api/v1/namespaces/{namespace}/serviceaccounts/{name}", settings.host);
     let answer = fetch::get_as(&url, &settings.ca, &settings.own).await.map_err(|error| failed(error.to_string()))?;
-    let found: Value = serde_json::from_slice(&answer).map_err(|error| failed(error.to_string()))?;
-    let given = found["metadata"]["annotations"][NAME].as_str().filter(|name| !name.is_empty());
-    Ok(given.map(str::to_owned))
+    let document: Value = serde_json::from_slice(&answer).map_err(|error| failed(error.to_string()))?;
+
+    let annotation = document["metadata"]["annotations"][NAME].as_str().filter(|name| !name.is_empty());
+    Ok(annotation.map(str::to_owned))
 }
 
+/// Reads the verified service account from the status of a TokenReview.
 fn read(status: &Value) -> Result<Verified, LoginError> {
     if let Some(error) = status["error"].as_str().filter(|error| !error.is_empty()) {
         return Err(LoginError::Failed(format!("lookup failed: {error}")));
@@ -115,11 +120,13 @@ fn read(status: &Value) -> Result<Verified, LoginError> {
     if status["authenticated"] != true {
         return Err(LoginError::Failed("lookup failed: service account jwt not valid".to_owned()));
     }
+
     // The user name of a service account is `system:serviceaccount:NAMESPACE:NAME`.
     let name = status["user"]["username"].as_str().unwrap_or_default();
     let ["system", "serviceaccount", namespace, account] = name.split(':').collect::<Vec<_>>()[..] else {
         return Err(LoginError::Failed("lookup failed: username is not a service account".to_owned()));
     };
+
     let uid = status["user"]["uid"].as_str().unwrap_or_default();
     let values = [("namespace", namespace), ("name", account), ("uid", uid)];
     let values = values.map(|(name, value)| (format!("serviceaccount.{name}"), value.to_owned()));

@@ -74,24 +74,27 @@ impl<'a> MethodConfig<'a> {
     /// A leeway for the times in a JWT, in whole seconds. A missing value or 0 means `usual`; a negative value, such as
     /// `-1`, `"-1"`, `"-1ns"` or `"-1s"`, means none. Numbers are nanoseconds, as in Go.
     pub(super) fn leeway(&self, key: &str, usual: i64) -> Result<i64, String> {
-        let fault = || format!("error decoding config: '{key}' expected a duration like \"30s\", or -1 for none");
+        const NANOS_PER_SECOND: i64 = 1_000_000_000;
+
+        let invalid = || format!("error decoding config: '{key}' expected a duration like \"30s\", or -1 for none");
         let nanos = match self.get(key) {
             None => return Ok(usual),
-            Some(Value::Number(nanos)) => nanos.as_i64().ok_or_else(fault)?,
+            Some(Value::Number(nanos)) => nanos.as_i64().ok_or_else(invalid)?,
             Some(Value::String(text)) => match text.trim().strip_prefix('-') {
                 Some(rest) if rest.bytes().all(|byte| byte.is_ascii_digit()) && !rest.is_empty() => -1,
-                Some(rest) => weft_model::GoDuration::parse(rest).map(|_| -1).map_err(|_| fault())?,
+                Some(rest) => weft_model::GoDuration::parse(rest).map(|_| -1).map_err(|_| invalid())?,
                 None if matches!(text.trim(), "" | "0") => 0,
                 None => {
-                    let duration = weft_model::GoDuration::parse(text.trim()).map_err(|_| fault())?;
-                    i64::try_from(duration.0.as_nanos()).map_err(|_| fault())?
+                    let duration = weft_model::GoDuration::parse(text.trim()).map_err(|_| invalid())?;
+                    i64::try_from(duration.0.as_nanos()).map_err(|_| invalid())?
                 }
             },
-            Some(_) => return Err(fault()),
+            Some(_) => return Err(invalid()),
         };
-        Ok(match nanos {
-            0 => usual,
-            nanos => nanos.max(0) / 1_000_000_000,
-        })
+
+        if nanos == 0 {
+            return Ok(usual);
+        }
+        Ok(nanos.max(0) / NANOS_PER_SECOND)
     }
 }
