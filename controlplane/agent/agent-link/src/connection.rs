@@ -325,24 +325,30 @@ impl Servers {
         }
     }
 
+    /// Opens an HTTP/2 connection to a server, and learns the addresses of the others from its greeting.
     async fn connect(&self, address: &str) -> Result<Connection, RequestError> {
         let stream = peer::connect_stream(address, &self.0.tls).await.map_err(|error| match error {
             TransportError::Unreachable(why) | TransportError::Unknown(why) | TransportError::Refused(why) => {
                 RequestError::Unreachable(why)
             }
         })?;
-        let ip = stream.get_ref().0.peer_addr().ok().map(|reached| reached.ip());
-        let certificates = stream.get_ref().1.peer_certificates();
-        let certificate = certificates.and_then(|chain| chain.first()).map(|leaf| leaf.clone().into_owned());
+
+        let (socket, session) = stream.get_ref();
+        let ip = socket.peer_addr().ok().map(|reached| reached.ip());
+        let leaf = session.peer_certificates().and_then(|chain| chain.first());
+        let certificate = leaf.map(|leaf| leaf.clone().into_owned());
+
+        let (ping_interval, ping_timeout) = KEEPALIVE;
         let mut builder = weft_http::http2_client();
         builder
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            .keep_alive_interval(KEEPALIVE.0)
-            .keep_alive_timeout(KEEPALIVE.1)
+            .keep_alive_interval(ping_interval)
+            .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(true);
-        let shaken = weft_http::connect_http2(builder, Box::new(stream), address).await;
-        let (sender, driver) = shaken.map_err(|error| RequestError::Unreachable(format!("{address}: {error}")))?;
+        let handshake = weft_http::connect_http2(builder, Box::new(stream), address).await;
+        let (sender, driver) = handshake.map_err(|error| RequestError::Unreachable(format!("{address}: {error}")))?;
+
         let driver = driver.abort_handle();
         let connection =
             Connection { address: address.to_owned(), ip, since: Instant::now(), certificate, sender, driver };
