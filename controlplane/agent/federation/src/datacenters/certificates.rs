@@ -117,17 +117,22 @@ impl Datacenters {
         renewed.map_err(|error| error.context(format!("cannot get an intermediate certificate from {primary}")))
     }
 
+    /// Generates a key and has the primary sign it. Returns the sealed CA state with the new intermediate.
     async fn with_intermediate(&self, primary: &Datacenter, own: &CaState, roots: &CaState) -> anyhow::Result<CaState> {
         let link = self.link(primary).filter(|link| link.servers.is_connected());
         let link = link.ok_or_else(|| anyhow::anyhow!("no server can be reached"))?;
+
         let spec = config::key_spec(&config::settings(&own.config)?)?;
         let key = weft_tasks::spawn_blocking(move || CaKey::generate(spec)).await??;
         let public_key = key.public_key();
+
         let no_token = Secret::default();
         let signed = link.ask(INTERMEDIATE, &public_key, &no_token, SIGNING_MAX).await;
         let next = intermediate::install(own, roots, &key, &signed.map_err(anyhow::Error::msg)?)?;
-        let is_as_early = intermediate::is_early(own, now()) && intermediate::is_early(&next, now());
-        anyhow::ensure!(!is_as_early, "its certificates are not valid yet: compare the clocks of both datacenters");
+
+        let is_still_early = intermediate::is_early(own, now()) && intermediate::is_early(&next, now());
+        anyhow::ensure!(!is_still_early, "its certificates are not valid yet: compare the clocks of both datacenters");
+
         tracing::info!(%primary, "the primary datacenter has signed a new intermediate certificate");
         Ok(seal::state::seal(&self.0.parts.ca_seal_keys, own, next)?)
     }
@@ -143,10 +148,12 @@ impl Datacenters {
         registry.raft.read_index().await.map_err(|error| error.to_string())?;
         let state = registry.store.current();
         check_secondary(&state, secondary)?;
+
         let sign = || -> Result<String, CaError> {
             let ca = StateView::new(&state).ca().ok_or(CaError::NoActiveRoot)?.value;
             let root =
                 seal::state::open_root(&self.0.parts.ca_seal_keys, ca.active_root().ok_or(CaError::NoActiveRoot)?)?;
+
             let inputs = PlanInputs::new(now());
             let ttl = config::settings(&ca.config)?.intermediate_cert_ttl.0;
             let params = CrossSignParams { serial_number: inputs.cross_serial, now: inputs.now, ttl };

@@ -69,13 +69,14 @@ impl Introduction {
 pub(super) fn check_description(datacenter: &OtherDatacenter) -> Result<(), String> {
     let OtherDatacenter { name, cluster, servers, gateways, roots, primary, index: _, rebuilt: _ } = datacenter;
     let is_address = |address: &String| join::address(address).as_ref() == Ok(address);
-    let names = servers.iter().flat_map(|server| [server.name.as_str(), &server.id]);
-    let is_valid = !cluster.is_empty()
-        && !servers.is_empty()
-        && [servers.len(), gateways.len(), roots.len()].iter().all(|count| *count <= COUNT_MAX)
-        && names.chain([cluster.as_str(), primary.as_str()]).all(|name| name.len() <= LENGTH_MAX)
-        && servers.iter().map(|server| &server.address).chain(gateways).all(is_address);
-    if is_valid {
+
+    let is_complete = !cluster.is_empty() && !servers.is_empty();
+    let lists_fit = servers.len() <= COUNT_MAX && gateways.len() <= COUNT_MAX && roots.len() <= COUNT_MAX;
+    let server_names = servers.iter().flat_map(|server| [server.name.as_str(), &server.id]);
+    let mut names = server_names.chain([cluster.as_str(), primary.as_str()]);
+    let mut addresses = servers.iter().map(|server| &server.address).chain(gateways);
+
+    if is_complete && lists_fit && names.all(|name| name.len() <= LENGTH_MAX) && addresses.all(is_address) {
         Ok(())
     } else {
         Err(format!("datacenter {name} does not describe its cluster and its servers correctly"))
@@ -186,9 +187,12 @@ impl IntroductionGreeting {
         let refused = |why| RequestError::Refused(StatusCode::CONFLICT, why);
         let certificate = connection.certificate.as_ref().ok_or_else(|| refused("no certificate".to_owned()))?;
         let name = self.registry.tls.datacenter_of(certificate).map_err(|error| refused(error.to_string()))?;
-        if let Some(expected) = self.expected.as_ref().filter(|expected| **expected != name) {
+        if let Some(expected) = &self.expected
+            && *expected != name
+        {
             return Err(refused(format!("{} belongs to datacenter {name}, not to {expected}", connection.address)));
         }
+
         let own = self.registry.own().map_err(refused)?;
         let answer = connection.ask(INTRODUCTION, &own, &Secret::default(), GREETING_MAX).await;
         if let Err(RequestError::Refused(_, why)) = &answer
@@ -197,9 +201,11 @@ impl IntroductionGreeting {
             tracing::error!(datacenter = %name, "this cluster does not take the place of another one: {why}");
             self.registry.propose(FederationOp::CancelRebuild).await.map_err(refused)?;
         }
+
         let other: Introduction = answer?;
         other.check(&name).map_err(refused)?;
-        store(&self.registry, &other, self.expected.is_none()).await.map_err(refused)?;
+        let may_add = self.expected.is_none();
+        store(&self.registry, &other, may_add).await.map_err(refused)?;
         Ok(other)
     }
 }

@@ -37,10 +37,12 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 const JOIN_MAX: Duration = Duration::from_secs(10);
 
 impl Datacenters {
+    /// Stays in contact with the datacenters at `retry_join_wan` and `primary_gateways`, and follows the primary.
     /// Runs forever.
     pub(super) async fn keep_joining(&self) {
         let registry = self.registry();
         let config = &registry.config;
+
         // An address with Consul's gossip port comes with a second one; one answer of a host is enough.
         let mut by_host: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
         for address in &config.retry_join_wan {
@@ -48,15 +50,17 @@ impl Datacenters {
             let is_pair = config.retry_join_wan.contains(&format!("{host}:8302"));
             by_host.entry(if is_pair { host } else { address }).or_default().insert(address.clone());
         }
-        let servers = by_host.into_iter().map(|(host, addresses)| (format!("retry_join_wan {host}"), addresses, None));
-        let gateways = Some(config.primary_gateways.iter().cloned().collect::<BTreeSet<_>>());
-        let gateways =
-            gateways.filter(|addresses| !addresses.is_empty() && config.token.is_none() && config.primary.is_some());
-        let gateways =
-            gateways.map(|addresses| ("primary_gateways".to_owned(), addresses, registry.configured_primary()));
-        let meeting =
-            servers.chain(gateways).map(|(subject, addresses, name)| self.keep_meeting(subject, addresses, name));
-        tokio::join!(join_all(meeting), self.keep_primary());
+
+        let mut meetings = Vec::new();
+        for (host, addresses) in by_host {
+            meetings.push(self.keep_meeting(format!("retry_join_wan {host}"), addresses, None));
+        }
+        let gateways: BTreeSet<String> = config.primary_gateways.iter().cloned().collect();
+        if !gateways.is_empty() && config.token.is_none() && config.primary.is_some() {
+            meetings.push(self.keep_meeting("primary_gateways".to_owned(), gateways, registry.configured_primary()));
+        }
+
+        tokio::join!(join_all(meetings), self.keep_primary());
     }
 
     /// Exchanges introductions with the datacenter at these addresses. Repeats that whenever its servers cannot be
@@ -132,12 +136,14 @@ impl Datacenters {
     async fn keep_primary(&self) {
         let registry = self.registry();
         let Some(primary) = registry.configured_primary() else { return self.keep_own_primary().await };
+
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             if !registry.raft.leads() || registry.own().is_err() {
                 sleep(LEADER_CHECK).await;
                 continue;
             }
+
             let state = registry.store.current();
             let joined = match follow_configuration(&state, registry.name(), Some(primary)) {
                 Some(op) => registry.propose(op).await,
@@ -145,11 +151,15 @@ impl Datacenters {
                 None => Ok(()),
             };
             self.report("primary_datacenter", joined);
+
+            // The token is presented until the primary is known, unless this datacenter follows another primary.
             let is_wanted = is_independent(&state) || state.place().is_some_and(|place| place.primary == *primary);
             if let Some(token) = &registry.config.token {
                 let is_needed = is_wanted && !registry.others().contains_key(primary);
-                self.report("primary_token_file", if is_needed { present(registry, token).await } else { Ok(()) });
+                let presented = if is_needed { present(registry, token).await } else { Ok(()) };
+                self.report("primary_token_file", presented);
             }
+
             sleep(backoff.pause()).await;
         }
     }

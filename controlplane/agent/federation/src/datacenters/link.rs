@@ -174,6 +174,7 @@ impl Link {
         let body = weft_codec::json::to_vec(question).map_err(|error| error.to_string())?;
         let request = Request::post(format!("https://server{path}")).body(Body::from(body));
         let request = request.map_err(|error| error.to_string())?;
+
         let response = connection.send(request).await.map_err(|error| error.to_string())?;
         match response.status() {
             StatusCode::OK => Ok((Body::new(response.into_body()), connection)),

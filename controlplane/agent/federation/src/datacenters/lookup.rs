@@ -94,13 +94,18 @@ impl Datacenters {
         let state = self.registry().store.current();
         let view = StateView::new(&state);
         let Some(token) = view.token_by_secret(&secret_hash(secret)) else { return false };
+
         let nodes = token.value.identities.nodes.iter().map(|identity| NodeName::from(identity.node.as_str()));
+        let mut machines = nodes.filter_map(|node| view.machines().get(&node));
+        if !machines.any(|machine| machine.agent_token == token.value.accessor) {
+            return false;
+        }
+
         let reads_all = |resource| {
-            let all = Permission::Prefix(resource, String::new(), AccessLevel::Read);
-            self.0.parts.acl.bearer(secret, &state).is_ok_and(|bearer| bearer.authorizer.allows(&all))
+            let permission = Permission::Prefix(resource, String::new(), AccessLevel::Read);
+            self.0.parts.acl.bearer(secret, &state).is_ok_and(|bearer| bearer.authorizer.allows(&permission))
         };
-        nodes.filter_map(|node| view.machines().get(&node)).any(|machine| machine.agent_token == token.value.accessor)
-            && [NamedResource::Node, NamedResource::Service].into_iter().all(reads_all)
+        reads_all(NamedResource::Node) && reads_all(NamedResource::Service)
     }
 
     /// The permissions for a lookup of a machine in `caller`. A datacenter grants them to the members of its federation once

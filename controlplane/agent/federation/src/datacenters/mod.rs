@@ -142,26 +142,33 @@ impl Datacenters {
         tokio::join!(self.keep_links(), self.keep_joining(), self.keep_feeds(), self.keep_certificates());
     }
 
+    /// Keeps one link, with a task that maintains it, to each known datacenter. Runs forever.
     async fn keep_links(&self) {
         let mut changes = self.registry().store.subscribe(BTreeSet::from([Topic::Datacenters]));
         let mut tasks: Vec<(Arc<Link>, AbortOnDropHandle<()>)> = Vec::new();
         let mut place = None;
+
         loop {
             let others = self.registry().others();
             let former_place = std::mem::replace(&mut place, self.registry().store.current().place().cloned());
             self.0.links.lock().retain(|name, _| others.contains_key(name));
-            let mut former = std::mem::take(&mut tasks);
-            for (other, link) in others.values().filter_map(|other| Some((other, self.link(&other.name)?))) {
+
+            let mut former_tasks = std::mem::take(&mut tasks);
+            for other in others.values() {
+                let Some(link) = self.link(&other.name) else { continue };
                 link.servers.update_known(&other.addresses());
                 if place != former_place || !link.servers.is_connected() {
                     link.introduce_again();
                 }
-                tasks.push(match former.iter().position(|(known, _)| Arc::ptr_eq(known, &link)) {
-                    Some(at) => former.swap_remove(at),
+
+                tasks.push(match former_tasks.iter().position(|(known, _)| Arc::ptr_eq(known, &link)) {
+                    Some(at) => former_tasks.swap_remove(at),
                     None => (Arc::clone(&link), AbortOnDropHandle::new(weft_tasks::spawn(link.keep()))),
                 });
             }
-            drop(former);
+
+            // Aborts the tasks of the links that are gone.
+            drop(former_tasks);
             changes.changed().await;
         }
     }

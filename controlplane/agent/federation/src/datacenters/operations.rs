@@ -33,24 +33,29 @@ impl weft_host::Datacenters for Datacenters {
         others.keys().filter_map(|name| Some((name.clone(), self.link(name)?.status()))).collect()
     }
 
+    /// The problems of the federation that an operator should know about, one sentence each.
     fn problems(&self) -> Vec<String> {
         let state = self.registry().store.current();
-        let mut all: Vec<_> = self.0.problems.lock().iter().map(|(subject, why)| format!("{subject}: {why}")).collect();
+        let mut problems: Vec<_> =
+            self.0.problems.lock().iter().map(|(subject, why)| format!("{subject}: {why}")).collect();
+
         let has_revived = |name: &Datacenter| self.link(name).is_some_and(|link| link.revived() > 0);
         if state.revived().len() > 0 || state.other_members().iter().any(has_revived) {
-            all.push("deleted tokens or rules have come back: see `weft operator revived`".to_owned());
+            problems.push("deleted tokens or rules have come back: see `weft operator revived`".to_owned());
         }
+
         if state.is_catching_up(weft_host::now()) {
             let names = state.awaited().map(|feed| match feed {
                 Feed::Primary(name) | Feed::Instances(Origin::Datacenter(name)) => name.to_string(),
                 Feed::Instances(Origin::Peer(name)) => format!("the peer {name}"),
             });
             let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
-            all.push(format!(
+            problems.push(format!(
                 "this rebuilt cluster configures no running proxy while it waits for {names}, for a minute at most"
             ));
         }
-        all
+
+        problems
     }
 
     fn fail_over(&self, query: ServiceQuery, token: Secret) -> BoxFuture<'_, FailoverResult> {

@@ -33,14 +33,21 @@ impl Datacenters {
         registry.raft.read_index().await.map_err(|error| ClusterError::Unavailable(error.to_string()))?;
         let state = registry.store.current();
         let place = state.check_promotion().map_err(|error| ClusterError::Refused(error.to_string()))?;
+
         let store = async |next| registry.set_place(&state, next).await.map_err(ClusterError::Unavailable);
         let promoted =
             Federation { primary: place.own.clone(), epoch: place.epoch + 1, successor: None, ..place.clone() };
+
         if !place.is_secondary() {
-            let next = if is_forced { promoted } else { Federation { successor: None, ..place.clone() } };
-            return if next == *place { Ok(()) } else { store(next).await };
+            if is_forced {
+                return store(promoted).await;
+            }
+            let cancelled = Federation { successor: None, ..place.clone() };
+            return if cancelled == *place { Ok(()) } else { store(cancelled).await };
         }
+
         if !is_forced && let Err(why) = self.take_over(&place.primary).await {
+            // Cancels the handover, so that the primary resumes its writes.
             drop(self.ask_for_handover(&place.primary, false).await);
             return Err(ClusterError::Unavailable(format!(
                 "datacenter {} cannot hand over: {why}. If it is lost, promote with --force: its changes that were not \

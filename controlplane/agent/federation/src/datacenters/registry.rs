@@ -130,23 +130,27 @@ impl Registry {
         let described = &other.datacenter.at_level(state.level());
         let others = StateView::new(&state).datacenters();
         let former = others.get(&described.name);
+
+        // A primary accepts a new secondary if it has no ACLs, is the configured primary, or has issued its join token.
         let is_open = !self.has_acls && (self.config.primary.is_none() || state.place().is_some());
         let may_lead =
             is_open || self.config.primary.as_ref() == Some(self.name()) || state.token_used_by(described).is_some();
         let next = introduction::judge(&self.own()?, state.place(), former, other, may_lead)?;
+
         let is_news = former.map_or(adds, |former| described.replaces(former));
         if is_news {
             let op = if adds { FederationOp::Add } else { FederationOp::Update };
             self.propose(op(described.clone())).await?;
             tracing::info!(datacenter = %described.name, "stored the servers of another datacenter");
         }
-        if let Some(federation) = next {
-            // Several servers may store the same place at the same time.
-            let stored = self.set_place(&state, federation.clone()).await;
-            return stored
-                .or_else(|why| if self.store.current().place() == Some(&federation) { Ok(()) } else { Err(why) });
+
+        let Some(federation) = next else { return Ok(()) };
+        let stored = self.set_place(&state, federation.clone()).await;
+        // Several servers may store the same place at the same time.
+        if stored.is_err() && self.store.current().place() == Some(&federation) {
+            return Ok(());
         }
-        Ok(())
+        stored
     }
 
     /// Replaces the place that this datacenter has in `state`.

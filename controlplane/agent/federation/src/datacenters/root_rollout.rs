@@ -38,25 +38,30 @@ impl Datacenters {
         secondaries.into_iter().flatten().chain(peers).collect()
     }
 
+    /// The clusters that may still lack a root: a secondary itself, and its peers.
     async fn ask_secondary(&self, datacenter: Datacenter, root_id: String) -> Vec<OpenCluster> {
-        let itself = |connected| OpenCluster { datacenter: datacenter.clone(), peer: String::new(), connected };
-        let Some(link) = self.link(&datacenter) else { return vec![itself(false)] };
+        let unreachable = OpenCluster { datacenter: datacenter.clone(), peer: String::new(), connected: false };
+        let Some(link) = self.link(&datacenter) else { return vec![unreachable] };
+
         let no_token = Secret::default();
         let within = PROXIES_MAX + 2 * COPY_MAX;
         let (proxies, peers) = tokio::join!(
             link.ask(ROOT_ROLLOUT, &root_id, &no_token, within),
             link.ask(ROOT_PEERS, &root_id, &no_token, within)
         );
-        match (
-            proxies,
-            peers.or_else(
-                |why| if ErrorCode::of(&why) == Some(ErrorCode::Unsupported) { Ok(Vec::new()) } else { Err(why) },
-            ),
-        ) {
-            (Ok(true), Ok(peers)) => peers,
-            (Ok(false), Ok(peers)) => [vec![itself(true)], peers].concat(),
-            (Err(_), _) | (_, Err(_)) => vec![itself(false)],
+
+        let Ok(proxies_have_root) = proxies else { return vec![unreachable] };
+        let mut open: Vec<OpenCluster> = match peers {
+            Ok(peers) => peers,
+            // An older secondary does not report on its peers.
+            Err(why) if ErrorCode::of(&why) == Some(ErrorCode::Unsupported) => Vec::new(),
+            Err(_) => return vec![unreachable],
+        };
+
+        if !proxies_have_root {
+            open.insert(0, OpenCluster { connected: true, ..unreachable });
         }
+        open
     }
 
     /// Waits until the proxies of this secondary trust a root of the primary. Returns whether all do.

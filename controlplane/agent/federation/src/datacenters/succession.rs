@@ -136,9 +136,11 @@ impl Datacenters {
         if state.place().is_none_or(|place| place.primary != *caller && place.successor.as_ref() != Some(caller)) {
             return Err(format!("datacenter {caller} is not the primary"));
         }
+
         let Some(ca) = StateView::new(&state).ca().filter(|ca| !succession::lacks_root_key(&ca.value)) else {
             return Ok(Vec::new());
         };
+
         let sign = || -> Result<Vec<String>, CaError> {
             let active = ca.value.active_root().ok_or(CaError::NoActiveRoot)?;
             let active = seal::state::open_root(&self.0.parts.ca_seal_keys, active)?;

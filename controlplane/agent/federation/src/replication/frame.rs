@@ -47,20 +47,26 @@ impl FrameReader {
 
     /// The next frame with its size in bytes. Dropping the future loses nothing.
     pub(super) async fn next(&mut self) -> Result<(Frame, usize), String> {
+        // Each frame follows its length, a big-endian `u32`.
+        const PREFIX_BYTES: usize = 4;
+
         loop {
             if let Some(length) = self.buffer.first_chunk().map(|length| u32::from_be_bytes(*length) as usize) {
                 if length > FRAME_MAX {
                     return Err(format!("a frame has {length} bytes, but at most {FRAME_MAX} are allowed"));
                 }
-                if self.buffer.len() >= 4 + length {
-                    self.buffer.advance(4);
+                if self.buffer.len() >= PREFIX_BYTES + length {
+                    self.buffer.advance(PREFIX_BYTES);
                     let frame = Frame::decode(&self.buffer.split_to(length));
                     let why = |error| format!("a frame cannot be decoded, perhaps its source is a newer weft: {error}");
                     return Ok((frame.map_err(why)?, length));
                 }
             }
-            let more = self.body.frame().await.ok_or("the stream has ended")?.map_err(|error| error.to_string())?;
-            self.buffer.extend_from_slice(more.data_ref().map_or(&[], |data| data));
+
+            let chunk = self.body.frame().await.ok_or("the stream has ended")?.map_err(|error| error.to_string())?;
+            if let Some(data) = chunk.data_ref() {
+                self.buffer.extend_from_slice(data);
+            }
         }
     }
 }
