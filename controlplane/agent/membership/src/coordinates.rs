@@ -11,7 +11,7 @@ use weft_model::catalog::Node;
 use weft_model::coordinate::{Coordinate, DIMENSIONS, NodeCoordinate, Vivaldi};
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::{Command, NodeName};
-use weft_state::{Instance, StateView, Store};
+use weft_state::{StateView, Store};
 
 use crate::node::SERVER_SERVICE;
 
@@ -53,22 +53,22 @@ impl Coordinates {
         let is_alive = |node: &NodeName| {
             view.check(node, &SERF_HEALTH.into()).is_some_and(|check| check.value.status != CheckStatus::Critical)
         };
-        let servers = view.instances(&SERVER_SERVICE.into()).into_iter();
-        let others = servers.filter(|server| {
-            let own = &server.node.value.name;
-            let service = &server.service.value;
-            own != node && service.id == SERVER_SERVICE && service.port != 0 && is_alive(own)
-        });
-        let server = |server: Instance| {
+
+        let mut servers = Vec::new();
+        for server in view.instances(&SERVER_SERVICE.into()) {
             let Node { name, address, .. } = &*server.node.value;
-            ServerCoordinate {
-                node: name.clone(),
-                address: address.clone(),
-                port: server.service.value.port,
-                place: place(name),
+            let service = &server.service.value;
+            if name != node && service.id == SERVER_SERVICE && service.port != 0 && is_alive(name) {
+                servers.push(ServerCoordinate {
+                    node: name.clone(),
+                    address: address.clone(),
+                    port: service.port,
+                    place: place(name),
+                });
             }
-        };
-        Self { is_registered: view.node(node).is_some(), own: place(node), servers: others.map(server).collect() }
+        }
+
+        Self { is_registered: view.node(node).is_some(), own: place(node), servers }
     }
 }
 

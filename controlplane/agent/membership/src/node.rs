@@ -106,16 +106,17 @@ pub fn known_id(config: &NodeConfig, data_dir: Option<&Path>) -> anyhow::Result<
     if !config.id.is_empty() {
         return Ok(Some(config.id.clone()));
     }
+
     let Some(path) = data_dir.map(|dir| dir.join(ID_FILE)) else { return Ok(None) };
-    match std::fs::read(&path) {
-        Ok(bytes) => {
-            let text = decode::text(&bytes).with_context(|| path.display().to_string())?;
-            let id: Uuid = text.trim().parse().with_context(|| format!("{} has no valid node ID", path.display()))?;
-            Ok(Some(id.to_string()))
-        }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(|| path.display().to_string()),
-    }
+    let bytes = match std::fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error).with_context(|| path.display().to_string()),
+    };
+
+    let text = decode::text(&bytes).with_context(|| path.display().to_string())?;
+    let id: Uuid = text.trim().parse().with_context(|| format!("{} has no valid node ID", path.display()))?;
+    Ok(Some(id.to_string()))
 }
 
 /// The `serfHealth` output of a healthy agent.
@@ -162,14 +163,14 @@ async fn move_registrations(store: &Store, node: &Node, registration: &mut Regis
     let former = view.nodes().into_iter().find(|known| known.value.id == node.id && known.value.name != node.name);
     let Some(former) = former.map(|former| former.value.name.clone()) else { return Ok(()) };
     tracing::info!(%former, now = %node.name, "the node name has changed, moving the registrations");
+
     let services = view.node_services(&former).into_iter().map(|service| (*service.value).clone());
-    registration.services.extend(
-        services
-            .filter(|service| service.id != SERVER_SERVICE)
-            .map(|service| ServiceRegistration { service, ..ServiceRegistration::default() }),
-    );
+    for service in services.filter(|service| service.id != SERVER_SERVICE) {
+        registration.services.push(ServiceRegistration { service, ..ServiceRegistration::default() });
+    }
     let checks = view.node_checks(&former).into_iter().map(|check| (*check.value).clone());
     registration.checks.extend(checks.filter(|check| check.id != SERF_HEALTH));
+
     let output = format!("The agent's node was renamed to {}", node.name);
     match store.propose(serf_health_update(&former, CheckStatus::Critical, &output)).await {
         // Without `serfHealth`, the old node does not count as healthy.

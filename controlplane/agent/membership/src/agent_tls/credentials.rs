@@ -52,16 +52,17 @@ impl Credentials {
     pub(super) fn check(&self, role: &Role) -> Result<(), String> {
         let (leaf, above) = self.leaf.cert.split_first().ok_or("the file contains no certificate")?;
         role.check(leaf)?;
-        if role.is_client() {
-            let verified = self.clients.verify_client_cert(leaf, above, UnixTime::now());
-            return verified.map(drop).map_err(|error| error.to_string());
-        }
-        let name = ServerName::try_from(role.name()).map_err(|error| error.to_string())?;
+
         let now = UnixTime::now();
-        let name = role.domain.name_to_verify(&name, leaf);
-        let verified = self.servers.verify_server_cert(leaf, above, &name, &[], now);
-        let verified = verified.and_then(|_| self.clients.verify_client_cert(leaf, above, now));
-        verified.map(drop).map_err(|error| error.to_string())
+        if !role.is_client() {
+            let name = ServerName::try_from(role.name()).map_err(|error| error.to_string())?;
+            let name = role.domain.name_to_verify(&name, leaf);
+            self.servers.verify_server_cert(leaf, above, &name, &[], now).map_err(|error| error.to_string())?;
+        }
+
+        // Servers connect to each other, so every role needs a valid client certificate.
+        self.clients.verify_client_cert(leaf, above, now).map_err(|error| error.to_string())?;
+        Ok(())
     }
 }
 

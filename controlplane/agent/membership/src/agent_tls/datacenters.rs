@@ -144,10 +144,13 @@ impl DatacenterVerifier {
             }
             Trusted::Others { own, store } => (own, store),
         };
+
         let datacenter = role::other_datacenter(leaf, own, &self.credentials.domain_of_datacenters())
             .map_err(|error| refused(error.to_string()))?;
         let name = server_name(&datacenter).map_err(|error| refused(error.to_string()))?;
         let name = domain.name_to_verify(&name, leaf);
+
+        // Tries this agent's CAs first, and then the roots that are stored for the other datacenter.
         self.credentials.current().servers.verify_server_cert(leaf, above, &name, &[], now).or_else(|error| {
             let state = store.get().and_then(Weak::upgrade).map(|store| store.current());
             let others = state.map(|state| StateView::new(&state).datacenters()).unwrap_or_default();

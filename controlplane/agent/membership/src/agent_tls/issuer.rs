@@ -105,22 +105,27 @@ impl Issuer {
         pem_files::changed(self.servers_of.as_deref())
     }
 
+    /// Issues a certificate with a new key for this agent's role, for both ends of a TLS connection.
     pub(super) fn leaf(&self, now: SystemTime) -> anyhow::Result<Arc<CertifiedKey>> {
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let mut params = CertificateParams::default();
-        let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let date = |since: Duration| date_time_ymd(1970, 1, 1) + Duration::from_secs(since.as_secs());
-        params.not_before = date(since.saturating_sub(EARLY));
-        params.not_after = date(since + LIFE);
+
+        let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let date = |since_epoch: Duration| date_time_ymd(1970, 1, 1) + Duration::from_secs(since_epoch.as_secs());
+        params.not_before = date(since_epoch.saturating_sub(EARLY));
+        params.not_after = date(since_epoch + LIFE);
+
         params.distinguished_name = common_name(self.role.name());
         params.subject_alt_names = vec![SanType::DnsName(Ia5String::try_from(self.role.name())?)];
         if let Some(uri) = self.role.uri() {
             params.subject_alt_names.push(SanType::URI(Ia5String::try_from(uri)?));
         }
+
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
+
         let certificate = params.signed_by(&key, &self.ca)?;
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
         let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key.into())?;

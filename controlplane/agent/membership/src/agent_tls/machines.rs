@@ -39,10 +39,12 @@ impl MachineIdentity {
     /// The certificate has expired, or does not come from the CA that the state has for its node.
     pub fn verify(leaf: &CertificateDer<'_>, state: &State) -> Result<Option<Self>, rustls::Error> {
         let Some((datacenter, node)) = role::machine(leaf) else { return Ok(None) };
+
         let revoked = || rustls::Error::InvalidCertificate(CertificateError::Revoked);
         let (node, machine) = StateView::new(state).machines().get_key_value(&node).ok_or_else(revoked)?;
         let verifier = verifier_of(&BTreeSet::from([machine.root.clone()])).map_err(|_| revoked())?;
         let name = ServerName::try_from(weft_names::server_name::clients(&datacenter)).map_err(|_| revoked())?;
+
         match verifier.verify_server_cert(leaf, &[], &name, &[], UnixTime::now()) {
             Ok(_) => Ok(Some(Self { node: node.clone(), root: machine.root.clone() })),
             Err(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => Err(revoked()),

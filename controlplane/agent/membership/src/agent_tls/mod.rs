@@ -175,27 +175,31 @@ fn log_source(config: &Config, alone: bool) {
 /// generated ones.
 fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::Result<Source> {
     if let Some(files) = &config.security.certificates {
-        let mut agents_of = Vec::new();
+        // With `auto_encrypt`, a server also accepts the certificates that agents derive from the join secret.
+        let mut agent_cas = Vec::new();
         if let Some(text) = &config.security.encrypt
             && config.security.auto_encrypt.allows
             && !given.is_client()
         {
             let secrets = JoinSecret::read_all(text.reveal()).context("encrypt")?;
-            agents_of.extend_from_slice(Issuer::new(&secrets, issued.clone())?.roots());
+            agent_cas.extend_from_slice(Issuer::new(&secrets, issued.clone())?.roots());
         }
-        return Ok(Source::Given(Box::new(Files::new(files.clone(), given.clone()).with_agents_of(agents_of))));
+        return Ok(Source::Given(Box::new(Files::new(files.clone(), given.clone()).with_agents_of(agent_cas))));
     }
+
     let secrets = match &config.security.encrypt {
         Some(text) => JoinSecret::read_all(text.reveal()).context("encrypt")?,
-        None if is_random(config, alone) => {
-            vec![kept_secret_file(config).map_or_else(|| Ok(JoinSecret::random()), |file| kept_secret(&file))?]
-        }
+        None if is_random(config, alone) => match kept_secret_file(config) {
+            Some(file) => vec![kept_secret(&file)?],
+            None => vec![JoinSecret::random()],
+        },
         None if is_loopback(config) => vec![JoinSecret::development()],
         None if given.is_client() => bail!(NoCredentials::Client),
         None => bail!(NoCredentials::Server),
     };
-    let servers_of = if given.is_client() { config.security.auto_encrypt.servers_of.clone() } else { None };
-    Ok(Source::Issued(Arc::new(Issuer::new(&secrets, issued.clone())?.with_server_cas(servers_of))))
+
+    let server_cas = if given.is_client() { config.security.auto_encrypt.servers_of.clone() } else { None };
+    Ok(Source::Issued(Arc::new(Issuer::new(&secrets, issued.clone())?.with_server_cas(server_cas))))
 }
 
 /// Whether a server has a random join secret, because nothing says that another agent will connect to it.
@@ -286,15 +290,16 @@ impl PeerTls {
         let name = ServerName::try_from(role.name().to_owned()).context("datacenter")?;
         let credentials = Arc::new(CredentialStore::new(source.credentials()?, role.clone()));
         let client = client_config(credentials.clone(), &credentials, protocol)?;
-        let own = &config.node.datacenter;
-        let with_role = |role| Arc::new(CallerVerifier { credentials: Arc::clone(&credentials), role });
-        let role = with_role(role);
-        let agents = with_role(Role::client(config));
-        let agents = Arc::new(AgentVerifier { others: agents, store: OnceLock::new() });
-        let datacenters = Arc::new(DatacenterVerifier::new(Arc::clone(&credentials), own.clone()));
+
+        // Each kind of caller has its own ALPN protocol and its own verifier.
+        let verifier_for = |role| Arc::new(CallerVerifier { credentials: Arc::clone(&credentials), role });
+        let servers = verifier_for(role);
+        let agents = Arc::new(AgentVerifier { others: verifier_for(Role::client(config)), store: OnceLock::new() });
+        let datacenters = Arc::new(DatacenterVerifier::new(Arc::clone(&credentials), config.node.datacenter.clone()));
+
         let tls = Tls {
             client: Arc::new(client),
-            server: Arc::new(server_config(role, &credentials, ALPN)?),
+            server: Arc::new(server_config(servers, &credentials, ALPN)?),
             agents: Arc::new(server_config(agents.clone(), &credentials, peer::ALPN_CLIENT)?),
             datacenters: Arc::new(server_config(datacenters.clone(), &credentials, peer::ALPN_DATACENTER)?),
             tokens: Arc::new(server_config(WebPkiClientVerifier::no_client_auth(), &credentials, peer::ALPN_TOKEN)?),

@@ -211,7 +211,9 @@ pub(super) fn other_datacenter(
     let in_domain: Vec<_> = dns.iter().filter_map(|name| domain.in_default(name)).collect();
     let names = dns.iter().chain(&in_domain).filter_map(|name| server_name::parse_servers(name));
     let mut names = names.filter_map(|name| Datacenter::parse(name).ok()).peekable();
-    if names.peek().is_none() || uris.iter().any(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
+
+    let is_of_mesh = uris.iter().any(|uri| uri.starts_with(weft_names::spiffe::SCHEME));
+    if names.peek().is_none() || is_of_mesh {
         return Err(DatacenterCertificateError::NotAServer { domain: domain.0.to_string() });
     }
     names.find(|name| name != own).ok_or_else(|| DatacenterCertificateError::SameDatacenter(own.clone()))

@@ -113,21 +113,26 @@ impl Autopilot {
         }
     }
 
+    /// Changes the Raft configuration, and logs the result.
     async fn perform(&self, step: Step, snapshot: &ClusterSnapshot) {
-        let (done, id) = match step {
+        let (result, id) = match step {
             Step::Promote(id) => (self.raft.promote(id).await, id),
             Step::Remove(id) => (self.raft.remove(id).await, id),
         };
+
         let member = snapshot.members.iter().find(|member| member.id == id);
         let server = member.map(|member| member.server.clone()).unwrap_or_default();
-        match (done, step) {
+        match (result, step) {
             (Ok(()), Step::Promote(_)) => tracing::info!(%server, "server promoted to voter"),
             (Ok(()), Step::Remove(_)) => {
                 tracing::info!(%server, "dead server removed from the cluster");
+
+                // Its node leaves the catalog too, unless another server has taken over the name.
                 let state = self.store.current();
-                let is_shared = snapshot.members.iter().any(|other| other.id != id && other.server.name == server.name);
+                let is_name_in_use =
+                    snapshot.members.iter().any(|other| other.id != id && other.server.name == server.name);
                 let node = StateView::new(&state).nodes().into_iter().find(|node| node.value.id == server.server_id);
-                if !is_shared && let Some(node) = node {
+                if !is_name_in_use && let Some(node) = node {
                     self.propose(Command::Deregister { node: node.value.name.clone(), target: Target::Node }).await;
                 }
             }

@@ -27,6 +27,7 @@ pub(super) fn next(
         .or_else(|| dead_servers::cleanup(history, snapshot, settings, expect))
 }
 
+/// Promotes the first learner that is healthy and stable. Until there are `expect` voters, healthy is enough.
 fn promotion(
     history: &HealthHistory,
     snapshot: &ClusterSnapshot,
@@ -35,11 +36,13 @@ fn promotion(
 ) -> Option<Step> {
     let voters = snapshot.members.iter().filter(|member| member.voter).count();
     let is_forming = voters < expect as usize;
-    let ready = |id: u64| {
+
+    let is_ready = |id: u64| {
         let Some(state) = history.servers.get(&id) else { return false };
-        let stable = snapshot.now.saturating_sub(state.stable);
-        state.healthy && (is_forming || stable >= settings.server_stabilization_time.0)
+        let stable_for = snapshot.now.saturating_sub(state.stable);
+        state.healthy && (is_forming || stable_for >= settings.server_stabilization_time.0)
     };
+
     let learners = snapshot.members.iter().filter(|member| !member.voter && !member.server.read_replica);
-    learners.map(|member| member.id).find(|id| ready(*id)).map(Step::Promote)
+    learners.map(|member| member.id).find(|id| is_ready(*id)).map(Step::Promote)
 }

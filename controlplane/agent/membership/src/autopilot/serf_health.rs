@@ -11,17 +11,22 @@ use crate::node::{ALIVE, GONE, RESTART_MAX, RESTARTING, serf_health_update};
 pub(super) fn commands(view: &StateView<'_>, history: &HealthHistory, snapshot: &ClusterSnapshot) -> Vec<Command> {
     let nodes = view.nodes();
     let check = CheckId::from(SERF_HEALTH);
-    let servers = snapshot.members.iter().filter(|member| !member.server.server_id.is_empty());
-    let differing = servers.filter_map(|member| {
-        let node = nodes.iter().find(|node| node.value.id == member.server.server_id)?.value.name.clone();
-        let known = view.check(&node, &check)?;
+
+    let mut updates = Vec::new();
+    for member in snapshot.members.iter().filter(|member| !member.server.server_id.is_empty()) {
+        let Some(node) = nodes.iter().find(|node| node.value.id == member.server.server_id) else { continue };
+        let node = &node.value.name;
+        let Some(known) = view.check(node, &check) else { continue };
+
         let restarting = known.value.output == RESTARTING;
         let (status, output) = match history.failed_for(member.id, snapshot.now) {
             None => (CheckStatus::Passing, ALIVE),
-            Some(time) if restarting && time < RESTART_MAX => return None,
+            Some(time) if restarting && time < RESTART_MAX => continue,
             Some(_) => (CheckStatus::Critical, GONE),
         };
-        (known.value.status != status).then(|| serf_health_update(&node, status, output))
-    });
-    differing.collect()
+        if known.value.status != status {
+            updates.push(serf_health_update(node, status, output));
+        }
+    }
+    updates
 }

@@ -24,6 +24,7 @@ pub(super) fn nodes(view: &StateView<'_>, members: &[Member]) -> BTreeSet<NodeNa
             is_same_id || node.name == *server.name.as_str()
         })
     };
+
     let servers = view.instances(&SERVER_SERVICE.into()).into_iter().map(|server| server.node.value);
     let unknown_servers = servers.filter(|node| !is_member(node)).map(|node| node.name.clone());
     unknown_servers.filter(|name| view.check(name, &SERF_HEALTH.into()).is_some()).collect()

@@ -53,6 +53,7 @@ pub fn inspect(
 pub fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Opened> {
     let identity_file = IdentityFile::new(data_dir);
     let lock = data_dir.map(|dir| data_dir_check::lock(dir, "server.lock")).transpose()?;
+
     let loaded = identity_file.load()?;
     let mut identity = match (loaded.clone(), data_dir) {
         (Some(identity), Some(dir)) => resume(identity, dir, datacenter, rejoin)?,
@@ -60,7 +61,10 @@ pub fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow
         (None, dir) => Identity::new(dir.and_then(former_id).unwrap_or_else(draw), datacenter),
     };
     identity.count += 1;
-    let saved = match (identity_file.save(&identity), loaded.filter(|loaded| loaded.raft_id == identity.raft_id)) {
+
+    // A full disk does not prevent the start if the file already has this Raft ID.
+    let on_disk = loaded.filter(|loaded| loaded.raft_id == identity.raft_id);
+    let saved = match (identity_file.save(&identity), on_disk) {
         (Ok(()), _) => identity.clone(),
         (Err(error), Some(loaded)) if lacks_space(&error) => loaded,
         (Err(error), _) => return Err(error),

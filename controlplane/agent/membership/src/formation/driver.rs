@@ -247,6 +247,8 @@ impl Driver {
                 Err(error) => return Err(error),
             }
         }
+
+        // The participation in Raft follows only what is on disk.
         let is_saved = self.saved == self.machine.identity;
         let open = if is_saved { self.machine.is_open() } else { self.participation.borrow().open };
         let participation = Participation { open, cluster: self.saved.cluster_or_pledge().map(str::to_owned) };

@@ -142,12 +142,15 @@ impl Inbound for InboundFence {
     }
 }
 
+/// Passes another server's question to the state machine, and encodes the answer.
 async fn answer(hellos: mpsc::Sender<Input>, body: Bytes) -> Result<Bytes, CallRefused> {
-    let gone = || CallRefused("this server is shutting down".to_owned());
+    let shutting_down = || CallRefused("this server is shutting down".to_owned());
     let asked: Asked = weft_codec::json::from_slice(&body)
         .map_err(|error| CallRefused(format!("cannot parse the message: {error}")))?;
+
     let (reply, answer) = oneshot::channel();
-    hellos.send(Input::Asked(Box::new(asked), reply)).await.map_err(|_| gone())?;
-    let answer: Answer = answer.await.map_err(|_| gone())?;
+    hellos.send(Input::Asked(Box::new(asked), reply)).await.map_err(|_| shutting_down())?;
+    let answer: Answer = answer.await.map_err(|_| shutting_down())?;
+
     weft_codec::json::to_vec(&answer).map(Into::into).map_err(|error| CallRefused(error.to_string()))
 }

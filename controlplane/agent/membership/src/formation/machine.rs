@@ -359,6 +359,8 @@ impl Machine {
     /// Records a server's hello.
     fn record_hello(&mut self, hello: &Hello, now: Duration, actions: &mut Vec<Action>) {
         let id = hello.raft_id;
+
+        // A pledge is void once its founder has begun a later attempt without founding that cluster.
         if let Some(pledge) = &self.identity.pledge
             && pledge.founder == id
             && hello.attempt > pledge.attempt
@@ -369,14 +371,17 @@ impl Machine {
         if hello.pledge.is_some() && hello.pledge == self.identity.pledge {
             self.pledged.insert(id);
         }
+
         let known = self.identity.peers.entry(id).or_default();
         if hello.count > known.count {
             *known = Count { count: hello.count, nonce: hello.nonce };
         }
+
         let moved = self.peers.get(&id).is_none_or(|peer| peer.hello.server.address != hello.server.address);
         if moved {
             actions.push(Action::SetAddress { id, address: hello.server.address.clone() });
         }
+
         let asked = self.peers.get(&id).and_then(|peer| peer.asked);
         self.peers.insert(id, Peer { hello: hello.clone(), heard: now, asked });
     }
@@ -406,17 +411,21 @@ impl Machine {
             self.identity.count += 1;
             self.counted = now;
         }
+
         if !self.view.leads || self.view.changing {
             return vec![];
         }
-        let own = (self.identity.raft_id, &self.local.server);
-        let said = self.peers.values().map(|peer| (peer.hello.raft_id, &peer.hello.server)).chain([own]);
-        let differs = |id: u64, server: &Server| {
-            let member = self.view.members.get(&id);
-            member.is_some_and(|member| member.server != *server)
-        };
-        let changed = said.into_iter().find(|(id, server)| differs(*id, server));
-        let Some((id, server)) = changed.map(|(id, server)| (id, server.clone())) else { return vec![] };
-        vec![Action::UpdateServer { id, server }]
+
+        let this_server = (self.identity.raft_id, &self.local.server);
+        let peers = self.peers.values().map(|peer| (peer.hello.raft_id, &peer.hello.server));
+        for (id, server) in peers.chain([this_server]) {
+            if let Some(member) = self.view.members.get(&id)
+                && member.server != *server
+            {
+                // Raft takes one change of its configuration at a time.
+                return vec![Action::UpdateServer { id, server: server.clone() }];
+            }
+        }
+        vec![]
     }
 }

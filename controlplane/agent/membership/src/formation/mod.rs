@@ -196,19 +196,21 @@ impl Formation {
     async fn add_server(&self, raft: &Raft, hello: Hello) -> Result<(Verdict, JoinProgress), String> {
         let id = hello.raft_id;
         let server = hello.server.clone();
+
         let (reply, answer) = oneshot::channel();
         let asked = Asked { hello, question: Question::Greet };
-        let gone = || "the leader is shutting down".to_owned();
-        self.sender.send(Input::Asked(Box::new(asked), reply)).await.map_err(|_| gone())?;
-        let answer = answer.await.map_err(|_| gone())?;
-        let outcome = match (&answer.verdict, answer.hello.cluster) {
+        let shutting_down = || "the leader is shutting down".to_owned();
+        self.sender.send(Input::Asked(Box::new(asked), reply)).await.map_err(|_| shutting_down())?;
+        let answer = answer.await.map_err(|_| shutting_down())?;
+
+        let progress = match (&answer.verdict, answer.hello.cluster) {
             (Verdict::Fine, Some(cluster)) => match add(raft, id, server).await {
                 Ok(()) => JoinProgress::Joined(cluster),
                 Err(why) => JoinProgress::NotNow(why),
             },
             (Verdict::Fine, None) | (Verdict::Pending | Verdict::Refused(_), _) => JoinProgress::Nothing,
         };
-        Ok((answer.verdict, outcome))
+        Ok((answer.verdict, progress))
     }
 }
 
@@ -218,9 +220,9 @@ async fn add(raft: &Raft, id: u64, server: Server) -> Result<(), String> {
     let replaced = state.members.iter().find(|member| {
         let known = &member.server;
         let same_node = admission::unique_names(&server, known).is_err();
-        let same = same_node || known.address == server.address;
-        member.id != id && same
+        member.id != id && (same_node || known.address == server.address)
     });
+
     if let Some(replaced) = replaced {
         // The old server may be alive and only out of contact for a moment. If it has never answered this leader, its
         // silence counts from the beginning of the leadership.
@@ -231,8 +233,10 @@ async fn add(raft: &Raft, id: u64, server: Server) -> Result<(), String> {
                 replaced.server
             ));
         }
+
         tracing::info!(gone = %replaced.server, by = %server, "replacing a dead server");
         raft.remove(replaced.id).await.map_err(|error| error.to_string())?;
     }
+
     raft.add_learner(id, server).await.map_err(|error| error.to_string())
 }

@@ -35,17 +35,21 @@ impl Machine {
     /// Begins an attempt to bootstrap a cluster if enough servers are present and this one has the lowest Raft ID.
     pub(super) fn begin_attempt(&mut self, now: Now) {
         let expect = self.local.expect as usize;
-        let looking = expect == 1 && !self.targets().is_empty() && now.monotonic < self.started + LOOK_AROUND;
-        if expect == 0 || now.monotonic < self.rest_until || looking || self.identity.cluster.is_some() {
+        let seeks_cluster = expect == 1 && !self.targets().is_empty() && now.monotonic < self.started + LOOK_AROUND;
+        if expect == 0 || now.monotonic < self.rest_until || seeks_cluster || self.identity.cluster.is_some() {
             return;
         }
-        let fresh = |hello: &&Hello| hello.cluster.is_none() && !hello.initialized && hello.expect == self.local.expect;
+
+        let is_fresh =
+            |hello: &&Hello| hello.cluster.is_none() && !hello.initialized && hello.expect == self.local.expect;
         let mut members: BTreeMap<u64, Server> =
-            self.present(now.monotonic).filter(fresh).map(|hello| (hello.raft_id, hello.server.clone())).collect();
+            self.present(now.monotonic).filter(is_fresh).map(|hello| (hello.raft_id, hello.server.clone())).collect();
         members.insert(self.identity.raft_id, self.local.server.clone());
-        if members.len() < expect || members.first_key_value().is_none_or(|(id, _)| *id != self.identity.raft_id) {
+        let has_lowest_id = members.keys().next() == Some(&self.identity.raft_id);
+        if members.len() < expect || !has_lowest_id {
             return;
         }
+
         let members: BTreeMap<_, _> = members.into_iter().take(expect).collect();
         self.identity.attempt += 1;
         let cluster = uuid::Builder::from_random_bytes(now.random.to_be_bytes()).into_uuid().to_string();

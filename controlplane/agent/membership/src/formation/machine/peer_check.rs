@@ -12,16 +12,18 @@ const RIVAL_ASKED: Duration = Duration::from_secs(3);
 const REFUSED_FOR: Duration = Duration::from_secs(3);
 
 impl Machine {
+    /// Decides whether the server that has sent this hello may be a peer.
     pub(super) fn check(&mut self, theirs: &Hello, now: Now, actions: &mut Vec<Action>) -> Verdict {
         let ours = self.hello(now);
-        let last = self.identity.peers.get(&theirs.raft_id).copied().unwrap_or_default();
-        let found = admission::compatible(theirs, &ours)
+        let last_count = self.identity.peers.get(&theirs.raft_id).copied().unwrap_or_default();
+
+        let admitted = admission::compatible(theirs, &ours)
             .and_then(|()| admission::not_self(theirs, &ours))
             .and_then(|()| admission::level(theirs, &self.view))
             .and_then(|()| admission::clock(theirs, &ours))
-            .and_then(|()| admission::current_data(theirs, last, &self.view))
+            .and_then(|()| admission::current_data(theirs, last_count, &self.view))
             .and_then(|()| admission::not_removed(theirs, &self.view));
-        match found {
+        match admitted {
             Err(refused) => Verdict::Refused(refused),
             Ok(()) => self.check_rivals(theirs, now.monotonic, actions),
         }
@@ -32,17 +34,21 @@ impl Machine {
     fn check_rivals(&mut self, theirs: &Hello, now: Duration, actions: &mut Vec<Action>) -> Verdict {
         let mut verdict = Verdict::Fine;
         for (id, peer) in &mut self.peers {
-            let clash = match *id == theirs.raft_id {
-                true if peer.hello.nonce == theirs.nonce => Ok(()),
-                // The same identity at the same address is no conflict: the server was restarted.
-                true if peer.hello.server.address == theirs.server.address => Ok(()),
-                true => Err(refusal::copied(&peer.hello.server)),
-                false => admission::unique_names(&theirs.server, &peer.hello.server),
+            let clash = if *id != theirs.raft_id {
+                admission::unique_names(&theirs.server, &peer.hello.server)
+            } else if peer.hello.nonce == theirs.nonce || peer.hello.server.address == theirs.server.address {
+                // The same process, or the same server after a restart.
+                Ok(())
+            } else {
+                Err(refusal::copied(&peer.hello.server))
             };
             let Err(refused) = clash else { continue };
+
+            // A rival that has answered a recent question is alive, and keeps its place.
             if peer.asked.is_some_and(|asked| peer.heard > asked && now.saturating_sub(asked) < RIVAL_ASKED * 2) {
                 return Verdict::Refused(refused);
             }
+
             if peer.asked.is_none_or(|asked| now.saturating_sub(asked) > RIVAL_ASKED) {
                 peer.asked = Some(now);
                 let address = peer.hello.server.address.clone();
