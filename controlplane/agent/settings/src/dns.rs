@@ -98,20 +98,20 @@ fn seconds(seconds: u64) -> Result<u32, String> {
 
 /// Reads recursors as `IP` or `IP:PORT`; one or a list.
 pub(super) fn recursors(value: &Value) -> Result<Vec<SocketAddr>, String> {
-    let address = |text: String| {
-        let with_port = text.parse().ok();
-        let alone = || text.parse::<IpAddr>().ok().map(|address| SocketAddr::new(address, DNS_PORT));
-        with_port
-            .or_else(alone)
-            .ok_or_else(|| format!("{text:?} is not an address: expected IP or IP:PORT, like 192.0.2.1:53"))
-    };
-    let mut found = Vec::new();
+    let mut addresses = Vec::new();
     for written in read::texts(value)?.iter().filter(|text| !text.is_empty()) {
         for word in sockaddr::expand(written).map_err(|error| error.to_string())?.split_whitespace() {
-            found.push(address(word.to_owned())?);
+            addresses.push(recursor_address(word)?);
         }
     }
-    Ok(found)
+    Ok(addresses)
+}
+
+fn recursor_address(text: &str) -> Result<SocketAddr, String> {
+    if let Ok(ip) = text.parse::<IpAddr>() {
+        return Ok(SocketAddr::new(ip, DNS_PORT));
+    }
+    text.parse().map_err(|_| format!("{text:?} is not an address: expected IP or IP:PORT, like 192.0.2.1:53"))
 }
 
 pub(super) fn order(value: &Value) -> Result<Order, String> {

@@ -75,16 +75,19 @@ fn is_not_regular(file: &Path) -> bool {
     fs::metadata(file).is_ok_and(|metadata| !metadata.is_file())
 }
 
+/// Reads a configuration file. Without `format`, the file's extension decides.
 fn read(file: &Path, format: Option<FileFormat>) -> Result<ConfigSource, String> {
     let name = file.display().to_string();
     let format = format
         .or_else(|| kind(file))
         .ok_or_else(|| format!("{name}: unknown file type: expected .json, .hcl or .toml, or set --config-format"))?;
+
     let bytes = bounded(file).map_err(|error| format!("{name}: {error}"))?;
     if bytes.len() as u64 > BYTES_MAX {
         return Err(format!("{name}: file is too large: a configuration file has at most {} MiB", BYTES_MAX >> 20));
     }
     let text = decode::text(&bytes).map_err(|error| format!("{name}: {error}"))?;
+
     // Consul accepts an empty JSON file, which may be a truncated one.
     if format == FileFormat::Json && text.trim().is_empty() {
         let warnings = vec![format!("{name}: file is empty: JSON without settings is {{}}")];

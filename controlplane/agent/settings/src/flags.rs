@@ -82,22 +82,25 @@ impl Flags {
         }
     }
 
+    /// The given flags in the shape of a configuration file, with the flag that has set each key.
     pub(super) fn settings(&self) -> ConfigSource {
         let mut values = Map::new();
         let mut names = Vec::new();
+
         let more = self.values.iter().map(|given| (given.flag, given.key, given.value.clone()));
         for (flag, path, value) in self.rows().into_iter().chain(more) {
             if value.is_null() {
                 continue;
             }
             names.push((flag, path));
-            match path.split_once('.') {
-                None => values.insert(path.to_owned(), value),
-                Some((block, key)) => {
-                    let block = values.entry(block).or_insert_with(|| json!({}));
-                    block.as_object_mut().and_then(|block| block.insert(key.to_owned(), value))
-                }
+
+            let Some((block, key)) = path.split_once('.') else {
+                values.insert(path.to_owned(), value);
+                continue;
             };
+            if let Some(block) = values.entry(block).or_insert_with(|| json!({})).as_object_mut() {
+                block.insert(key.to_owned(), value);
+            }
         }
         ConfigSource { origin: Origin::Flags(names), values, warnings: Vec::new() }
     }

@@ -55,11 +55,13 @@ pub(super) fn settings(draft: &mut Draft) -> Log {
         let keys = "log_rotate_bytes, log_rotate_duration, log_rotate_max_files";
         draft.notes.push(format!("{keys}: have no effect without log_file"));
     }
+
     let kept = match files_max.unwrap_or(0) {
         0 => KeptFiles::All,
         // As in Consul, a negative `log_rotate_max_files` keeps no rotated log file.
         count => KeptFiles::Newest(usize::try_from(count).unwrap_or(0)),
     };
+
     let file = file.clone().map(|path| LogFile {
         path,
         bytes: bytes.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0),

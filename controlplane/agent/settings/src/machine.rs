@@ -119,15 +119,27 @@ pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -
 /// The join token. An agent that has joined starts without one too.
 fn token(draft: &mut Draft, source: &Flags, has_joined: bool, faults: &mut Faults) -> Option<MachineToken> {
     // An agent with other credentials may have an unrelated file of this name.
-    let has_other_way = draft.encrypt.is_some() || draft.tls.cert.is_some() || draft.internal_tls.cert.is_some();
-    let beside = source.config.iter().map(|dir| dir.join(TOKEN_FILE)).rfind(|file| file.is_file());
-    let beside = beside.filter(|file| !has_other_way || read_token(file).is_ok());
-    let file = draft.join_token_file.clone().or(beside).filter(|file| !has_joined || file.exists())?;
-    let report = |fault| {
-        let fault = format!("join_token_file: {}: {fault}", file.display());
-        if has_joined { draft.notes.push(fault) } else { faults.say(fault) }
-    };
-    read_token(&file).map_err(report).ok()
+    let has_credentials = draft.encrypt.is_some() || draft.tls.cert.is_some() || draft.internal_tls.cert.is_some();
+    let in_config_dir = source.config.iter().map(|dir| dir.join(TOKEN_FILE)).rfind(|file| file.is_file());
+    let in_config_dir = in_config_dir.filter(|file| !has_credentials || read_token(file).is_ok());
+
+    let file = draft.join_token_file.clone().or(in_config_dir)?;
+    if has_joined && !file.exists() {
+        return None;
+    }
+
+    match read_token(&file) {
+        Ok(token) => Some(token),
+        Err(fault) => {
+            let fault = format!("join_token_file: {}: {fault}", file.display());
+            if has_joined {
+                draft.notes.push(fault);
+            } else {
+                faults.say(fault);
+            }
+            None
+        }
+    }
 }
 
 fn read_token(file: &Path) -> Result<MachineToken, String> {

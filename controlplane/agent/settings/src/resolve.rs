@@ -414,6 +414,7 @@ fn cluster_id(draft: &mut Draft, faults: &mut Faults) -> Option<Uuid> {
     id
 }
 
+/// The configuration of the mesh CA. An invalid one is reported to `faults`.
 fn ca_config(draft: &Draft, faults: &mut Faults) -> Option<CaConfig> {
     let default = ca::default_config();
     let mut config = CaConfig {
@@ -421,6 +422,7 @@ fn ca_config(draft: &Draft, faults: &mut Faults) -> Option<CaConfig> {
         config: draft.ca_config.clone().unwrap_or_else(|| default.config.clone()),
         force_without_cross_signing: false,
     };
+
     match ca::check(&config) {
         // Consul completes the configuration in its files, and stores one from the API as it is.
         Ok(checked) if draft.is_consul => {

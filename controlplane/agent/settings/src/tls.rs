@@ -44,8 +44,9 @@ pub(super) fn version(value: &Value) -> Result<(TlsVersion, bool), String> {
 pub(super) fn suites(value: &Value) -> Result<(Vec<CipherSuite>, bool), String> {
     let supported = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_none());
     let supported: Vec<CipherSuite> = supported.map(SupportedCipherSuite::suite).collect();
+
     let written = read::texts(value)?.join(",").to_ascii_uppercase();
-    let mut is_less = false;
+    let mut has_unsupported = false;
     let mut chosen = Vec::new();
     for name in written.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         // Go's names for the ChaCha20 suites lack `_SHA256`.
@@ -55,13 +56,14 @@ pub(super) fn suites(value: &Value) -> Result<(Vec<CipherSuite>, bool), String> 
         };
         match supported.iter().find(is_meant) {
             Some(suite) => chosen.push(*suite),
-            None => is_less = true,
+            None => has_unsupported = true,
         }
     }
+
     if chosen.is_empty() {
         return Err(format!("has no supported cipher suite: choose from {supported:?}"));
     }
-    Ok((chosen, is_less))
+    Ok((chosen, has_unsupported))
 }
 
 /// Turns off the ports for TLS that have neither a certificate nor a key. Consul starts with them, and fails each handshake.

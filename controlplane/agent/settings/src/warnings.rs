@@ -90,13 +90,19 @@ fn conflicting_keys(written: &SetKeys) -> Vec<String> {
 fn duplicate_definitions(definitions: &Definitions) -> Vec<String> {
     let services = definitions.services.iter().map(|service| ("service", service.service_id().to_string()));
     let checks = definitions.checks.iter().map(|check| ("check", namespace::join(&check.namespace, check.own_id())));
-    let mut known = BTreeSet::new();
-    let again = services.chain(checks).filter(|named| !known.insert(named.clone()));
-    let again: BTreeSet<_> = again.collect();
-    let say = |(kind, id): (&str, String)| {
+
+    let mut seen = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
+    for definition in services.chain(checks) {
+        if !seen.insert(definition.clone()) {
+            duplicates.insert(definition);
+        }
+    }
+
+    let warning = |(kind, id): (&str, String)| {
         format!("{kind} {id:?} is defined more than once: the last definition is used. Give each a unique id")
     };
-    again.into_iter().map(say).collect()
+    duplicates.into_iter().map(warning).collect()
 }
 
 /// A service of a server's files that has the ID under which the server registers itself.
@@ -118,19 +124,27 @@ fn unrunnable_checks(config: &Config) -> Vec<String> {
         let checks = service.check.iter().chain(&service.checks);
         checks.map(|check| (format!("a check of service {:?}", service.name.as_str()), check))
     });
-    let own = config.definitions.checks.iter().map(|check| (format!("check {:?}", check.name), check));
-    let why = |check: &CheckBody| {
-        if !check.docker_container_id.is_empty() {
-            Some("it runs in a container, which is not supported; use an HTTP, TCP or gRPC check")
-        } else if !check.os_service.is_empty() {
-            Some("it checks an OS service, which is not supported; run systemctl in a script check")
-        } else if !check.command().is_empty() && config.checks.scripts == Scripts::None {
-            Some("it runs a command, which needs enable_local_script_checks = true")
-        } else {
-            None
+    let of_node = config.definitions.checks.iter().map(|check| (format!("check {:?}", check.name), check));
+
+    let mut warnings = Vec::new();
+    for (name, check) in of_services.chain(of_node) {
+        if let Some(reason) = why_unrunnable(check, config) {
+            warnings.push(format!("{name} stays critical: {reason}"));
         }
-    };
-    of_services.chain(own).filter_map(|(name, check)| Some(format!("{name} stays critical: {}", why(check)?))).collect()
+    }
+    warnings
+}
+
+fn why_unrunnable(check: &CheckBody, config: &Config) -> Option<&'static str> {
+    if !check.docker_container_id.is_empty() {
+        Some("it runs in a container, which is not supported; use an HTTP, TCP or gRPC check")
+    } else if !check.os_service.is_empty() {
+        Some("it checks an OS service, which is not supported; run systemctl in a script check")
+    } else if !check.command().is_empty() && config.checks.scripts == Scripts::None {
+        Some("it runs a command, which needs enable_local_script_checks = true")
+    } else {
+        None
+    }
 }
 
 /// Settings that `acl.default_policy = "deny"` makes necessary, and that are missing.

@@ -133,10 +133,12 @@ fn one(item: &Value) -> Result<Watch, String> {
     Ok(Watch { query: Query { path, params, single, token }, handler: handler(&fields)? })
 }
 
+/// Reads the one handler of a watch: an HTTP request, a command with arguments, or a shell line.
 fn handler(fields: &Map<String, Value>) -> Result<Handler, String> {
     let args = fields.get("args").map(read::texts).transpose()?.filter(|args| !args.is_empty());
     let line = fields.get("handler").map(read::text).transpose()?.filter(|line| !line.is_empty());
     let kind = fields.get("handler_type").map(read::text).transpose()?.unwrap_or_else(|| "script".to_owned());
+
     match (kind.as_str(), args, line) {
         ("http", None, None) => http(fields),
         ("script", Some(args), None) => Ok(Handler::Args(args)),
@@ -147,14 +149,17 @@ fn handler(fields: &Map<String, Value>) -> Result<Handler, String> {
     }
 }
 
+/// Reads the `http_handler_config` of a watch.
 fn http(fields: &Map<String, Value>) -> Result<Handler, String> {
     let settings = fields.get("http_handler_config").ok_or("Must define a watch handler: http_handler_config")?;
     let settings = read::map(settings)?;
     known(&settings, HTTP_KEYS)?;
+
     let text = |name: &str| settings.get(name).map(read::text).transpose();
     let url = text("path")?.filter(|path| !path.is_empty()).ok_or("Requires 'path' to be set")?;
     let header = settings.get("header").map(read::map).transpose()?.unwrap_or_default();
     let header = header.iter().map(|(name, values)| Ok((name.clone(), read::texts(values)?)));
+
     Ok(Handler::Http {
         url,
         method: text("method")?.filter(|method| !method.is_empty()).unwrap_or_else(|| "POST".to_owned()),

@@ -116,27 +116,38 @@ pub(super) fn run(commands: &[Command], all: &[Interface]) -> Result<String, Str
     }
 }
 
+/// Evaluates a function that begins a pipeline, such as `GetPrivateIP`, over the machine's interfaces.
 fn source(command: &Command, all: &[Interface]) -> Result<Value, String> {
     let arguments: Vec<&str> = command.arguments.iter().map(String::as_str).collect();
     let addresses = |interfaces: Vec<Interface>| Ok(Value::Addresses(interfaces));
-    let first =
+    let first_ip =
         |interfaces: Vec<Interface>| Ok(Value::Text(join(&interfaces[..interfaces.len().min(1)], "address", " ")?));
-    let each = |interfaces: Vec<Interface>| Ok(Value::Text(join(&interfaces, "address", " ")?));
+    let all_ips = |interfaces: Vec<Interface>| Ok(Value::Text(join(&interfaces, "address", " ")?));
     let by_size = || sorted(all.to_vec(), "type,size");
     let is_private = |interface: &Interface| is_in(interface, rfc("6890").unwrap_or_default());
+
     match (command.name.as_str(), &arguments[..]) {
         ("GetAllInterfaces", []) => addresses(all.to_vec()),
         ("GetDefaultInterfaces", []) => addresses(kept(all, |interface| interface.is_default)),
-        ("GetPrivateInterfaces", []) => addresses(usable(all, true)?),
-        ("GetPublicInterfaces", []) => addresses(usable(all, false)?),
-        ("GetPrivateIP", []) => first(usable(all, true)?),
-        ("GetPublicIP", []) => first(usable(all, false)?),
-        ("GetPrivateIPs", []) => each(kept(&by_size()?, |interface| is_private(interface) && is_forwarded(interface))),
-        ("GetPublicIPs", []) => each(kept(&by_size()?, |interface| !is_private(interface))),
-        ("GetInterfaceIP", [name]) => first(kept(&named(&by_size()?, name)?, is_forwarded)),
-        ("GetInterfaceIPs", [name]) => each(named(&by_size()?, name)?),
+        ("GetPrivateInterfaces", []) => addresses(usable(all, AddressScope::Private)?),
+        ("GetPublicInterfaces", []) => addresses(usable(all, AddressScope::Public)?),
+        ("GetPrivateIP", []) => first_ip(usable(all, AddressScope::Private)?),
+        ("GetPublicIP", []) => first_ip(usable(all, AddressScope::Public)?),
+        ("GetPrivateIPs", []) => {
+            all_ips(kept(&by_size()?, |interface| is_private(interface) && is_forwarded(interface)))
+        }
+        ("GetPublicIPs", []) => all_ips(kept(&by_size()?, |interface| !is_private(interface))),
+        ("GetInterfaceIP", [name]) => first_ip(kept(&named(&by_size()?, name)?, is_forwarded)),
+        ("GetInterfaceIPs", [name]) => all_ips(named(&by_size()?, name)?),
         _ => Err(misused(&command.name)),
     }
+}
+
+/// Private addresses are those in the special-purpose networks of RFC 6890.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AddressScope {
+    Private,
+    Public,
 }
 
 /// Applies one command of a go-sockaddr pipeline to the addresses from the previous command.
@@ -184,7 +195,8 @@ fn kept(interfaces: &[Interface], wanted: impl Fn(&Interface) -> bool) -> Vec<In
 }
 
 /// The forwardable addresses of interfaces that are up, those of the default route first.
-fn usable(all: &[Interface], private: bool) -> Result<Vec<Interface>, String> {
+fn usable(all: &[Interface], scope: AddressScope) -> Result<Vec<Interface>, String> {
+    let private = scope == AddressScope::Private;
     let of_6890 = rfc("6890")?;
     let wanted = |interface: &Interface| {
         is_forwarded(interface) && interface.flags.has(Flags::UP) && is_in(interface, of_6890) == private
