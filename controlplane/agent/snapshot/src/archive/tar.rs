@@ -4,10 +4,17 @@
 //! formats the checksum differently; and its reader loads extension headers of any size from an untrusted archive.
 
 use std::io::{self, Read, Write};
+use std::ops::Range;
 
 use super::Damage;
 
 const BLOCK: usize = 512;
+
+// The positions of the fields that are read from a header.
+const NAME_FIELD: Range<usize> = 0..100;
+const SIZE_FIELD: Range<usize> = 124..136;
+const CHECKSUM_FIELD: Range<usize> = 148..156;
+const TYPE_FLAG: usize = 156;
 
 /// Writes the tar header of a file. The caller then writes the content and calls [`pad`].
 pub(super) fn header(out: &mut impl Write, name: &str, size: u64, seconds: u64) -> io::Result<()> {
@@ -31,7 +38,7 @@ fn put(block: &mut [u8; BLOCK], at: usize, bytes: &[u8]) {
 
 /// The checksum of a tar header: the sum of its bytes, with the checksum field itself counted as spaces.
 fn checksum(block: &[u8; BLOCK]) -> u32 {
-    let byte = |(at, byte): (usize, &u8)| if (148..156).contains(&at) { u32::from(b' ') } else { u32::from(*byte) };
+    let byte = |(at, byte): (usize, &u8)| if CHECKSUM_FIELD.contains(&at) { u32::from(b' ') } else { u32::from(*byte) };
     block.iter().enumerate().map(byte).sum()
 }
 
@@ -63,16 +70,18 @@ pub(super) fn next(input: &mut impl Read) -> Result<Option<Member>, Damage> {
     if block.iter().all(|byte| *byte == 0) {
         return Ok(None);
     }
-    let form = |text: &str| Damage::Form(text.to_owned());
-    if octal(&block[148..156]) != Some(u64::from(checksum(&block))) {
-        return Err(form("archive/tar: invalid tar header"));
+
+    let malformed = |text: &str| Damage::Form(text.to_owned());
+    if octal(&block[CHECKSUM_FIELD]) != Some(u64::from(checksum(&block))) {
+        return Err(malformed("archive/tar: invalid tar header"));
     }
-    if !matches!(block[156], b'0' | 0) {
-        return Err(form("the archive contains an entry that is not a regular file"));
+    if !matches!(block[TYPE_FLAG], b'0' | 0) {
+        return Err(malformed("the archive contains an entry that is not a regular file"));
     }
-    let name = block[..100].split(|byte| *byte == 0).next().unwrap_or_default();
-    let name = String::from_utf8(name.to_vec()).map_err(|_| form("a file name is not UTF-8"))?;
-    let size = octal(&block[124..136]).ok_or_else(|| form("archive/tar: invalid tar header"))?;
+
+    let name = block[NAME_FIELD].split(|byte| *byte == 0).next().unwrap_or_default();
+    let name = String::from_utf8(name.to_vec()).map_err(|_| malformed("a file name is not UTF-8"))?;
+    let size = octal(&block[SIZE_FIELD]).ok_or_else(|| malformed("archive/tar: invalid tar header"))?;
     Ok(Some(Member { name, size }))
 }
 

@@ -132,10 +132,16 @@ impl Import<'_> {
         if let Some(lost) = links.iter().filter_map(|link| known.by_id.get(&link.id)).find(|linked| linked.is_lost) {
             return Err(format!("links to {:?}, which is lost", lost.name));
         }
-        let ids = links.iter().map(|link| parse_uuid(&link.id).map_err(|why| format!("the ID of a link: {why}")));
+
         let view = StateView::new(&self.state);
-        let exists = |id: &Uuid| view.policy(*id).is_some() || view.role(*id).is_some();
-        Ok(ids.collect::<Result<Vec<_>, _>>()?.into_iter().filter(exists).map(Link::to).collect())
+        let mut existing = Vec::new();
+        for link in links {
+            let id: Uuid = parse_uuid(&link.id).map_err(|why| format!("the ID of a link: {why}"))?;
+            if view.policy(id).is_some() || view.role(id).is_some() {
+                existing.push(Link::to(id));
+            }
+        }
+        Ok(existing)
     }
 }
 

@@ -18,23 +18,29 @@ const METHOD: &str = "ACL auth method";
 const RULE: &str = "ACL binding rule";
 
 impl Import<'_> {
+    /// Imports each auth method with all of its binding rules, or not at all.
     pub(super) fn auth_methods(&mut self, known: &Links) {
-        let owner = |record: &Packed, field: &str| [field, "Namespace", "Partition"].map(|field| record.text(field));
+        let method_key =
+            |record: &Packed, field: &str| [field, "Namespace", "Partition"].map(|field| record.text(field));
         let mut rules = BTreeMap::<_, Vec<_>>::new();
         for record in self.records.take(records::BINDING_RULE) {
-            rules.entry(owner(&record, "AuthMethod")).or_default().push(record);
+            rules.entry(method_key(&record, "AuthMethod")).or_default().push(record);
         }
+
         for record in default_first(self.records.take(records::AUTH_METHOD)) {
-            let key = owner(&record, "Name");
+            let key = method_key(&record, "Name");
             let before = self.state.clone();
             let result = self.add_method(&record, rules.get(&key).map_or(&[], Vec::as_slice), known);
             if self.report(METHOD, &document::full_name(&record, "Name"), result) {
                 self.note_renamed(METHOD, &record);
-                rules.remove(&key).iter().flatten().for_each(|_| self.note(Taken, RULE, "", ""));
+                for _ in rules.remove(&key).unwrap_or_default() {
+                    self.note(Taken, RULE, "", "");
+                }
             } else {
                 self.state = before;
             }
         }
+
         for rule in rules.values().flatten() {
             let reason = format!("the auth method {:?} is lost", document::full_name(rule, "AuthMethod"));
             self.note(Lost, RULE, &rule.text("ID"), &reason);
@@ -48,15 +54,18 @@ impl Import<'_> {
         if StateView::new(&self.state).auth_method(&name).is_some() {
             return Err(format!("another auth method has the name {name:?}"));
         }
+
         let mut method = AuthMethod { name, kind: record.text("Type"), ..document::decode(fields)? };
         method.validate(self.state.level())?;
         if let Some(access) = self.target.access {
             method = access.check_method(method, &self.state).map_err(|error| error.to_string())?;
         }
+
         self.apply_acl(AclOp::MethodSet(Box::new(method.clone())))?;
-        rules.iter().try_for_each(|rule| {
-            self.add_rule(rule, &method, known).map_err(|why| format!("binding rule {}: {why}", rule.text("ID")))
-        })
+        for rule in rules {
+            self.add_rule(rule, &method, known).map_err(|why| format!("binding rule {}: {why}", rule.text("ID")))?;
+        }
+        Ok(())
     }
 
     /// Imports a binding rule, together with rules for the defaults of its namespace.

@@ -52,15 +52,18 @@ impl Import<'_> {
     }
 }
 
+/// Builds the CA state from Consul's records. Only the active root gets its private key, and none does with Vault.
 fn convert(record: &Packed, roots: &[Packed], keys: &[Packed], now: Timestamp) -> Result<CaState, String> {
     let domain = TrustDomain::of_cluster(&record.text("ClusterID")).map_err(|why| format!("ClusterID: {why}"))?;
     let given = given_config(record)?;
     let config = config::check(&given).map_err(|error| error.to_string())?.config;
+
     let mut roots = roots.iter().map(|root| public_part(root, now)).collect::<Result<Vec<_>, _>>()?;
     let mut active_roots: Vec<_> = roots.iter_mut().filter(|root| root.active).collect();
     let [active] = active_roots.as_mut_slice() else {
         return Err("expected exactly one active root".to_owned());
     };
+
     if config.is_vault() {
         return vault::unsigned(domain.to_string(), &config, roots).map_err(|error| error.to_string());
     }

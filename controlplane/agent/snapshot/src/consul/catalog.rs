@@ -13,21 +13,25 @@ use super::{Import, document, records};
 use crate::consul::report::Treatment::{LeftOut, Lost};
 
 impl Import<'_> {
+    /// Imports the registrations that no agent, peer or controller will make again.
     pub(super) fn catalog(&mut self) {
         let records = self.records.take(records::REGISTRATION);
-        let mut agents = BTreeSet::new();
+        let mut agent_nodes = BTreeSet::new();
         let mut datacenters = BTreeSet::new();
         for record in records.clone().filter(is_agents_check) {
-            agents.insert(record.text("Node"));
+            agent_nodes.insert(record.text("Node"));
             datacenters.insert(record.text("Datacenter"));
         }
-        datacenters.iter().for_each(|name| self.compare_datacenter(name));
+        for name in &datacenters {
+            self.compare_datacenter(name);
+        }
+
         for record in records {
             let (kind, name) = subject(&record);
             self.has_namespaces |= !namespace::is_default(&record.get("Service").text("Namespace"));
             if !record.get("PeerName").is_zero() {
                 self.note(LeftOut, kind, &name, "a copy from a cluster peer");
-            } else if agents.contains(&record.text("Node")) {
+            } else if agent_nodes.contains(&record.text("Node")) {
                 self.note(LeftOut, kind, &name, "the node has an agent, and weft's agent registers its own");
             } else if record.get("NodeMeta").text("synthetic-node") == "true" {
                 self.note(LeftOut, kind, &name, "the controller for Kubernetes registers pods");

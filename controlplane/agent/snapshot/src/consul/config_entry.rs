@@ -67,6 +67,7 @@ impl Import<'_> {
         let routing = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
         entries
             .sort_by_cached_key(|entry| routing.iter().position(|kind| *kind == entry.kind()).unwrap_or(routing.len()));
+
         let set = |entry: &ConfigEntry| TxnOp::Config(ConfigOp::Set { entry: Box::new(entry.clone()), cas: None });
         while let Reply::Txn(Err(errors)) = self.apply(Command::Txn(entries.iter().map(set).collect()))? {
             let refused: BTreeMap<_, _> = errors.into_iter().map(|error| (error.op, error.what)).collect();
@@ -77,6 +78,7 @@ impl Import<'_> {
                 }
             }
         }
+
         for entry in &entries {
             self.note(Taken, entry.kind().as_str(), "", "");
             self.note_wider_denials(entry);

@@ -143,6 +143,7 @@ impl Import<'_> {
         let rules = record.text("Rules");
         let is_management = record.text("Type") == "management";
         let has_links = !record.get("Policies").is_zero() || !record.get("Roles").is_zero();
+
         let reason = if has_links || token.identities != Identities::default() {
             (!rules.is_empty()).then_some("the legacy rules are dropped: the token's links replace them, as in Consul")
         } else if is_management {
@@ -158,6 +159,7 @@ impl Import<'_> {
         } else {
             None
         };
+
         if let Some(reason) = reason {
             self.note(Changed, TOKEN, &record.text("AccessorID"), reason);
         }
