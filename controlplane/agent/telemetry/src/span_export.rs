@@ -94,8 +94,12 @@ fn described(work: Work) -> wire::Span {
     let (name, kind, attributes, has_failed) = match work {
         Work::Request { method, route, is_blocking, status } => {
             let mut attributes = vec![text("http.request.method", method), text("http.route", route)];
-            attributes.extend(status.map(|code| attribute("http.response.status_code", Value::IntValue(code.into()))));
-            attributes.extend(is_blocking.then(|| attribute("weft.blocking", Value::BoolValue(true))));
+            if let Some(code) = status {
+                attributes.push(attribute("http.response.status_code", Value::IntValue(code.into())));
+            }
+            if is_blocking {
+                attributes.push(attribute("weft.blocking", Value::BoolValue(true)));
+            }
             (format!("{method} {route}"), SpanKind::Server, attributes, status.is_some_and(|code| code >= 500))
         }
         Work::Command { kind, index } => {
@@ -104,6 +108,7 @@ fn described(work: Work) -> wire::Span {
             (format!("command {kind}"), SpanKind::Internal, attributes, index.is_none())
         }
     };
+
     let status = has_failed.then(|| Status { code: StatusCode::Error.into(), message: String::new() });
     wire::Span { name, kind: kind.into(), attributes, status, ..wire::Span::default() }
 }

@@ -101,17 +101,21 @@ impl<'a> Reader<'a> {
     /// so the proxy does not choose the rule.
     fn refused_by_caller(&self, common: &AccessLogCommon) -> Option<Refusal> {
         let called = socket(common.downstream_local_address.as_ref())?;
+
+        // An explicit upstream is recognized by its local port, and counts only if a rule denies it.
         let of_upstream = || {
             let proxies =
                 self.view.mesh_registrations(self.service).filter_map(|(_, sidecar)| sidecar.proxy.as_deref());
             let mut upstreams = proxies.flat_map(|proxy| &proxy.upstreams);
             let upstream = upstreams
                 .find(|upstream| upstream.local_bind_port == called.port() && upstream.destination_peer.is_empty())?;
-            Some(upstream.destination_name.clone())
-                .filter(|to| denying_rule(self.mesh, self.view, self.service, to).is_some())
+            let to = &upstream.destination_name;
+            denying_rule(self.mesh, self.view, self.service, to).is_some().then(|| to.clone())
         };
+
         let to = called_service(self.mesh, self.view, called).or_else(of_upstream)?;
         let rule = denying_rule(self.mesh, self.view, self.service, &to);
+
         let caller =
             Caller { service: self.service.clone(), peer: None, trust_domain: self.view.trust_domain()?.to_owned() };
         Some(self.refusal(common, to, Some(caller), rule.as_deref().unwrap_or(UNKNOWN_RULE)))

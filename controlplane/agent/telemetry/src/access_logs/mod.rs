@@ -122,22 +122,22 @@ impl LocalAccessLogs {
     /// A server that does not know the trial yet has no counts, and none of its proxies reports.
     fn trial_counts(&self, id: u64) -> TrialCounts {
         let trial = StateView::new(&self.store.current()).trials().find(|trial| trial.create_index == id).cloned();
-        trial.map_or_else(TrialCounts::default, |trial| {
-            let reporting =
-                self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|service| service.is_http));
-            let is_strict =
-                |name: &ServiceName| trial.value.services.get(name).is_some_and(|service| service.becomes_strict);
-            let now = weft_host::now();
-            let since = trial.value.since;
-            let reporting_plain = self.reporting_plain(is_strict, since.max(now.minus(PLAIN_REPORT_DELAY)));
-            let mut counts = TrialCounts { reporting, reporting_plain, ..self.trial.lock().counts(id, since) };
-            // This server may have learnt of the trial late.
-            let during = RefusalQuery { window: now.since(since), ..RefusalQuery::default() };
-            let callers = self.plain_callers.lock().select(&during, now);
-            for caller in callers.iter().filter(|caller| is_strict(&caller.to)) {
-                counts.plain_connections.entry(caller.to.clone()).or_insert(1);
-            }
-            counts
-        })
+        let Some(trial) = trial else { return TrialCounts::default() };
+
+        let reporting = self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|service| service.is_http));
+        let is_strict =
+            |name: &ServiceName| trial.value.services.get(name).is_some_and(|service| service.becomes_strict);
+        let now = weft_host::now();
+        let since = trial.value.since;
+        let reporting_plain = self.reporting_plain(is_strict, since.max(now.minus(PLAIN_REPORT_DELAY)));
+        let mut counts = TrialCounts { reporting, reporting_plain, ..self.trial.lock().counts(id, since) };
+
+        // This server may have learnt of the trial late.
+        let during = RefusalQuery { window: now.since(since), ..RefusalQuery::default() };
+        let callers = self.plain_callers.lock().select(&during, now);
+        for caller in callers.iter().filter(|caller| is_strict(&caller.to)) {
+            counts.plain_connections.entry(caller.to.clone()).or_insert(1);
+        }
+        counts
     }
 }

@@ -60,9 +60,13 @@ impl HostCalls {
     /// A connection that was opened before the window and is still open counts once.
     fn within(&self, window: Duration, now: Timestamp) -> Option<OutsideCall> {
         let in_window = || self.counts.iter().filter(|counts| now.since(counts.last) <= window);
-        in_window().next()?;
+        if in_window().count() == 0 {
+            return None;
+        }
+
         let opened: u64 = in_window().map(|counts| u64::from(counts.opened)).sum();
-        let connections = opened.max(in_window().any(|counts| counts.is_open).into());
+        let is_open = in_window().any(|counts| counts.is_open);
+        let connections = if opened == 0 && is_open { 1 } else { opened };
         let refused = in_window().map(|counts| u64::from(counts.refused)).sum();
         Some(OutsideCall { connections, refused, ..self.call.clone() })
     }

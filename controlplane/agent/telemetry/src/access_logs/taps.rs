@@ -86,11 +86,12 @@ impl Taps {
         for Tap { poll, polled, .. } in open.values_mut() {
             let tapped = &poll.query.service;
             let is_at_callers = self.switches.borrow().get(tapped).is_some_and(|switch| switch.is_at_callers);
-            let is_for_it = |request: &&TappedRequest| {
+            let is_tapped = |request: &&TappedRequest| {
                 tapped == service || (is_at_callers && !request.is_inbound && request.to.as_ref() == Some(tapped))
             };
-            polled.received += requests.iter().filter(is_for_it).count() as u64;
-            for request in requests.iter().filter(is_for_it).filter(|request| selects(&poll.query, request)) {
+
+            polled.received += requests.iter().filter(is_tapped).count() as u64;
+            for request in requests.iter().filter(is_tapped).filter(|request| selects(&poll.query, request)) {
                 if polled.requests.len() < poll.query.rate_max.into() {
                     polled.requests.push(request.clone());
                 } else {
@@ -127,17 +128,21 @@ impl Taps {
         ends
     }
 
+    /// Publishes which share of each service's requests the proxies report: the most that a trial or a tap needs.
     fn switch(&self, open: &BTreeMap<Uuid, Tap>) {
         let state = self.store.current();
         let view = StateView::new(&state);
+
         let of_trial = TapSwitch { percent: 100, is_at_callers: false };
         let tried = view.trials().flat_map(|trial| trial.value.http_services());
         let mut switches: BTreeMap<_, _> = tried.map(|service| (service.clone(), of_trial)).collect();
+
         for Tap { poll, .. } in open.values() {
             let switch = switches.entry(poll.query.service.clone()).or_default();
             let is_at_callers = set_protocol(&view, poll.query.service.as_str()).is_none();
             *switch = TapSwitch { percent: poll.percent.max(switch.percent), is_at_callers };
         }
+
         self.switches.send_if_modified(|known| std::mem::replace(known, switches) != *known);
     }
 

@@ -67,18 +67,28 @@ impl Sum {
         other.subsets.iter().for_each(|(name, more)| *self.subsets.entry(name.clone()).or_default() += more);
     }
 
+    /// The statistics of this sum and of its subsets in the window of the question.
     fn figures(&self, question: &Question, open: Option<u64>) -> TrafficStats {
         let seconds = self.coverage.within(question.start..question.now.seconds() + 1);
-        let all = self.counts[Count::Requests];
-        let rate =
-            self.delayed.map(|(requests, rate)| rate + ratio(all.saturating_sub(requests), seconds).unwrap_or(0.0));
-        let of = |counts: &Counts, open| {
-            let figures = counts.figures(seconds, open);
-            let share = rate.zip(ratio(figures.requests, all)).map(|(rate, share)| rate * share);
-            TrafficStats { requests_per_second: share.or(figures.requests_per_second), ..figures }
+        let total = self.counts[Count::Requests];
+
+        // Callers with long intervals have not reported the whole window, so they bring their own rate.
+        let total_rate = self.delayed.map(|(delayed_requests, delayed_rate)| {
+            delayed_rate + ratio(total.saturating_sub(delayed_requests), seconds).unwrap_or(0.0)
+        });
+
+        let stats_of = |counts: &Counts, open| {
+            let mut stats = counts.figures(seconds, open);
+            if let Some(total_rate) = total_rate
+                && let Some(share) = ratio(stats.requests, total)
+            {
+                stats.requests_per_second = Some(total_rate * share);
+            }
+            stats
         };
-        let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), of(counts, None)));
-        TrafficStats { subsets: subsets.collect(), ..of(&self.counts, open) }
+
+        let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), stats_of(counts, None)));
+        TrafficStats { subsets: subsets.collect(), ..stats_of(&self.counts, open) }
     }
 }
 
@@ -255,12 +265,15 @@ fn services<'a>(
     heard: &BTreeMap<&'a ServiceName, Heard>,
 ) -> BTreeMap<&'a ServiceName, Sum> {
     let query = &question.query;
-    let reporting = heard.iter().filter(|(_, heard)| heard.reporting > 0 && query.from.is_none());
     let local = called.iter().filter(|(to, _)| to.is_local());
     let mut services: BTreeMap<_, _> = local.map(|(to, sum)| (&to.service, sum.clone())).collect();
-    for (name, _) in reporting {
-        services.entry(*name).or_insert_with(|| Sum { coverage: coverage(answers, name), ..Sum::default() });
+
+    if query.from.is_none() {
+        for (name, _) in heard.iter().filter(|(_, heard)| heard.reporting > 0) {
+            services.entry(*name).or_insert_with(|| Sum { coverage: coverage(answers, name), ..Sum::default() });
+        }
     }
+
     let wanted = [&query.service, &query.to];
     services.retain(|name, _| query.may_read(name) && wanted.into_iter().flatten().all(|wanted| wanted == *name));
     services
@@ -269,9 +282,11 @@ fn services<'a>(
 /// The requests per second to a service in each step.
 fn trend(question: &Question, trends: &[&Trends], sum: &Sum, service: &ServiceName) -> Vec<Option<f64>> {
     let trends: Vec<_> = trends.iter().filter_map(|by_service| by_service.get(service)).collect();
+
     let rate = |step: Range<i64>| {
         let requests = trends.iter().flat_map(|trend| trend.range(step.clone())).map(|(_, requests)| *requests);
         let requests = requests.fold(0, u64::saturating_add);
+        // Rounded to three decimal places.
         ratio(requests, sum.coverage.within(step)).map(|rate| (rate * 1000.0).round() / 1000.0)
     };
     steps(question, sum.delay).map(rate).collect()
@@ -283,19 +298,28 @@ pub(super) fn callers(question: &Question, answers: &[Summary]) -> BTreeSet<Serv
     answers.iter().flat_map(|answer| &answer.edges).map(|edge| &edge.from).chain(named).cloned().collect()
 }
 
+/// Adds up the histories of all servers and of other datacenters. A step that no report covers has no statistics.
 pub(super) fn history(question: &Question, answers: Vec<History>, servers: ServersAsked) -> EdgeHistory {
     let mut coverage = Coverage::default();
-    answers.iter().for_each(|answer| coverage.include(&answer.coverage));
+    for answer in &answers {
+        coverage.include(&answer.coverage);
+    }
     let others = Outgoing::of_others(question);
-    others.values().flat_map(|other| &other.edges).for_each(|edge| coverage.include(&edge.sum.coverage));
+    for edge in others.values().flat_map(|other| &other.edges) {
+        coverage.include(&edge.sum.coverage);
+    }
+
     let points = answers.iter().map(|answer| &answer.points).chain(others.values().flat_map(|other| &other.points));
     let point = |step: Range<i64>| {
         let mut counts = Counts::default();
-        points.clone().filter_map(|points| points.get(&step.start)).for_each(|more| counts += more);
+        for more in points.clone().filter_map(|points| points.get(&step.start)) {
+            counts += more;
+        }
         let time = Timestamp::default().plus(Duration::from_secs(step.start.unsigned_abs()));
         let seconds = coverage.within(step);
         EdgePoint { time, stats: (seconds > 0).then(|| counts.figures(seconds, None)) }
     };
+
     let of_others = others.values().flat_map(|other| &other.edges).map(|edge| edge.sum.delay);
     let delay = answers.iter().map(|answer| answer.delay).chain(of_others).max().unwrap_or(0);
     let step = Duration::from_secs(question.step.unsigned_abs());

@@ -195,10 +195,13 @@ impl OutcomeTable {
         self.size = self.sizes.values().sum();
     }
 
+    /// The recent outcomes of the queried proxies, for the clusters whose names contain one of the queried parts.
     pub(super) fn select(&self, query: &OutcomesQuery, now: Timestamp) -> Vec<ProxyOutcomes> {
-        let of_proxy = |(node, id)| {
+        let mut selected = Vec::new();
+        for (node, id) in query.proxies.iter().cloned() {
             let id = ProxyId { node, id };
-            let proxy = self.proxies.get(&id)?;
+            let Some(proxy) = self.proxies.get(&id) else { continue };
+
             let wanted =
                 proxy.clusters.iter().filter(|(name, _)| query.clusters.iter().any(|part| name.contains(part)));
             let clusters = wanted.map(|(name, cluster)| ClusterOutcomes {
@@ -208,11 +211,12 @@ impl OutcomeTable {
                 reached: cluster.reached,
                 detected: super::report::detected(cluster.detected).collect(),
             });
+
             let age = now.since(proxy.heard);
             let interval = proxy.interval;
-            Some(ProxyOutcomes { node: id.node, id: id.id, age, interval, clusters: clusters.collect() })
-        };
-        query.proxies.iter().cloned().filter_map(of_proxy).collect()
+            selected.push(ProxyOutcomes { node: id.node, id: id.id, age, interval, clusters: clusters.collect() });
+        }
+        selected
     }
 }
 

@@ -40,17 +40,25 @@ impl Outgoing {
         if sums.keys().any(|(_, to)| Some(&to.datacenter) != question.datacenter.as_ref()) {
             return Self::missing("one of its servers runs an older version".to_owned());
         }
+
         let edges = sums.into_iter().map(|((from, to), sum)| {
             let heard = heard.get(from).copied().unwrap_or_default();
             OutgoingEdge { from: from.clone(), to: to.service.clone(), sum, heard }
         });
-        let silent = servers.unreported.first().map(|server| format!("its server {server} has not answered"));
-        let is_full = answers.iter().any(|answer| answer.omitted > 0);
+
+        let gap = if let Some(server) = servers.unreported.first() {
+            Some(format!("its server {server} has not answered"))
+        } else if answers.iter().any(|answer| answer.omitted > 0) {
+            Some("its servers have no room for all pairs of services".to_owned())
+        } else {
+            None
+        };
+
         Self {
             edges: edges.collect(),
             trends: answers.into_iter().map(|answer| answer.trends).collect(),
             points: points.into_iter().map(|history| history.points).collect(),
-            gap: silent.or_else(|| is_full.then(|| "its servers have no room for all pairs of services".to_owned())),
+            gap,
         }
     }
 

@@ -96,8 +96,12 @@ impl Report {
             Point::Gauge(point) => {
                 let value = self.number(point)?;
                 self.update(name, |cluster, stat| {
-                    let gauges = [("upstream_cx_active", &mut cluster.open), (detection::GAUGE, &mut cluster.detected)];
-                    gauges.into_iter().find(|(name, _)| *name == stat).map(|(_, gauge)| *gauge = value)
+                    match stat {
+                        "upstream_cx_active" => cluster.open = value,
+                        detection::GAUGE => cluster.detected = value,
+                        _ => return None,
+                    }
+                    Some(())
                 })
             }
             Point::Sum(point) => {
@@ -224,6 +228,7 @@ impl Callee {
     /// subsets.
     pub(crate) fn in_state(cluster: &str, mesh: &Mesh, view: &StateView<'_>) -> Option<Self> {
         Self::of(cluster, &mesh.scope().datacenter, |name| {
+            // In `a.b`, the label `a` may belong to the service's name, or be a prefix of the service `b`, such as a subset.
             let may_be_prefixed = name.local().split_once('.').is_some_and(|(label, rest)| {
                 let parent = ServiceName::new(name.namespace(), rest);
                 let is_address = || {
@@ -234,6 +239,7 @@ impl Callee {
                     || (is_of_destination(label) && is_address())
                     || view.config_entry(Kind::ServiceResolver, parent.as_str()).is_some()
             });
+
             !may_be_prefixed || (!view.instances(name).is_empty() && !is_ambiguous(view, name.as_str()))
         })
     }

@@ -47,16 +47,20 @@ impl Series {
     /// reports, depending on when they arrive.
     pub(super) fn add(&mut self, resolution: Resolution, seconds: Range<i64>, mut counts: Counts) {
         let end = seconds.end;
+
         // Steps are in the future after the clock was set back.
         let expired = self.offset(resolution.oldest(end - 1));
         self.0.truncate(self.offset(end + resolution.step));
         self.0.drain(..expired);
+
         // Only the last steps are encoded again.
         let first = floor(seconds.start, resolution.step);
         let mut changed: BTreeMap<_, _> = self.since(first).collect();
         for (start, part) in steps(seconds, resolution.step) {
             *changed.entry(start).or_default() += &counts.take(part.end.abs_diff(part.start), end.abs_diff(part.start));
         }
+
+        // Each step is encoded as its start, one byte of length, and its counts.
         let mut tail = Vec::with_capacity(64 * changed.len());
         for (start, counts) in changed.into_iter().filter(|(_, counts)| !counts.is_empty()) {
             encode_varint(start.cast_unsigned(), &mut tail);
@@ -65,6 +69,7 @@ impl Series {
             counts.pack(&mut tail);
             tail[length_at] = u8::try_from(tail.len() - length_at - 1).expect("22 varints have at most 220 bytes");
         }
+
         self.0.truncate(self.offset(first));
         self.0.reserve_exact(tail.len());
         self.0.append(&mut tail);

@@ -351,18 +351,20 @@ impl Table {
     pub(super) fn before_step(&self, [old, new]: &[Version; 2], now: Timestamp) -> BeforeStep {
         let mut known = BeforeStep::default();
         let names = [old, new].into_iter().filter_map(|version| self.called_by.get(&version.service)).flatten();
-        for caller in names.collect::<BTreeSet<_>>().into_iter().filter_map(|name| self.callers.get(name)) {
+        let names: BTreeSet<_> = names.collect();
+        for caller in names.into_iter().filter_map(|name| self.callers.get(name)) {
             let edges = caller.edges.iter().filter(|(to, _)| to.service == new.service && to.peer.is_empty());
             let last_calls = edges.filter_map(|(_, edge)| edge.part(new.subset.as_deref())?.last_call);
             known.last_call = known.last_call.max(last_calls.max());
+
             let is_version = |(to, _): &(Callee, u64)| {
                 to.peer.is_empty() && [old, new].iter().any(|version| version.service == to.service)
             };
-            let connected = caller
-                .proxies
-                .iter()
-                .filter(|(_, report)| report.valid_until >= now && report.open.iter().any(is_version));
-            known.connected.extend(connected.filter_map(|(proxy, _)| caller.ids.get(proxy).cloned()));
+            for (proxy, report) in &caller.proxies {
+                if report.valid_until >= now && report.open.iter().any(is_version) {
+                    known.connected.extend(caller.ids.get(proxy).cloned());
+                }
+            }
         }
         known
     }
@@ -420,18 +422,21 @@ impl Table {
         edges.map(|edge| edge.fine.bytes() + edge.coarse.bytes()).sum()
     }
 
+    /// The counts of the selected edges in each step, and the longest delay with which their callers report.
     pub(super) fn history(&self, question: &Question) -> History {
         let mut history = History::default();
         for (from, caller) in &self.callers {
             if question.callers.is_empty() || question.callers.contains(from) {
                 history.coverage.include(&caller.coverage);
             }
+
             let edges = caller.edges.iter().filter(|(to, _)| question.selects(from, to));
             let mut edges = edges.filter_map(|(_, edge)| edge.part(question.query.subset.as_deref())).peekable();
             if edges.peek().is_some() {
                 let running = caller.proxies.values().filter(|proxy| !proxy.is_overdue(question.now));
                 history.delay = running.map(|proxy| proxy.delay).fold(history.delay, i64::max);
             }
+
             for (time, point) in edges.flat_map(|edge| question.points(edge)) {
                 *history.points.entry(time).or_default() += &point;
             }
