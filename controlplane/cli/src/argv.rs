@@ -131,24 +131,32 @@ impl<'a> CommandArguments<'a> {
         }
     }
 
+    /// Records a flag as one word in the form that clap expects. A missing value is taken from `words`.
     fn take_flag(&mut self, flag: &Flag<'_>, arg: &'a Arg, words: &mut VecDeque<OsString>) {
         let id = Some(arg.get_id().as_str());
-        let name = if arg.get_short().is_some_and(|short| flag.name == short.to_string()) { "-" } else { "--" };
-        let name = format!("{name}{}", flag.name);
-        let with = |value: &OsStr| {
+        let is_short = arg.get_short().is_some_and(|short| flag.name == short.to_string());
+        let dashes = if is_short { "-" } else { "--" };
+        let name = format!("{dashes}{}", flag.name);
+        let with_value = |value: &OsStr| {
             let mut word = OsString::from(format!("{name}="));
             word.push(value);
             word
         };
+
         let on = flag.value.and_then(OsStr::to_str).and_then(boolean);
         let word = match (kind(arg), flag.value) {
-            (FlagKind::Valued, Some(value)) => with(value),
-            (FlagKind::Valued, None) => words.pop_front().map_or_else(|| name.clone().into(), |value| with(&value)),
+            (FlagKind::Valued, Some(value)) => with_value(value),
+            (FlagKind::Valued, None) => {
+                words.pop_front().map_or_else(|| name.clone().into(), |value| with_value(&value))
+            }
+            // `-flag=false` cancels earlier uses of the switch.
             (FlagKind::Switch, Some(_)) if on == Some(false) => return self.flags.retain(|(known, _)| *known != id),
             (FlagKind::Switch, Some(_)) if on == Some(true) => name.into(),
-            (FlagKind::OnOrOff, Some(value)) => on.map_or_else(|| with(value), |on| with(on.to_string().as_ref())),
+            (FlagKind::OnOrOff, Some(value)) => {
+                on.map_or_else(|| with_value(value), |on| with_value(on.to_string().as_ref()))
+            }
             // The flag takes no value except true and false: clap reports the invalid value.
-            (FlagKind::Switch, Some(value)) => with(value),
+            (FlagKind::Switch, Some(value)) => with_value(value),
             (FlagKind::Switch | FlagKind::OnOrOff, None) => name.into(),
         };
         self.flags.push((id, word));

@@ -97,15 +97,18 @@ pub(crate) fn plan(plan: &Plan) -> String {
     if plan.changes.is_empty() {
         return listing(&[]);
     }
+
     let effect = |changed: usize, reconnecting: usize| match reconnecting {
         0 => format!("{changed} changed"),
         count => format!("{changed} changed, {count} with a new listener that closes open connections"),
     };
+
     let mut lines = Vec::new();
     let proxies = &plan.proxies;
     let scope = labels::other_datacenters(&proxies.other_datacenters);
     let scope = scope.map(|names| format!(" in the primary datacenter; not known for {names}"));
     lines.push(format!("Proxies: {}{}", effect(proxies.changed, proxies.reconnecting), scope.unwrap_or_default()));
+
     for service in &proxies.services {
         lines.push(format!("    {}: {}", service.service, effect(service.changed, service.reconnecting)));
         lines.extend(service.listeners.iter().map(|name| format!("        Envoy closes the connections of {name}")));
@@ -147,13 +150,21 @@ pub(crate) fn calls(row: &AccessRow) -> String {
     } else {
         labels::caller(Some(&row.from), Some(row.peer.as_str()).filter(|peer| !peer.is_empty()))
     };
-    let port =
-        row.port.as_ref().map(|port| if port.is_empty() { ", default port".into() } else { format!(", port {port}") });
-    let routed = row.routed_to.as_ref().map(|all| {
-        if all.is_empty() { ", by its routes".to_owned() } else { format!(", routed to {}", joined(all, ", ")) }
-    });
-    let time = row.while_granted.then(|| ", while a grant lasts".to_owned());
-    let to = [Some(row.to.to_string()), port, routed, time].into_iter().flatten().collect::<String>();
+
+    let mut to = row.to.to_string();
+    match &row.port {
+        Some(port) if port.is_empty() => to.push_str(", default port"),
+        Some(port) => to.push_str(&format!(", port {port}")),
+        None => {}
+    }
+    match &row.routed_to {
+        Some(targets) if targets.is_empty() => to.push_str(", by its routes"),
+        Some(targets) => to.push_str(&format!(", routed to {}", joined(targets, ", "))),
+        None => {}
+    }
+    if row.while_granted {
+        to.push_str(", while a grant lasts");
+    }
     format!("{from} -> {to}")
 }
 

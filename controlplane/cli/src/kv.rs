@@ -32,6 +32,8 @@ pub(crate) fn detailed(entry: &KvRow<'_>, base64: bool) -> Vec<u8> {
     ];
     let mut text: Vec<_> =
         lines.into_iter().flat_map(|(name, value)| format!("{name:<17}{value}\n").into_bytes()).collect();
+
+    // The value is appended as bytes, because it need not be UTF-8.
     let value = bytes(entry, base64);
     text.extend(if value.is_empty() { b"Value".to_vec() } else { format!("{:<17}", "Value").into_bytes() });
     text.extend(value);

@@ -285,15 +285,22 @@ impl Asked<'_> {
 
 /// Who wrote the deciding rule, what the decision was before, and how many proxies enforce the intentions.
 fn provenance(explanation: &ExplanationRow) -> impl Iterator<Item = Line> {
-    let written =
-        explanation.revision.as_ref().map(|revision| ("written", format!("in {}", changes::revision(revision))));
-    let routed = explanation
-        .routed
-        .as_ref()
-        .map(|routed| ("routed", format!("to {} in {}", routed.service, changes::revision(&routed.revision))));
-    let before = explanation.before.as_ref().map(decided).map(|(word, by)| ("before", format!("{word} {by}")));
-    let enforced = in_force(explanation).into_iter().map(|text| ("in force", printable(&text)));
-    [written, routed, before].into_iter().flatten().chain(enforced)
+    let mut lines: Vec<Line> = Vec::new();
+    if let Some(revision) = &explanation.revision {
+        lines.push(("written", format!("in {}", changes::revision(revision))));
+    }
+    if let Some(routed) = &explanation.routed {
+        lines.push(("routed", format!("to {} in {}", routed.service, changes::revision(&routed.revision))));
+    }
+    if let Some(before) = &explanation.before {
+        let (word, by) = decided(before);
+        lines.push(("before", format!("{word} {by}")));
+    }
+
+    for text in in_force(explanation) {
+        lines.push(("in force", printable(&text)));
+    }
+    lines.into_iter()
 }
 
 /// How many proxies enforce the intentions, for each place that gets calls.
@@ -308,13 +315,17 @@ fn in_force(explanation: &ExplanationRow) -> BTreeSet<String> {
             total => format!("on {enforcing} of {total} proxies of {service}{silent}"),
         }
     };
-    let places = legs(explanation).filter_map(|leg| Some((leg, leg.receiver()?.1)));
-    let texts = places.map(|(leg, target)| match (&leg.in_force, &target.mesh_gateway_mode) {
-        (Some(there), _) => counted(there, target.datacenter.as_ref()),
-        (None, Some(_)) => format!("not known for {}", placed(target)),
-        (None, None) => counted(here, None),
-    });
-    let mut texts: BTreeSet<_> = texts.collect();
+
+    let mut texts = BTreeSet::new();
+    for leg in legs(explanation) {
+        let Some((_, target)) = leg.receiver() else { continue };
+        texts.insert(match (&leg.in_force, &target.mesh_gateway_mode) {
+            (Some(there), _) => counted(there, target.datacenter.as_ref()),
+            (None, Some(_)) => format!("not known for {}", placed(target)),
+            (None, None) => counted(here, None),
+        });
+    }
+
     if texts.is_empty() && explanation.unknown.is_none() {
         texts.insert(counted(here, None));
     }
@@ -384,12 +395,15 @@ fn limits(RouteRow { timeouts, retries, .. }: &RouteRow) -> Option<Line> {
         (retries.as_ref().and_then(|retries| retries.hedge_after), " until a second try"),
         (timeouts.idle_timeout, " without data"),
     ];
-    let timeouts = shown.into_iter().filter_map(|(time, what)| {
-        time.map(|time| if time.is_zero() { format!("none{what}") } else { format!("{time}{what}") })
-    });
-    let retries =
-        retries.as_ref().map(|retries| format!("{} retries on {}", retries.num_retries, retries.retry_on.join(", ")));
-    let limits: Vec<_> = timeouts.chain(retries).collect();
+
+    let mut limits = Vec::new();
+    for (time, suffix) in shown {
+        let Some(time) = time else { continue };
+        limits.push(if time.is_zero() { format!("none{suffix}") } else { format!("{time}{suffix}") });
+    }
+    if let Some(retries) = retries {
+        limits.push(format!("{} retries on {}", retries.num_retries, retries.retry_on.join(", ")));
+    }
     (!limits.is_empty()).then(|| ("timeout", limits.join(", ")))
 }
 

@@ -190,22 +190,24 @@ pub(crate) async fn read(request: Request<'_>) -> Result<Vec<Grant>, Failure> {
 
 /// The grants that `SRC DST` or a name selects. A name needs no destination if only one grant has it.
 pub(crate) async fn select(client: &Client, target: &[String]) -> Result<Vec<Grant>, Failure> {
-    let mut all = read(client.clone().without_namespace().get(PATH)).await?;
+    let mut grants = read(client.clone().without_namespace().get(PATH)).await?;
     if let [from, to] = target {
         let [from, to] = [from, to].map(|word| full_name(client, word).unwrap_or_default());
-        all.retain(|grant| grant.from.as_str() == from && grant.to.as_str() == to);
-        return Ok(all);
+        grants.retain(|grant| grant.from.as_str() == from && grant.to.as_str() == to);
+        return Ok(grants);
     }
+
     let name = target.concat();
-    all.retain(|grant| {
+    grants.retain(|grant| {
         grant.name == namespace::qualify(client.namespace(), &name)
             || (Grant::split_name(&grant.name).1 == name && client.includes(&grant.name))
     });
-    if all.len() > 1 {
-        let names = output::joined(all.iter().map(|grant| printable(&grant.name)), ", ");
+
+    if grants.len() > 1 {
+        let names = output::joined(grants.iter().map(|grant| printable(&grant.name)), ", ");
         return Err(Failure::new(format!("Error: several grants have the name {name:?}: choose one of {names}")));
     }
-    Ok(all)
+    Ok(grants)
 }
 
 /// Deletes the [selected](select) grants. Returns whether there was one.

@@ -111,20 +111,25 @@ impl Lint {
         Ok(view)
     }
 
+    /// The findings in the state after these files are applied. Invalid files and refused entries are findings too.
     async fn check_files(&self, paths: &[String], client: Client, env: &Env) -> Result<Vec<Value>, Failure> {
         let entries = match files::load(&files::list(paths, self.marks.purpose())?, client.namespace()) {
             Ok(entries) => entries,
             Err(Invalid(faults)) => return Ok(faults.iter().map(|(file, fault)| invalid(file, fault)).collect()),
         };
+
         let target = self.offline.target(client, Some((&self.http, env)), &entries, &self.marks).await?;
         let Write { steps, omitted } = Write::new(&target, entries, &self.marks).await?;
         if !omitted.is_empty() {
             eprintln!("Notice: of {} unchanged entries, only new findings are shown", omitted.len());
         }
+
         let mut findings = self.taken_over(&target, &steps).await?;
         match target.lint(&steps).await {
             Ok(found) => findings.extend(found),
-            Err(Unanswered::Refused(all)) => findings.extend(all.iter().map(|(object, why)| refused(object, why))),
+            Err(Unanswered::Refused(refusals)) => {
+                findings.extend(refusals.iter().map(|(object, why)| refused(object, why)))
+            }
             Err(failed @ Unanswered::Failed(_)) => return Err(failed.failure(DOING)),
         }
         Ok(findings)

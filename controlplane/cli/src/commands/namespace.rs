@@ -23,19 +23,22 @@ impl Namespace {
         let Self::List(QueryFlags { format, http }) = self;
         let client = http.client(env)?.without_namespace();
         let topology: Topology = client.get("/v1/weft/topology").read().await.context("Error listing services")?;
-        let mut all = BTreeMap::<_, (usize, usize)>::new();
+
+        let mut namespaces = BTreeMap::<_, (usize, usize)>::new();
         for service in &topology.services {
-            let (services, instances) = all.entry(service.name.namespace()).or_default();
-            (*services, *instances) = (*services + 1, *instances + service.instances);
+            let (services, instances) = namespaces.entry(service.name.namespace()).or_default();
+            *services += 1;
+            *instances += service.instances;
         }
-        if all.is_empty() {
+        if namespaces.is_empty() {
             client.tell_if_filtered();
         }
-        let raw = all
+
+        let raw = namespaces
             .iter()
             .map(|(name, (services, instances))| json!({"Name": name, "Services": services, "Instances": instances}));
-        format.print(&Json { raw: raw.collect(), typed: &all }, |all| {
-            let rows = all
+        format.print(&Json { raw: raw.collect(), typed: &namespaces }, |namespaces| {
+            let rows = namespaces
                 .iter()
                 .map(|(name, (services, instances))| [(*name).to_owned(), services.to_string(), instances.to_string()]);
             output::table_with_heading(["Namespace", "Services", "Instances"], rows)

@@ -63,14 +63,16 @@ impl Rtt {
         let [Some(from), Some(to)] = nodes.map(split) else {
             return Err(Failure::new("Node names must be specified as <node name>.<datacenter> with -wan"));
         };
-        let all: Vec<DatacenterRow<Option<Vec<NodeCoordinate>>>> =
+
+        let datacenters: Vec<DatacenterRow<Option<Vec<NodeCoordinate>>>> =
             client.get("/v1/coordinate/datacenters").read().await.context("Error getting coordinates")?;
-        let place = |(name, datacenter): &(String, String)| {
-            let mut areas = all.iter().filter(|area| area.datacenter.as_str() == datacenter && area.area_id == "wan");
-            let found = areas.find_map(|area| find_coordinate(area.coordinates.as_ref()?, name));
-            found.ok_or_else(|| unknown(&format!("{name}.{datacenter}")))
+        let coordinate_of = |(name, datacenter): &(String, String)| {
+            let mut areas =
+                datacenters.iter().filter(|area| area.datacenter.as_str() == datacenter && area.area_id == "wan");
+            let coordinate = areas.find_map(|area| find_coordinate(area.coordinates.as_ref()?, name));
+            coordinate.ok_or_else(|| unknown(&format!("{name}.{datacenter}")))
         };
-        Ok([place(&from)?, place(&to)?])
+        Ok([coordinate_of(&from)?, coordinate_of(&to)?])
     }
 }
 

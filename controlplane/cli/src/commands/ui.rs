@@ -46,16 +46,19 @@ impl Ui {
         if let Some(forwarder) = &connection.forwarder {
             return self.show(env, forwarder.server.address, &page, forwarder.key.reveal()).await;
         }
+
+        // Serves the UI on a loopback port, and relays its API requests with this command's token.
         check_token(&connection.client).await?;
         let key = uuid::Uuid::new_v4().to_string();
         let client = connection.client;
         let api = Router::new(move |request| Box::pin(client.clone().relay(request)));
+
         let settings =
             http_settings::Ui::new(http_settings::Ui::CONTENT_PATH, None, Vec::new()).map_err(Failure::new)?;
-        let nothing =
+        let not_found =
             Router::new(|_| Box::pin(std::future::ready(Loopback::error(StatusCode::NOT_FOUND, String::new()))));
         let server =
-            Loopback::start(port, &key, weft_api::with_ui(settings, nothing), api).await.map_err(Failure::new)?;
+            Loopback::start(port, &key, weft_api::with_ui(settings, not_found), api).await.map_err(Failure::new)?;
         self.show(env, server.address, &page, &key).await
     }
 

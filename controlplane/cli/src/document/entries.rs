@@ -154,16 +154,25 @@ fn has_yaml_kind_line(text: &str) -> bool {
 fn unclear_beginnings(text: &str, documents: &[hcl::Document]) -> Vec<String> {
     let lines: Vec<_> = text.lines().map(str::trim).collect();
     let is_break = |line: &&str| line.is_empty() || line.starts_with(['#', '/', '-']);
+    // Line numbers begin at 1, so the line before has the index `line - 2`.
     let follows_break = |line: usize| line.checked_sub(2).and_then(|before| lines.get(before)).is_some_and(is_break);
-    let warning = |(one, next): (&hcl::Document, &hcl::Document)| {
+
+    let mut warnings = Vec::new();
+    for (previous, next) in documents.iter().zip(documents.iter().skip(1)) {
         let at = next.places.at;
         let begins_inside = !follows_break(at.line) && next.places.fields.values().any(|key| key.at == at);
-        let has_paragraphs =
-            one.places.fields.values().any(|key| key.at.line > one.places.at.line && follows_break(key.at.line));
-        (begins_inside && has_paragraphs)
-            .then(|| format!("{at}: a new entry begins here, without the keys above it: begin each entry with its Kind, after an empty line"))
-    };
-    documents.iter().zip(documents.iter().skip(1)).filter_map(warning).collect()
+        let has_paragraphs = previous
+            .places
+            .fields
+            .values()
+            .any(|key| key.at.line > previous.places.at.line && follows_break(key.at.line));
+        if begins_inside && has_paragraphs {
+            warnings.push(format!(
+                "{at}: a new entry begins here, without the keys above it: begin each entry with its Kind, after an empty line"
+            ));
+        }
+    }
+    warnings
 }
 
 fn with_hint(mut error: hcl::HclError, text: &str) -> hcl::HclError {

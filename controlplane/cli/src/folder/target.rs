@@ -181,8 +181,11 @@ impl Target {
             let parameters: Vec<_> = parameters.iter().map(|(name, value)| (*name, in_full(name, value))).collect();
             return answer(offline.prove(requests(steps), &parameters), steps);
         }
-        let request = self.client.post("/v1/weft/prove").json(transaction::body(steps));
-        let request = parameters.iter().fold(request, |request, (name, value)| request.param(name, value));
+
+        let mut request = self.client.post("/v1/weft/prove").json(transaction::body(steps));
+        for (name, value) in parameters {
+            request = request.param(name, value);
+        }
         request.read_json().await.map_err(|error| Unanswered::of_cluster(&error, steps))
     }
 

@@ -22,22 +22,29 @@ impl Mutex {
         Self { client: client.clone(), key, session }
     }
 
+    /// Waits for the lock and takes it. Returns false if the deadline passes first.
     pub(super) async fn acquire(&self, deadline: Option<Instant>) -> Result<bool, Failure> {
         const FAILED: &str = "Lock acquisition failed";
+
         let mut index = 0;
         while let Some(wait) = remaining(deadline) {
             let request = self.client.get(path(&self.key)).param("index", &index.to_string()).wait(wait);
-            let (found, seen) = read_entry(request).await.context(FAILED)?;
-            if found.as_ref().is_some_and(|entry| entry.flags != FLAGS) {
+            let (stored, seen) = read_entry(request).await.context(FAILED)?;
+            if stored.as_ref().is_some_and(|entry| entry.flags != FLAGS) {
                 return Err(Failure::new(format!("{FAILED}: Existing key does not match lock use")));
             }
-            if found.is_some_and(|entry| entry.session.is_some_and(|holder| holder.to_string() != self.session)) {
+
+            // While another session holds the lock, the next query blocks until the key changes.
+            if stored.is_some_and(|entry| entry.session.is_some_and(|holder| holder.to_string() != self.session)) {
                 index = seen;
                 continue;
             }
+
             if self.write("acquire").await.context(FAILED)? {
                 return Ok(true);
             }
+
+            // The end of a lock-delay does not change the key, so the next query must not block.
             index = 0;
             sleep(remaining(deadline).unwrap_or_default().min(RETRY)).await;
         }

@@ -152,7 +152,9 @@ impl AuthMethod {
             Self::Update { name, no_merge, fields, flags } => {
                 let change = |former: Json<MethodRow>| {
                     let mut document = former.raw.as_object().cloned().unwrap_or_default();
-                    document.retain(|field, _| !*no_merge || ["Name", "Type"].contains(&field.as_str()));
+                    if *no_merge {
+                        document.retain(|field, _| ["Name", "Type"].contains(&field.as_str()));
+                    }
                     fields.body(document)
                 };
                 METHOD.update(&flags.http.client(env)?, flags, name, change).await

@@ -115,8 +115,9 @@ impl<T: DeserializeOwned + Default> Kind<T> {
             let below = text.lines().filter(|line| !line.starts_with("Name:")).map(|line| format!("   {line}\n"));
             format!("{name}:\n{}", below.collect::<String>())
         };
-        let all = self.fetch_list(client.get(self.list_path)).await?;
-        flags.print(&all, |all, meta| all.iter().map(|object| paragraph(object, meta)).collect())
+
+        let objects = self.fetch_list(client.get(self.list_path)).await?;
+        flags.print(&objects, |objects, meta| objects.iter().map(|object| paragraph(object, meta)).collect())
     }
 
     async fn fetch_list(&self, request: Request<'_>) -> Result<Json<Vec<T>>, Failure> {

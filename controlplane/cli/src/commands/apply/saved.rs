@@ -47,15 +47,21 @@ pub(super) struct Effect {
 /// The changes of access and the warnings of a plan.
 pub(super) fn effects(plan: &Json<Plan>) -> Vec<Effect> {
     let effect = |field: &str, value: &Value| Effect { field: field.to_owned(), value: value.clone() };
+
     let mut effects = Vec::new();
-    for (field, value) in
-        plan.raw.as_object().into_iter().flatten().filter(|(field, _)| !NOT_EFFECTS.contains(&field.as_str()))
-    {
+    for (field, value) in plan.raw.as_object().into_iter().flatten() {
+        if NOT_EFFECTS.contains(&field.as_str()) {
+            continue;
+        }
+        // Each element of a list is an effect of its own.
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        effects.extend(
-            values.iter().filter(|value| !value.is_null() && **value != false).map(|value| effect(field, value)),
-        );
+        for value in values {
+            if !matches!(value, Value::Null | Value::Bool(false)) {
+                effects.push(effect(field, value));
+            }
+        }
     }
+
     let notices = plan.typed.proxies.services.iter().flat_map(|service| &service.notices);
     let notices = notices.filter(|notice| !plan.typed.notices.contains(notice));
     effects.extend(notices.map(|notice| effect("Notices", &json!(notice))));
@@ -108,12 +114,14 @@ fn opens_only_as_written(access: &AccessRow, plan: &Plan) -> bool {
         let source = entry.sources.iter().find(|source| *source.name == access.from && source.peer == access.peer);
         source.is_some_and(|source| source.action == Some(Action::Allow.into()))
     };
+
     let adds_allow = |PlannedChange { change, .. }: &PlannedChange| {
         change.subject.kind == Kind::ServiceIntentions.as_str()
             && change.subject.name == access.to.as_str()
             && is_allowed_by(&change.after)
             && !is_allowed_by(&change.before)
     };
+
     let only_refuses = access.newly_refused.is_some() && access.newly_allowed.is_none() && access.unknown.is_none();
     // An intention decides neither about calls without TLS, nor about those that a route sends elsewhere.
     let is_direct = !access.without_tls && access.routed_to.is_none();

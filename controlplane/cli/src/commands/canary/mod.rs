@@ -88,11 +88,13 @@ impl Status {
     async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?.expecting_filtered();
         let Some(service) = &self.service else { return self.view.show(async || list(&client).await).await };
+
         let read =
             async || client.get(path(service)).read_json::<CanaryRow>().await.context("Error reading the canary");
         if self.wait {
             return progress::follow(&client, read().await?.typed, 0, Phase::Promoted).await;
         }
+
         let view = |Json { typed, raw }| View { json: raw, text: progress::details(&typed), has_fault: false };
         self.view.show(async || read().await.map(view)).await
     }

@@ -89,7 +89,10 @@ pub(super) fn details(row: &CanaryRow) -> String {
         ("Weight", format!("{}%", status.weight)),
         ("Steps", steps.join(", ")),
     ];
-    lines.extend(deadline.iter().map(|time| ("Deadline", crate::changes::time(time))));
+    if let Some(time) = deadline {
+        lines.push(("Deadline", crate::changes::time(time)));
+    }
+
     let lines: Vec<_> = lines.into_iter().map(|(label, text)| [format!("{label}:"), text]).collect();
     format!("{}\n{}{}", output::table(&lines), events(row, 0), waiting(row))
 }

@@ -64,15 +64,18 @@ impl Write {
 
     async fn write_one(&self, client: &Client, entry: &mut Document) -> Result<(), Failure> {
         namespaces::set_default(&mut entry.value, client.namespace());
+
         let kind = document::text(&entry.value, "Kind").unwrap_or_default();
         // Kinds with only one entry need no name.
         let decoded = ConfigEntry::decode(entry.value.clone()).ok();
         let name = document::text(&entry.value, "Name").filter(|name| !name.is_empty());
         let title = format!("{kind}/{}", decoded.as_ref().map(ConfigEntry::name).or(name).unwrap_or_default());
+
         let request = client.put("/v1/config").param_if("cas", self.cas.index().as_deref()).json(entry.value.clone());
         let answer =
             request.send().await.map_err(|error| entry.explain(&error, |value| files::object(value).map(drop)));
         let answer = answer.context(format!("Error writing config entry {title}"))?;
+
         if !answer.is_true() {
             return Err(Failure::new(format!("Config entry not updated: {title}")));
         }

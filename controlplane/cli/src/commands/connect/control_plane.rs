@@ -69,22 +69,26 @@ pub(super) fn ca_certificates(ca: Option<&Path>) -> Result<String, Failure> {
     let Some(path) = ca else {
         return system_roots::bundle().map_err(|error| Failure::new(format!("{error}: give --grpc-ca-file")));
     };
-    let read = |file: &Path| {
-        let bytes = fs::read(file).context(format!("cannot read {}", file.display()))?;
-        let text = String::from_utf8_lossy(&decode::pem(&bytes)).into_owned();
-        if text.contains("BEGIN CERTIFICATE") {
-            return Ok(text);
-        }
-        Err(Failure::new(format!("{}: expected a certificate in PEM, found none", file.display())))
-    };
+
     if !path.is_dir() {
-        return read(path);
+        return read_certificates(path);
     }
+
     let entries = fs::read_dir(path).and_then(|entries| entries.collect::<Result<Vec<_>, _>>());
     let entries = entries.context(format!("cannot read {}", path.display()))?;
     let mut files: Vec<_> = entries.iter().map(fs::DirEntry::path).filter(|file| file.is_file()).collect();
     files.sort();
-    files.iter().map(|file| read(file)).collect()
+    files.iter().map(|file| read_certificates(file)).collect()
+}
+
+/// Reads a PEM file, which must contain a certificate.
+fn read_certificates(file: &Path) -> Result<String, Failure> {
+    let bytes = fs::read(file).context(format!("cannot read {}", file.display()))?;
+    let text = String::from_utf8_lossy(&decode::pem(&bytes)).into_owned();
+    if !text.contains("BEGIN CERTIFICATE") {
+        return Err(Failure::new(format!("{}: expected a certificate in PEM, found none", file.display())));
+    }
+    Ok(text)
 }
 
 /// Warns if no control plane answers at any of its gRPC addresses. The proxy starts anyway and keeps trying, but Envoy

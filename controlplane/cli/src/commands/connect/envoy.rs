@@ -154,11 +154,13 @@ async fn relay(resolved: &ResolvedProxy) -> Option<(Relay, Socket)> {
     }
 }
 
+/// Prepares the relay between Envoy and the control plane. The error says why no relay can be used.
 async fn prepare_relay(resolved: &ResolvedProxy) -> Result<(Relay, Socket), String> {
     let addresses = &resolved.control_plane;
     if addresses.iter().any(|address| matches!(address, Address::Unix(_))) {
         return Err("the gRPC address is a Unix socket".to_owned());
     }
+
     let settings = addresses.iter().any(Address::is_secure).then(|| resolved.tls_settings.clone());
     if let Some(settings) = &settings {
         // Envoy accepts some certificates that rustls does not.
@@ -167,6 +169,7 @@ async fn prepare_relay(resolved: &ResolvedProxy) -> Result<(Relay, Socket), Stri
             return Err("weft's TLS handshake with the control plane fails".to_owned());
         }
     }
+
     let socket = Socket::bind().map_err(|error| format!("cannot open a Unix socket: {}", plain_io(&error)))?;
     Ok((Relay::new(addresses.iter().map(Address::authority).collect(), settings), socket))
 }

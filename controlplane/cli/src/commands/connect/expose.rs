@@ -43,10 +43,13 @@ impl Expose {
         let client = self.http.client(env)?;
         let [gateway, service] = &[&self.ingress_gateway, &self.service].map(|name| name.full(&client));
         let client = client.without_namespace();
-        let found =
+
+        let stored =
             client.get(format!("/v1/config/ingress-gateway/{}", encode_segment(gateway))).fetch_optional().await;
-        let found = found.context(format!("Error reading config entry ingress-gateway/{gateway}"))?;
-        let entry = found.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
+        let stored = stored.context(format!("Error reading config entry ingress-gateway/{gateway}"))?;
+        let entry = stored.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
+
+        // A new entry has the index 0, with which the write succeeds only if there is still none.
         let index = entry["ModifyIndex"].as_u64().unwrap_or_default().to_string();
         let written = client.put("/v1/config").param("cas", &index).json(self.added_to(entry, service)?).send().await;
         if !written.context(format!("Error writing config entry ingress-gateway/{gateway}"))?.is_true() {
@@ -55,6 +58,7 @@ impl Expose {
             )));
         }
         output::print(&format!("Successfully updated config entry for ingress service {gateway:?}"))?;
+
         self.allow(&client, gateway, service).await?;
         self.wait.finish(&client).await
     }

@@ -62,16 +62,18 @@ fn sidecars(services: &Services, service: &str) -> Vec<String> {
 
 /// Finds the ID of the agent's only gateway of this kind, or of the only one with the service name `name`.
 pub(super) async fn gateway(client: &Client, kind: ServiceKind, name: Option<&str>) -> Result<String, Failure> {
-    let fits = |one: &AgentService<'_>| {
-        one.kind.is(kind) && name.is_none_or(|name| one.service.as_str() == client.qualify(name))
+    let fits = |gateway: &AgentService<'_>| {
+        gateway.kind.is(kind) && name.is_none_or(|name| gateway.service.as_str() == client.qualify(name))
     };
+
     let kind = kind.as_str();
     let services: Services =
         client.get("/v1/agent/services").read().await.context(format!("Failed looking up the {kind}"))?;
     let ids: Vec<_> = services.iter().filter(|(_, service)| fits(service)).map(|(id, _)| id.as_str()).collect();
+
     let named = name.map(|name| format!(" named {name}")).unwrap_or_default();
     match ids.as_slice() {
-        [one] => Ok((*one).to_owned()),
+        [id] => Ok((*id).to_owned()),
         [] => Err(Failure::new(format!("No {kind}{named} is registered with this agent: add --register"))),
         several => Err(Failure::new(format!(
             "More than one {kind}{named} is registered with this agent: give --proxy-id with one of {}",

@@ -170,11 +170,16 @@ impl Proxy {
     /// Queries the agent for the proxy's registration. While the agent is unavailable, the saved registration is used.
     async fn resolve(&self, env: &Env, state: Option<&StateDir>) -> Result<(ResolvedProxy, Source), Failure> {
         let requested_id = &*self.gateway.requested_id(&self.sidecar, env)?;
-        let saved = state.map(|state| SavedConfig::read(state, requested_id)).transpose().unwrap_or_else(|why| {
-            tracing::warn!("cannot read the proxy's saved registration from the state directory: {why}");
-            None
-        });
-        let Some(saved) = saved.flatten() else { return Ok((self.query_agent(env).await?, Source::Agent)) };
+        let saved = match state.map(|state| SavedConfig::read(state, requested_id)) {
+            Some(Ok(saved)) => saved,
+            Some(Err(why)) => {
+                tracing::warn!("cannot read the proxy's saved registration from the state directory: {why}");
+                None
+            }
+            None => None,
+        };
+        let Some(saved) = saved else { return Ok((self.query_agent(env).await?, Source::Agent)) };
+
         // An agent that does not answer must not delay a proxy that can start with its saved registration.
         match timeout(AGENT_TIMEOUT, self.query_agent(env)).await {
             Ok(Ok(resolved)) => return Ok((resolved, Source::Agent)),
@@ -186,6 +191,7 @@ impl Proxy {
             }
             Err(_) => tracing::warn!("the agent did not respond within {} seconds", AGENT_TIMEOUT.as_secs()),
         }
+
         tracing::warn!("starting the proxy {:?} with its saved registration", saved.id);
         Ok((self.sidecar.resolve_saved(env, saved)?, Source::StateDir))
     }

@@ -72,6 +72,7 @@ fn check(installation: &Installation, files: &[File]) -> Result<(), Failure> {
     let flags = Flags { config: vec![dir.clone()], advertise: Some("127.0.0.1".to_owned()), ..Flags::default() };
     let config = weft_settings::load(&flags).map_err(|faults| faults.to_string().trim_end().to_owned());
     let config = config.context("the configuration would be invalid, so nothing was written")?;
+
     let is_new = |secret: &weft_model::secret::Secret| files.iter().any(|file| file.text == secret.reveal().trim());
     let kept = [
         ("datacenter", config.node.datacenter == installation.datacenter),
@@ -81,6 +82,7 @@ fn check(installation: &Installation, files: &[File]) -> Result<(), Failure> {
         ("acl.tokens.initial_management", config.acl.initial_management.as_ref().is_none_or(is_new)),
         ("default_intention_policy", config.default_policy == DefaultPolicy::Deny),
     ];
+
     match kept.into_iter().find(|(_, is_kept)| !is_kept) {
         Some((key, _)) => Err(Failure::new(format!(
             "another file in {} sets {key} differently, so nothing was written: remove that setting",

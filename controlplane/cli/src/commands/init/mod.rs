@@ -51,6 +51,7 @@ impl Init {
         let installation = self.installation()?;
         let files = installation.files();
         directory::write(&installation, &files)?;
+
         let Installation { datacenter, config_dir, servers, token, .. } = &installation;
         let dir = config_dir.display();
         let rows: Vec<_> = files.iter().map(|file| [format!("  {}", file.name), file.about.to_owned()]).collect();
@@ -59,7 +60,10 @@ impl Init {
             output::table(&rows).trim_end().to_owned(),
             "Back up this directory: without it, no snapshot can be restored.\n\nNext steps:".to_owned(),
         ];
-        lines.extend((servers.len() > 1).then(|| format!("  Copy {dir} to all servers, with its owners and modes.")));
+
+        if servers.len() > 1 {
+            lines.push(format!("  Copy {dir} to all servers, with its owners and modes."));
+        }
         lines.push(format!("  weft agent --config-dir {dir}"));
         lines.push(match token {
             Some(token) => format!("  Use the management token of {}.", token.primary),
@@ -70,19 +74,24 @@ impl Init {
         output::finish(&lines.join("\n"))
     }
 
+    /// Checks the flags, and describes the datacenter that they ask for.
     fn installation(&self) -> Result<Installation, Failure> {
         let token = self.join.as_deref().map(read_token).transpose().context("--join")?;
         let of_token = token.as_ref().map(|token| token.secondary.as_str());
         let datacenter =
             Datacenter::parse(self.datacenter.as_deref().or(of_token).unwrap_or("dc1")).context("--datacenter")?;
-        if let Some(other) = of_token.filter(|other| *other != datacenter.as_str()) {
+        if let Some(other) = of_token
+            && other != datacenter.as_str()
+        {
             return Err(Failure::new(format!("--datacenter: the join token is for {other}: leave out this flag")));
         }
+
         let servers = self.servers.iter().map(|server| join::address(server.trim())).collect::<Result<_, _>>();
         let servers: std::collections::BTreeSet<_> = servers.context("--servers")?;
         if servers.len() < self.servers.len() {
             return Err(Failure::new("--servers: an address is given twice: name each server once"));
         }
+
         Ok(Installation {
             datacenter,
             token,

@@ -125,11 +125,13 @@ fn intentions(document: Value) -> Vec<Value> {
 fn canonical(intention: Value) -> Value {
     const READ: [&str; 6] = ["SourceNS", "DestinationNS", "SourceName", "DestinationName", "Action", "Permissions"];
     let Value::Object(fields) = intention else { return intention };
-    let spelled = |key: String| {
+
+    let api_name = |key: String| {
         let plain = key.replace('_', "");
         READ.iter().find(|known| known.eq_ignore_ascii_case(&plain)).map_or(key, |known| (*known).to_owned())
     };
-    let mut intention = Value::Object(fields.into_iter().map(|(key, value)| (spelled(key), value)).collect());
+    let mut intention = Value::Object(fields.into_iter().map(|(key, value)| (api_name(key), value)).collect());
+
     for (namespace, name) in [("SourceNS", "SourceName"), ("DestinationNS", "DestinationName")] {
         if let Some((namespace, local)) = intention[namespace].as_str().zip(intention[name].as_str()) {
             intention[name] = weft_names::namespace::qualify(namespace, local).into();

@@ -117,13 +117,17 @@ impl Import {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let bytes = data(self.data.as_ref())?;
         let text = decode::text(&bytes).context("Cannot unmarshal data")?;
+
         let mut warnings = BTreeSet::new();
         let rows = read(&text, &self.prefix, &mut warnings).map_err(|error| {
             let is_file = std::path::Path::new(&self.data).is_file();
             let hint = if is_file { format!("\nWrite @{} to read the file.", self.data) } else { String::new() };
             Failure::new(format!("Cannot unmarshal data: {}{hint}", error.trim_end()))
         })?;
-        warnings.iter().for_each(|warning| eprintln!("Warning: {warning}"));
+        for warning in &warnings {
+            eprintln!("Warning: {warning}");
+        }
+
         let client = self.http.client(env)?;
         for (key, flags, value) in rows {
             let flags = (flags != 0).then(|| flags.to_string());

@@ -179,20 +179,22 @@ async fn all(request: Request<'_>) -> Result<Json<AllProxies>, Failure> {
 
 /// The row of the proxy with this ID, or else of the only proxy of the service with this name.
 pub(crate) async fn find(client: &Client, name: &str, node: Option<&str>) -> Result<ProxyRow, Failure> {
-    let mut found = all(client.get(PATH)).await?.typed.proxies;
-    found.retain(|proxy| node.is_none_or(|node| proxy.node.as_str().eq_ignore_ascii_case(node)));
+    let mut candidates = all(client.get(PATH)).await?.typed.proxies;
+    candidates.retain(|proxy| node.is_none_or(|node| proxy.node.as_str().eq_ignore_ascii_case(node)));
+
     let name = &*client.qualify(name);
-    let is_id = found.iter().any(|proxy| proxy.id == name);
-    found.retain(|proxy| if is_id { proxy.id == name } else { proxy.service == name });
-    match found.as_slice() {
-        [_] => Ok(found.remove(0)),
+    let is_id = candidates.iter().any(|proxy| proxy.id == name);
+    candidates.retain(|proxy| if is_id { proxy.id == name } else { proxy.service == name });
+
+    match candidates.as_slice() {
+        [_] => Ok(candidates.remove(0)),
         [] => Err(Failure::new(format!(
             "No proxy with the ID or the service {name:?} is registered{}, or the token may not read it. \"weft proxies --all\" lists the proxies.",
             node.map(|node| format!(" on the node {node:?}")).unwrap_or_default()
         ))),
         [first, ..] => Err(Failure::new(format!(
             "{} proxies match {name:?}, such as {} on the node {}: give the ID and --node",
-            found.len(),
+            candidates.len(),
             json!(first.id),
             json!(first.node)
         ))),

@@ -11,11 +11,13 @@ use crate::{changes, labels};
 pub(super) fn view(Json { typed: mut all, raw: mut json }: Json<AllProxies>, only_lagging: bool) -> View {
     retain_rows(&mut all.proxies, &mut json["Proxies"], |proxy| !only_lagging || lags(proxy));
     let AllProxies { servers, revision, in_force, total, proxies, other_datacenters } = &all;
+
     let refusals: String = proxies.iter().flat_map(|proxy| [refusal(proxy), certificate(proxy)]).flatten().collect();
     let scope =
         labels::other_datacenters(other_datacenters).map(|names| format!(" of this datacenter. Not counted: {names}"));
     let count =
         format!("Revision {revision} is in force on {in_force} of {total} proxies{}.\n", scope.unwrap_or_default());
+
     let paragraphs = [table(proxies), refusals, count + &labels::unreported(servers)];
     let text = paragraphs.into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("\n");
     View { has_fault: proxies.iter().any(lags), json, text }

@@ -84,19 +84,20 @@ impl SyncState {
 
 /// The worst state of a proxy's xDS resource types, and the number of its notices.
 fn state(proxy: &Stream) -> String {
-    let named = |sync_state: SyncState| {
-        let names: Vec<_> = proxy
-            .record
-            .types
-            .iter()
-            .filter(|(_, of_type)| SyncState::of(of_type) == sync_state)
-            .map(|(name, _)| &**name)
-            .collect();
-        (!names.is_empty()).then(|| format!("{}: {}", sync_state.word(), names.join(", ")))
-    };
-    let mut worst: Vec<_> = [SyncState::Refused, SyncState::Waiting].into_iter().filter_map(named).collect();
-    worst.extend(proxy.record.certificate_fault.as_ref().map(|_| "waiting: certificate".to_owned()));
+    let mut worst = Vec::new();
+    for sync_state in [SyncState::Refused, SyncState::Waiting] {
+        let types = proxy.record.types.iter().filter(|(_, of_type)| SyncState::of(of_type) == sync_state);
+        let names: Vec<_> = types.map(|(name, _)| &**name).collect();
+        if !names.is_empty() {
+            worst.push(format!("{}: {}", sync_state.word(), names.join(", ")));
+        }
+    }
+
+    if proxy.record.certificate_fault.is_some() {
+        worst.push("waiting: certificate".to_owned());
+    }
     let state = if worst.is_empty() { SyncState::Acknowledged.word() } else { worst.join("; ") };
+
     match own_notices(proxy).count() {
         0 => state,
         1 => format!("{state}, 1 notice"),
@@ -128,14 +129,16 @@ fn own_notices(proxy: &Stream) -> impl Iterator<Item = String> {
 /// Formats one paragraph for each xDS resource type whose current resources the proxy has rejected.
 fn refusals(proxy: &Stream) -> Vec<String> {
     let refused = proxy.record.types.iter().filter(|(_, of_type)| SyncState::of(of_type) == SyncState::Refused);
-    refused
-        .filter_map(|(name, of_type)| Some((name, of_type.last_nack.as_ref()?)))
-        .map(|(name, nack)| {
-            let names: Vec<_> = nack.names.iter().map(|name| text(name)).collect();
-            let which = if names.is_empty() { String::new() } else { format!(" {}", names.join(", ")) };
-            format!("{} refused {name}{which}:\n  {}\n", text(&proxy.record.identity.node), text(&nack.message))
-        })
-        .collect()
+
+    let mut paragraphs = Vec::new();
+    for (name, of_type) in refused {
+        let Some(nack) = &of_type.last_nack else { continue };
+        let names: Vec<_> = nack.names.iter().map(|name| text(name)).collect();
+        let which = if names.is_empty() { String::new() } else { format!(" {}", names.join(", ")) };
+        let node = text(&proxy.record.identity.node);
+        paragraphs.push(format!("{node} refused {name}{which}:\n  {}\n", text(&nack.message)));
+    }
+    paragraphs
 }
 
 fn certificate(proxy: &Stream) -> Option<String> {

@@ -83,18 +83,20 @@ impl Config {
         retain_rows(&mut answer.resources, &mut json["Resources"], |resource| {
             self.kind.is_none_or(|kind| resource.r#type == kind.short()) && (!self.diff || differs(resource))
         });
+
         let listed = answer.resources.as_slice();
-        let is_away = !answer.connected;
+        let is_disconnected = !answer.connected;
         let text = match listed {
-            _ if is_away => format!("The proxy {} is not connected to any server.\n", json!(proxy.id)),
+            _ if is_disconnected => format!("The proxy {} is not connected to any server.\n", json!(proxy.id)),
             [] if self.diff => "The proxy holds all that it was sent.\n".to_owned(),
             [] => "The proxy has no such resources.\n".to_owned(),
             _ if self.diff || self.full => listed.iter().map(|resource| self.paragraph(resource)).collect(),
             _ => table(listed),
         };
+
         Ok(View {
             text: text + &labels::unreported(&answer.servers),
-            has_fault: is_away || listed.iter().any(differs),
+            has_fault: is_disconnected || listed.iter().any(differs),
             json,
         })
     }

@@ -98,19 +98,30 @@ impl Register {
     fn described(&self) -> Result<Option<(String, Value)>, Failure> {
         let mut body = Map::new();
         let texts = [("Name", &self.name), ("ID", &self.id), ("Address", &self.address), ("Kind", &self.kind)];
-        body.extend(texts.into_iter().filter_map(|(key, text)| Some((key.to_owned(), json!(text.as_ref()?)))));
-        body.extend(self.port.map(|port| ("Port".to_owned(), json!(port))));
+        for (key, text) in texts {
+            if let Some(text) = text {
+                body.insert(key.to_owned(), json!(text));
+            }
+        }
+        if let Some(port) = self.port {
+            body.insert("Port".to_owned(), json!(port));
+        }
         if !self.tags.is_empty() {
             body.insert("Tags".to_owned(), json!(self.tags));
         }
         if !self.meta.is_empty() {
             body.insert("Meta".to_owned(), json!(self.meta.iter().cloned().collect::<BTreeMap<_, _>>()));
         }
+
         let tagged = self.tagged_address.iter().map(tagged_address).collect::<Result<Map<_, _>, _>>()?;
         if !tagged.is_empty() {
             body.insert("TaggedAddresses".to_owned(), Value::Object(tagged));
         }
-        Ok((!body.is_empty()).then(|| (self.name.clone().unwrap_or_default(), Value::Object(body))))
+
+        if body.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some((self.name.clone().unwrap_or_default(), Value::Object(body))))
     }
 }
 

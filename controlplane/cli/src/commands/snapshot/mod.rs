@@ -89,13 +89,15 @@ fn verify(path: &Path) -> Result<Meta, Failure> {
 /// Saves a snapshot and returns its metadata. The file is created only after the snapshot was verified.
 async fn save_to(client: &Client, path: &Path) -> Result<Meta, Failure> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let cannot = |error: &io::Error| {
+    let write_failed = |error: &io::Error| {
         Failure::new(format!("Error writing snapshot file: {}: {}", path.display(), plain_io(error)))
     };
-    let mut unverified = tempfile::NamedTempFile::new_in(folder).map_err(|error| cannot(&error))?;
+
+    let mut unverified = tempfile::NamedTempFile::new_in(folder).map_err(|error| write_failed(&error))?;
     client.get("/v1/snapshot").download(&mut unverified).await.context("Error saving snapshot")?;
-    unverified.as_file().sync_all().map_err(|error| cannot(&error))?;
+    unverified.as_file().sync_all().map_err(|error| write_failed(&error))?;
+
     let meta = verify(unverified.path())?;
-    unverified.persist(path).map_err(|error| cannot(&error.error))?;
+    unverified.persist(path).map_err(|error| write_failed(&error.error))?;
     Ok(meta)
 }

@@ -133,11 +133,16 @@ pub(super) fn servers(state: &StateAnswer) -> Option<Part> {
 pub(super) fn agents(members: &[Member]) -> Option<Part> {
     const ALIVE: u8 = 1;
     const LEFT: u8 = 3;
+
     let is_client =
         |member: &&Member| member.tags.get("role").is_none_or(|role| role != "consul") && member.status != LEFT;
     let clients = Vec::from_iter(members.iter().filter(is_client));
+    if clients.is_empty() {
+        return None;
+    }
+
     let lost = Vec::from_iter(clients.iter().filter(|member| member.status != ALIVE).map(|member| member.name.clone()));
-    (!clients.is_empty()).then(|| Part::counting(clients.len(), "client agents connected", &lost, "weft members"))
+    Some(Part::counting(clients.len(), "client agents connected", &lost, "weft members"))
 }
 
 /// Names the services that need attention. `edges` are the calls of the last minute, and `newest` those of its last seconds.
@@ -247,6 +252,10 @@ fn troubleshoot(from: &str, to: &str) -> String {
 }
 
 pub(super) fn proxies(all: &AllProxies) -> Option<Part> {
+    if all.proxies.is_empty() {
+        return None;
+    }
+
     let behind = all.proxies.iter().filter(|proxy| !proxy.state.is(SyncState::InStep));
     let behind = Vec::from_iter(behind.map(|proxy| {
         if proxy.state.is(SyncState::Away) {
@@ -256,12 +265,13 @@ pub(super) fn proxies(all: &AllProxies) -> Option<Part> {
         }
     }));
     let part = Part::counting(all.proxies.len(), "synced", &behind, "weft proxies --lagging");
+
     // Each change makes proxies wait for a moment.
     let is_fine = |proxy: &ProxyRow| {
         proxy.state.is(SyncState::InStep) || (proxy.state.is(SyncState::Waiting) && proxy.certificate_fault.is_none())
     };
     let state = if part.state == State::Failing && all.proxies.iter().all(is_fine) { State::Note } else { part.state };
-    (!all.proxies.is_empty()).then_some(Part { state, ..part })
+    Some(Part { state, ..part })
 }
 
 pub(super) fn refusals(answer: &RefusalsAnswer) -> Option<Part> {

@@ -146,9 +146,11 @@ impl Table {
             key.iter().cloned().chain(counts).chain(times).collect()
         });
         let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
+
         let hidden = self.rows.len().saturating_sub(SHOWN_MAX);
         let more = if hidden > 0 { format!("{hidden} more rows; --format json has all.\n") } else { String::new() };
-        format!("{}\n{table}{more}", self.status.as_ref().map(|status| status_line(&status.typed)).unwrap_or_default())
+        let status = self.status.as_ref().map(|status| status_line(&status.typed)).unwrap_or_default();
+        format!("{status}\n{table}{more}")
     }
 }
 

@@ -138,25 +138,28 @@ impl Create {
         format!("{}.{}.{}", role.name(), self.dc, self.domain)
     }
 
+    /// The subject alternative names of a certificate: DNS names first, then IP addresses.
     fn names(&self, role: CertificateRole) -> Result<Vec<SanType>, Failure> {
         let own = self.own_name(role);
         let node = self.node.as_ref().map(|node| format!("{node}.{own}"));
         let names = self.additional_dnsname.iter().cloned().chain(node).chain([own, "localhost".to_owned()]);
-        let mut all = Vec::new();
+
+        let mut alt_names = Vec::new();
         for name in names {
             let text = Ia5String::try_from(name.as_str())
                 .map_err(|_| Failure::new(format!("{name:?} is not a valid DNS name")))?;
-            all.push(SanType::DnsName(text));
+            alt_names.push(SanType::DnsName(text));
         }
+
         for address in &self.additional_ipaddress {
             let address: IpAddr =
                 address.parse().map_err(|_| Failure::new(format!("{address:?} is not an IP address")))?;
-            all.push(SanType::IpAddress(address));
+            alt_names.push(SanType::IpAddress(address));
         }
         if role != CertificateRole::Cli {
-            all.push(SanType::IpAddress(Ipv4Addr::LOCALHOST.into()));
+            alt_names.push(SanType::IpAddress(Ipv4Addr::LOCALHOST.into()));
         }
-        Ok(all)
+        Ok(alt_names)
     }
 
     /// The file names for a new certificate and its key, with the first number for which neither file exists.

@@ -30,14 +30,21 @@ pub(super) fn step(step: &Step, http: &HttpFlags) -> String {
         StepStatus::Note => '!',
         StepStatus::Unknown => '?',
     };
+
+    // An address is not repeated if it may contain a password, or if the command is for another node's agent.
     let address =
         http.http_addr.as_ref().filter(|address| !address.contains('@') && (step.node.is_none() || is_local(address)));
     let variable = address.map(|address| format!("WEFT_HTTP_ADDR={} ", quoted(address))).unwrap_or_default();
+
     let mut lines = vec![format!("{mark} {}", step.message.trim_end())];
     lines.extend(step.advice.iter().map(|advice| format!("  {advice}")));
-    lines.extend(step.node.iter().map(|node| format!("  On the node {node}:")));
-    let variable = |command: &str| if command.starts_with("weft ") { variable.as_str() } else { "" };
-    lines.extend(step.commands.iter().map(|command| format!("    {}{command}", variable(command))));
+    if let Some(node) = &step.node {
+        lines.push(format!("  On the node {node}:"));
+    }
+    for command in &step.commands {
+        let prefix = if command.starts_with("weft ") { variable.as_str() } else { "" };
+        lines.push(format!("    {prefix}{command}"));
+    }
     lines.iter().map(|line| printable(line) + "\n").collect()
 }
 

@@ -134,16 +134,19 @@ struct Sidecar {
 }
 
 impl SidecarFlags {
+    /// Finds the sidecar by `--proxy-id`, or else by the ID that its admin API reports.
     async fn find(&self, client: &Client, env: &Env) -> Result<Sidecar, Failure> {
         if let Some(id) = &self.proxy_id {
             return Ok(Sidecar { row: proxies::find(client, id, self.node.as_deref()).await?, admin: None });
         }
+
         let given = non_empty(&self.envoy_admin_endpoint).or_else(|| env.plain("ENVOY_ADMIN_ENDPOINT"));
         let address = given.unwrap_or("127.0.0.1:19000");
         let failed = |why: &str| {
             let advice = "Set --envoy-admin-endpoint, or name the sidecar with --proxy-id.";
             Failure::new(format!("Error reading the sidecar's admin API at {address}: {why}\n{advice}"))
         };
+
         // Without the other flags and the environment, so that the admin API never gets the ACL token.
         let mut flags = HttpFlags::default();
         flags.http_addr = Some(address.to_owned());
@@ -154,6 +157,7 @@ impl SidecarFlags {
                 failed("this is not the admin API of a proxy")
             }
         })?;
+
         let id = info["node"]["id"].as_str().ok_or_else(|| failed("/server_info has no node ID"))?;
         let node = info["node"]["metadata"]["node_name"].as_str().filter(|node| !node.is_empty());
         Ok(Sidecar { row: proxies::find(client, id, node).await?, admin: Some(admin) })

@@ -57,6 +57,7 @@ impl Proxy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         let wanted = self.wanted(env)?;
+
         let read = async || {
             let sidecar = self.sidecar.find(&client, env).await?;
             let answer = resources(&client, &sidecar.row, false).await?.typed;
@@ -64,8 +65,10 @@ impl Proxy {
             if let Some(wanted) = &wanted {
                 checks.extend(of_upstream(&client, &sidecar.row, &answer, wanted).await);
             }
+
             let mut seen = BTreeSet::new();
             checks.retain(|check| seen.insert(check.message.clone()));
+
             let text = checks.iter().map(|check| listing::step(check, &self.http)).collect::<String>()
                 + &labels::unreported(&answer.servers);
             let has_fault = checks.iter().any(|check| check.outcome == StepStatus::Failed);
@@ -144,17 +147,20 @@ async fn of_call(client: &Client, proxy: &ProxyRow, id: &str) -> Vec<Step> {
     let (name, parts) = id.split_once('?').unwrap_or((id, ""));
     let part = |key: &str| parts.split('&').find_map(|part| part.strip_prefix(key));
     let to = part("peer=").map_or_else(|| name.to_owned(), |peer| format!("{peer}/{name}"));
+
     let request = client.get(PATH).param("from", proxy.service.as_str()).param("to", &to);
     let request = request.param("proxy", &format!("{}/{}", proxy.node, proxy.id)).wait(REPORT_MAX);
-    let mut steps =
-        match request.param_if("port", part("port=")).param_if("to-dc", part("dc=")).read::<Diagnosis>().await {
-            Ok(diagnosis) => diagnosis.steps,
-            Err(error) => vec![Step::note(format!("Instances, intentions and calls are not checked: {error}"))],
-        };
+    let request = request.param_if("port", part("port=")).param_if("to-dc", part("dc="));
+    let mut steps = match request.read::<Diagnosis>().await {
+        Ok(diagnosis) => diagnosis.steps,
+        Err(error) => vec![Step::note(format!("Instances, intentions and calls are not checked: {error}"))],
+    };
+
     // Scripts know only three outcomes of this command.
-    steps
-        .iter_mut()
-        .filter(|step| step.outcome == StepStatus::Unknown)
-        .for_each(|step| step.outcome = StepStatus::Note);
+    for step in &mut steps {
+        if step.outcome == StepStatus::Unknown {
+            step.outcome = StepStatus::Note;
+        }
+    }
     steps
 }

@@ -166,12 +166,15 @@ impl Suggest {
             let entry = ConfigEntry::decode(document.clone()).context("Error reading the intentions")?;
             rules.extend(entry.document::<ServiceIntentions>().map(|entry| (entry.name.clone(), entry.clone())));
         }
+
         let entries: Result<Vec<_>, _> = entries.iter().map(export::document::shortest).collect();
         let entries = entries.context("Error reading the intentions")?;
+
         if let Some(folder) = &self.out {
             output::print(report)?;
             return folder::write(folder, &entries, &rules, self.format, self.force);
         }
+
         eprint!("{report}");
         let texts = entries.iter().map(|entry| self.format.render(entry));
         let text = match self.format {
@@ -249,11 +252,14 @@ async fn stored_rules(client: &Client, intentions: &[Value]) -> Result<Offline, 
             listed => entries.extend(listed.context(format!("Error listing the entries of kind {kind}"))?),
         }
     }
+
+    // Leaves out the grants that have ended.
     entries.retain(|entry| document::text(entry, "Until").is_none_or(|end| age(end).is_zero()));
     let set = |entry| Ok(ConfigRequest { verb: "set".to_owned(), index: 0, entry: export::document::shortest(entry)? });
     let requests =
         entries.iter().map(set).collect::<Result<_, DecodeError>>().context("Error reading the intentions")?;
     let offline = Offline::new("dc1".into(), DefaultPolicy::Deny).with_base(requests);
+
     let reason = |error: &TxnError| {
         format!("{}: {}", document::text(&entries[error.op], "Name").unwrap_or_default(), error.what)
     };
@@ -276,19 +282,22 @@ fn rows(pairs: &Pairs<'_>) -> Vec<[String; 2]> {
 fn extended(stored: &[Value], added: &Pairs<'_>) -> Vec<Value> {
     let stored: BTreeMap<_, _> =
         stored.iter().filter_map(|entry| Some((document::text(entry, "Name")?, entry))).collect();
+
     let mut sources = BTreeMap::<_, Vec<_>>::new();
     for (from, to) in added.keys() {
         sources.entry(*to).or_default().push(json!({ "Name": from, "Action": "allow" }));
     }
-    let entry = |(to, new): (&ServiceName, Vec<Value>)| {
+
+    let mut entries = Vec::new();
+    for (to, new) in sources {
         let empty = json!({ "Kind": "service-intentions", "Name": to });
         let former = stored.get(to.as_str()).copied().unwrap_or(&empty);
         let kept = document::field(former, "Sources").and_then(Value::as_array).into_iter().flatten().cloned();
         let mut fields = former.as_object().cloned().unwrap_or_default();
         fields.insert("Sources".to_owned(), kept.chain(new).collect());
-        Value::Object(fields)
-    };
-    sources.into_iter().map(entry).collect()
+        entries.push(Value::Object(fields));
+    }
+    entries
 }
 
 fn section(heading: &str, rows: Vec<[String; 2]>) -> Option<String> {
