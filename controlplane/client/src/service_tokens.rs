@@ -97,7 +97,9 @@ fn services(dir: &Path) -> Result<Vec<String>, Failure> {
             dir.display()
         ))
     })?;
+
     let files = entries.flatten().map(|entry| entry.path());
-    let tokens = files.filter(|file| file.extension().is_some_and(|found| found == SERVICE_TOKEN_EXTENSION));
+    let tokens = files.filter(|file| file.extension().is_some_and(|extension| extension == SERVICE_TOKEN_EXTENSION));
+    // A file's name has a dot where the service's name has a slash.
     Ok(tokens.filter_map(|file| Some(file.file_stem()?.to_str()?.replace('.', "/"))).collect())
 }

@@ -65,15 +65,18 @@ impl TlsFlags {
         let path = |flag: &Option<PathBuf>, name: &str| {
             flag.clone().filter(|path| !path.as_os_str().is_empty()).or_else(|| env.get(name).map(PathBuf::from))
         };
+
         let client_certificate = match (path(&self.client_cert, "CLIENT_CERT"), path(&self.client_key, "CLIENT_KEY")) {
             (Some(cert), Some(key)) => Some((cert, key)),
             (None, None) => None,
             (Some(_), None) => return Err(Failure::new("a client certificate needs its key: give --client-key")),
             (None, Some(_)) => return Err(Failure::new("a client key needs its certificate: give --client-cert")),
         };
+
         let server_name = non_empty(&self.tls_server_name).or_else(|| env.get("TLS_SERVER_NAME"));
         // As in Consul, the expected server name may be given with a port, which is ignored.
         let server_name = server_name.map(|name| split(name, 0).map_or_else(|| name.to_owned(), |(host, _)| host));
+
         Ok(TlsSettings {
             ca: path(&self.ca_file, "CACERT").or_else(|| path(&self.ca_path, "CAPATH")),
             client_certificate,
