@@ -25,7 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// How long a proxy that ends waits for the answer to its last report.
 pub(crate) const LAST_REPORT_MAX: Duration = Duration::from_millis(500);
 
-/// Sends a report after each interval, and the last one at `end`, which has all calls of a short job. A report that cannot be sent is lost: the control plane shows a gap.
+/// Sends a report of calls after each interval, and a last one at `end`, so that even a short job reports its calls.
+/// A report that cannot be sent is lost, and the control plane shows a gap.
 pub(crate) async fn send(
     node: Node,
     token: Option<AsciiMetadataValue>,
@@ -37,19 +38,23 @@ pub(crate) async fn send(
     let mut interval = INTERVAL;
     let mut last = Instant::now();
     let mut has_ended = false;
+
     while !has_ended {
         has_ended = timeout_at(last + interval, &mut end).await.is_ok();
         last = Instant::now();
         let metrics = deltas.next(&stats, SystemTime::now());
         let Some(channel) = connection.borrow().clone() else { continue };
+
         let scope_metrics = vec![ScopeMetrics { metrics, ..ScopeMetrics::default() }];
         let report = ResourceMetrics { resource: Some(resource(&node)), scope_metrics, ..ResourceMetrics::default() };
         let mut request = Request::new(ExportMetricsServiceRequest { resource_metrics: vec![report] });
         if let Some(token) = token.clone() {
             request.metadata_mut().insert("x-consul-token", token);
         }
+
         match timeout(interval, MetricsServiceClient::new(channel).export(request)).await {
             Ok(Ok(response)) => {
+                // The control plane chooses the interval.
                 let wanted = response
                     .metadata()
                     .get(REPORT_INTERVAL_HEADER)

@@ -279,36 +279,31 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
+    /// Creates the queue of each log and sends its entries. Returns immediately if the queues already exist.
     pub(crate) async fn run(self) {
-        let requests = mpsc::channel(WAITING_MAX);
-        let connections = mpsc::channel(WAITING_MAX);
-        let tapped = mpsc::channel(WAITING_MAX);
-        let plain = mpsc::channel(WAITING_MAX);
-        let hosts = mpsc::channel(WAITING_MAX);
-        if QUEUES
-            .set(Queues {
-                refused_requests: requests.0,
-                refused_connections: connections.0,
-                tapped: tapped.0,
-                plain_callers: plain.0,
-                outside: hosts.0,
-            })
-            .is_err()
-        {
+        let (refused_requests, request_entries) = mpsc::channel(WAITING_MAX);
+        let (refused_connections, connection_entries) = mpsc::channel(WAITING_MAX);
+        let (tapped, tap_entries) = mpsc::channel(WAITING_MAX);
+        let (plain_callers, plaintext_entries) = mpsc::channel(WAITING_MAX);
+        let (egress, egress_entries) = mpsc::channel(WAITING_MAX);
+        let queues = Queues { refused_requests, refused_connections, tapped, plain_callers, outside: egress };
+        if QUEUES.set(queues).is_err() {
             return;
         }
+
         let http = |log_entry| LogEntries::HttpLogs(HttpAccessLogEntries { log_entry });
         let tcp = |log_entry| LogEntries::TcpLogs(TcpAccessLogEntries { log_entry });
         tokio::join!(
-            self.send(REFUSALS, requests.1, http),
-            self.send(REFUSALS, connections.1, tcp),
-            self.send(TAP, tapped.1, http),
-            self.send(PLAIN_CALLERS, plain.1, tcp),
-            self.send(outside::LOG, hosts.1, tcp)
+            self.send(REFUSALS, request_entries, http),
+            self.send(REFUSALS, connection_entries, tcp),
+            self.send(TAP, tap_entries, http),
+            self.send(PLAIN_CALLERS, plaintext_entries, tcp),
+            self.send(outside::LOG, egress_entries, tcp)
         );
     }
 
-    /// Entries wait for a connection. A message that fails is not repeated: the agent might count its entries twice.
+    /// Sends the queued entries of one log in batches, whenever the control plane is connected. A batch that fails is
+    /// not retried, because the agent might count its entries twice.
     async fn send<T>(&self, log: &str, mut queue: mpsc::Receiver<Box<T>>, entries: fn(Vec<T>) -> LogEntries) {
         let mut batch = Vec::new();
         let mut connection = self.connection.clone();
@@ -317,6 +312,7 @@ impl Sender {
             else {
                 return;
             };
+
             let message = StreamAccessLogsMessage {
                 identifier: Some(Identifier { node: Some(self.node.clone()), log_name: log.to_owned() }),
                 log_entries: Some(entries(batch.drain(..).map(|entry| *entry).collect())),
@@ -325,10 +321,13 @@ impl Sender {
             if let Some(token) = self.token.clone() {
                 request.metadata_mut().insert("x-consul-token", token);
             }
+
             let mut client = AccessLogServiceClient::new(channel);
             if let Ok(Err(status)) = timeout(ANSWER_MAX, client.stream_access_logs(request)).await {
                 tracing::debug!("the control plane has refused entries of the log {log}: {}", describe(&status));
             }
+
+            // Let entries accumulate, unless a full batch is already waiting.
             if queue.len() < BATCH_MAX {
                 sleep(BATCH_PAUSE).await;
             }

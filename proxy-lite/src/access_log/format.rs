@@ -110,13 +110,16 @@ impl Default for Format {
 }
 
 /// Splits an access log format into text and operators. Malformed operators stay in the text.
+/// Unknown and malformed operators are also added to `unknown`.
 pub(super) fn parse(format: &str, unknown: &mut BTreeSet<String>) -> Vec<Piece> {
     let mut pieces = Vec::new();
     let mut plain = String::new();
     let mut rest = format;
+
     while let Some(index) = rest.find('%') {
         plain.push_str(&rest[..index]);
         rest = &rest[index..];
+
         if let Some(after) = rest.strip_prefix("%%") {
             plain.push('%');
             rest = after;
@@ -135,6 +138,7 @@ pub(super) fn parse(format: &str, unknown: &mut BTreeSet<String>) -> Vec<Piece> 
             rest = &rest[1..];
         }
     }
+
     plain.push_str(rest);
     if !plain.is_empty() {
         pieces.push(Piece::Plain(plain));
@@ -148,18 +152,21 @@ fn operator(text: &str) -> Option<(Piece, usize)> {
     let rest = text.strip_prefix('%')?;
     let is_name = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
     let (name, mut rest) = rest.split_at(rest.find(|c: char| !is_name(c))?);
+
     let mut argument = None;
     if let Some(inside) = rest.strip_prefix('(') {
         let (inside, after) = inside.split_once(')')?;
         argument = Some(inside);
         rest = after;
     }
+
     let mut max = None;
     if let Some(after) = rest.strip_prefix(':') {
         let (length, _) = after.split_once('%')?;
         max = Some(length.parse().ok()?);
         rest = &after[length.len()..];
     }
+
     if name.is_empty() {
         return None;
     }
@@ -213,6 +220,7 @@ impl Template {
         }
     }
 
+    /// Appends this part of a JSON format to `line`, with its operators replaced by the entry's values.
     fn write(&self, entry: &Entry<'_>, line: &mut Vec<u8>) {
         match self {
             // If a JSON string of the format consists of one operator, the operator's value keeps its type: a number is
@@ -234,7 +242,9 @@ impl Template {
             Self::List(items) => {
                 line.push(b'[');
                 for (index, item) in items.iter().enumerate() {
-                    line.extend_from_slice(if index > 0 { b"," } else { b"" });
+                    if index > 0 {
+                        line.push(b',');
+                    }
                     item.write(entry, line);
                 }
                 line.push(b']');
@@ -242,7 +252,9 @@ impl Template {
             Self::Object(fields) => {
                 line.push(b'{');
                 for (index, (name, field)) in fields.iter().enumerate() {
-                    line.extend_from_slice(if index > 0 { b"," } else { b"" });
+                    if index > 0 {
+                        line.push(b',');
+                    }
                     quote(name, line);
                     line.push(b':');
                     field.write(entry, line);

@@ -96,6 +96,7 @@ fn filter(wire: &AccessLogFilter) -> Result<Flags, Fault> {
     }
 }
 
+/// Reads where an access log is written, and in which format.
 fn target(config: &Any) -> Result<(Sink, Format), Fault> {
     if config.type_url == StdoutAccessLog::type_url() {
         let format = unpack::<StdoutAccessLog>(config)?.access_log_format;
@@ -107,12 +108,14 @@ fn target(config: &Any) -> Result<(Sink, Format), Fault> {
         let format = format.map(|StderrFormat::LogFormat(format)| format).unwrap_or_default();
         return Ok((Sink::Stderr, read_format(&format)?));
     }
+
     let file: FileAccessLog = unpack(config)?;
     let format = match &file.access_log_format {
         Some(FileFormat::LogFormat(format)) => read_format(format)?,
         Some(_) => return Err("its format is in a deprecated field, expected log_format".to_owned()),
         None => Format::default(),
     };
+
     // If standard output and standard error are sockets, as under systemd, `/dev/stdout` and `/dev/stderr` cannot be
     // opened.
     let sink = match file.path.as_str() {

@@ -185,13 +185,15 @@ impl<'a> Target<'a> {
                 // If the inode at the path differs from that of the open file, log rotation has renamed the file:
                 // create a new one.
                 let identity = |metadata: std::fs::Metadata| (metadata.dev(), metadata.ino());
-                let there = std::fs::metadata(*path).map(identity).ok();
-                if open.as_ref().is_none_or(|(_, opened)| Some(*opened) != there) {
+                let at_path = std::fs::metadata(*path).map(identity).ok();
+                let needs_opening = open.as_ref().is_none_or(|(_, opened)| Some(*opened) != at_path);
+                if needs_opening {
                     *open = None;
                     let file = OpenOptions::new().create(true).append(true).open(*path)?;
                     let opened = identity(file.metadata()?);
                     *open = Some((file, opened));
                 }
+
                 open.as_mut().map_or(Ok(()), |(file, _)| file.write_all(lines))
             }
         }

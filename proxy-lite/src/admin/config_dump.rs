@@ -23,6 +23,7 @@ pub(super) fn dump(node: &Node, view: &ProxyView, include_eds: bool) -> Value {
     let listeners = sorted(&resources.listeners).into_iter().map(|(name, listener)| state(view, name, listener));
     let routes =
         sorted(&resources.routes).into_iter().map(|(name, table)| json!({ "route_config": routes(name, table) }));
+
     let leaves = resources.leaves.keys().map(|name| {
         let hidden = json!({ "private_key": { "inline_string": "[redacted]" } });
         json!({ "name": name, "secret": { "name": name, "tls_certificate": hidden } })
@@ -31,9 +32,11 @@ pub(super) fn dump(node: &Node, view: &ProxyView, include_eds: bool) -> Value {
         .roots
         .keys()
         .map(|name| json!({ "name": name, "secret": { "name": name, "validation_context": {} } }));
+
     let filters = resources.filters.iter().map(
         |(name, settings)| json!({ "ecds_filter": { "name": name, "typed_config": format!("{:?}", settings.filter) } }),
     );
+
     let mut configs = vec![
         part("Bootstrap", "bootstrap", json!({ "node": { "id": node.id, "cluster": node.cluster } })),
         part("Clusters", "dynamic_active_clusters", clusters.collect()),
@@ -45,7 +48,7 @@ pub(super) fn dump(node: &Node, view: &ProxyView, include_eds: bool) -> Value {
     if include_eds {
         let endpoints = sorted(&resources.endpoints)
             .into_iter()
-            .map(|(name, all)| json!({ "endpoint_config": assignment(name, all) }));
+            .map(|(name, endpoints)| json!({ "endpoint_config": assignment(name, endpoints) }));
         configs.push(part("Endpoints", "dynamic_endpoint_configs", endpoints.collect()));
     }
     json!({ "configs": configs })
@@ -72,6 +75,7 @@ fn state(view: &ProxyView, name: &str, wire: &Listener) -> Value {
     state
 }
 
+/// A listener as `/config_dump` shows it.
 fn listener(listener: &Listener) -> Value {
     let stat_prefix = &listener.telemetry.stat_prefix;
     let filter = match &listener.service {
@@ -90,6 +94,7 @@ fn listener(listener: &Listener) -> Value {
             "http_connection_manager": { "stat_prefix": stat_prefix, "rds": { "route_config_name": routes } },
         }),
     };
+
     let socket = listener.transport.as_ref().map(transport).or_else(|| listener.external_tls.as_deref().map(external));
     let logs = |logs: &AccessLogs| logs.list.iter().map(|log| log.sink.to_string()).collect::<Vec<_>>();
     json!({
@@ -135,8 +140,10 @@ fn routes(name: &str, routes: &Routes) -> Value {
     json!({ "name": name, "virtual_hosts": hosts })
 }
 
+/// A virtual host and its routes as `/config_dump` shows them.
 fn virtual_host(routes: &Routes, host: &Host) -> Value {
-    let list = host.list.iter().map(|route| {
+    let mut dumped_routes = Vec::new();
+    for route in &host.list {
         let mut text = json!({ "name": route.name, "match": format!("{:?}", route.criteria) });
         if let Some(name) = &route.jwt_requirement {
             text["typed_per_filter_config"] = json!({ "envoy.filters.http.jwt_authn": { "requirement_name": name } });
@@ -154,12 +161,13 @@ fn virtual_host(routes: &Routes, host: &Host) -> Value {
             Action::Redirect(redirect) => text["redirect"] = format!("{redirect:?}").into(),
             Action::Respond(response) => text["direct_response"] = json!({ "status": response.status }),
         }
-        text
-    });
+        dumped_routes.push(text);
+    }
+
     json!({
         "name": host.name,
         "domains": host.domains.iter().map(|domain| &**domain).collect::<Vec<_>>(),
-        "routes": list.collect::<Vec<_>>(),
+        "routes": dumped_routes,
         "typed_per_filter_config": { "envoy.filters.http.rbac": described(routes.rules.as_ref()) },
     })
 }

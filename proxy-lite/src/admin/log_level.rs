@@ -32,8 +32,12 @@ pub(super) fn answer(set: Option<&SetLogLevel>, query: &Query<'_>) -> Answer {
             let text = format!("{wanted:?} is not a level; expected one of {}\n", names.join(", "));
             return Answer::refused(StatusCode::BAD_REQUEST, text);
         };
-        let done = set.map_or_else(|| Err("this process does not support it".into()), |set| set(*level));
-        if let Err(error) = done {
+
+        let changed = match set {
+            Some(set) => set(*level),
+            None => Err("this process does not support it".into()),
+        };
+        if let Err(error) = changed {
             let text = format!("the log level cannot be changed: {error}\n");
             return Answer::refused(StatusCode::INTERNAL_SERVER_ERROR, text);
         }
@@ -42,6 +46,7 @@ pub(super) fn answer(set: Option<&SetLogLevel>, query: &Query<'_>) -> Answer {
         let text = format!("{name:?} is not supported; this proxy has one log: use ?level=debug\n");
         return Answer::refused(StatusCode::BAD_REQUEST, text);
     }
+
     Answer::text(format!("active loggers:\n  weft: {}\n", name(LevelFilter::current())))
 }
 

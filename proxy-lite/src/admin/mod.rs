@@ -64,10 +64,11 @@ impl Admin {
     }
 }
 
+/// Serves one connection to the admin interface.
 async fn connection(admin: Arc<Admin>, stream: TcpStream) {
-    let ends = Arc::new(AtomicBool::new(false));
+    let quit_requested = Arc::new(AtomicBool::new(false));
     let pages = Arc::clone(&admin);
-    let quits = Arc::clone(&ends);
+    let quits = Arc::clone(&quit_requested);
     let answer = Handler::new(move |request| {
         let Answer { status, content_type, text } = pages.answer(&request);
         let mut response = Response::new(Body::from(text));
@@ -79,11 +80,14 @@ async fn connection(admin: Arc<Admin>, stream: TcpStream) {
         }
         std::future::ready(Ok(response))
     });
+
     // An error means that the client of the admin interface has closed the connection early.
     let _ =
         weft_http::serve_connection(&weft_http::builder().http1_only(), Box::new(stream), answer, Stop::never()).await;
-    if ends.load(Ordering::Relaxed) {
-        admin.lifecycle.send_modify(|now| now.is_ending = true);
+
+    // Shut down only now, so that the client has received the response to its request to quit.
+    if quit_requested.load(Ordering::Relaxed) {
+        admin.lifecycle.send_modify(|lifecycle| lifecycle.is_ending = true);
     }
 }
 

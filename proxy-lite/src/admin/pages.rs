@@ -163,6 +163,7 @@ fn drain(admin: &Admin, query: &Query<'_>) -> Answer {
     Answer::text("OK\n")
 }
 
+/// The response to `/server_info`. Of the node's metadata, it shows only the strings.
 fn server_info(admin: &Admin) -> Value {
     let node = &admin.node;
     let metadata = node.metadata.iter().flat_map(|metadata| &metadata.fields);
@@ -170,6 +171,7 @@ fn server_info(admin: &Admin) -> Value {
         Some(Kind::StringValue(text)) => Some((name.clone(), Value::from(text.as_str()))),
         Some(_) | None => None,
     });
+
     let uptime = format!("{}s", admin.started.elapsed().as_secs());
     json!({
         "version": concat!("weft/", env!("CARGO_PKG_VERSION")),

@@ -38,15 +38,20 @@ impl ProxyView {
     /// content of files that cannot be used any more.
     pub(crate) fn can_replace(&self, addresses: &BTreeSet<String>) -> bool {
         let Resources { listeners, formerly_unread, .. } = &self.resources;
-        let ours: BTreeSet<_> = self.config.listeners.values().map(|live| live.address.to_string()).collect();
+        let served: BTreeSet<_> = self.config.listeners.values().map(|live| live.address.to_string()).collect();
+
         // The filter chains of a gateway may still wait for their certificates.
         let mut with_tls =
             listeners.values().filter(|listener| listener.transport.is_some() || listener.external_tls.is_some());
         let has_chains = with_tls.all(|listener| {
             self.config.listeners.contains_key(&listener.name) || !addresses.contains(&listener.address.to_string())
         });
-        let serves_there = !addresses.is_empty() && addresses.is_subset(&ours) && has_chains;
-        (self.is_ready() || serves_there) && self.resources.unread_files().all(|name| formerly_unread.contains(name))
+        let serves_all_addresses = !addresses.is_empty() && addresses.is_subset(&served) && has_chains;
+        if !self.is_ready() && !serves_all_addresses {
+            return false;
+        }
+
+        self.resources.unread_files().all(|name| formerly_unread.contains(name))
     }
 
     pub(super) fn faults(&self) -> String {

@@ -233,6 +233,7 @@ impl ClusterStats {
         use UpstreamEvent::{
             Closed, GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered,
         };
+
         let classes = ["upstream_rq_1xx", "upstream_rq_2xx", "upstream_rq_3xx", "upstream_rq_4xx", "upstream_rq_5xx"];
         let events = [GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered, Closed]
             .map(|event| event as usize);
@@ -247,15 +248,11 @@ impl ClusterStats {
             ("upstream_cx_tx_bytes_total", read(&self.sent)),
             ("upstream_rq_total", read(&self.requests)),
         ];
+
         let times = self.responses.times();
+        let responses = classes.into_iter().zip(self.responses.classes());
         Totals {
-            counters: classes
-                .into_iter()
-                .zip(self.responses.classes())
-                .chain(refusals)
-                .chain(events)
-                .chain(connections)
-                .collect(),
+            counters: responses.chain(refusals).chain(events).chain(connections).collect(),
             buckets: times.buckets,
             sum_us: times.sum_us,
             open: read(&self.active_connections),
@@ -263,6 +260,7 @@ impl ClusterStats {
         }
     }
 
+    /// Adds the cluster's statistics to `scope`, under Envoy's names.
     pub(super) fn export(&self, mut scope: Scope<'_>) {
         for (name, counter) in [
             ("upstream_cx_total", &self.connections),
@@ -274,6 +272,7 @@ impl ClusterStats {
         ] {
             scope.add(name, Value::Counter(read(counter)));
         }
+
         for (name, gauge) in [
             ("upstream_cx_active", &self.active_connections),
             ("upstream_rq_active", &self.active_requests),
@@ -282,9 +281,11 @@ impl ClusterStats {
         ] {
             scope.add(name, Value::Gauge(read(gauge)));
         }
+
         let ejected = self.ejected_endpoints().len() as u64;
         scope.add("outlier_detection.ejections_active", Value::Gauge(ejected));
         scope.add("membership_healthy", Value::Gauge(read(&self.healthy).saturating_sub(ejected)));
+
         for ((_, name), counter) in EVENTS.iter().zip(&self.events) {
             scope.add(name, Value::Counter(read(counter)));
         }

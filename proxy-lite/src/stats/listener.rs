@@ -151,6 +151,7 @@ impl ListenerStats {
         }
     }
 
+    /// Adds the statistics of the listener and its filters to `metrics`, under Envoy's names.
     pub(super) fn export(&self, name: &ListenerName, metrics: &mut Metrics) {
         // In the names of statistics, Envoy replaces the colons of an address by underscores.
         let mut listener = metrics.scope("listener", &name.address.to_string().replace(':', "_"));
@@ -159,6 +160,7 @@ impl ListenerStats {
         for ((_, name), counter) in EVENTS.iter().zip(&self.events) {
             listener.add(name, Value::Counter(read(counter)));
         }
+
         let mut filter = metrics.scope(if name.is_http { "http" } else { "tcp" }, &name.stat_prefix);
         filter.add("downstream_cx_total", Value::Counter(read(&self.connections)));
         filter.add("downstream_cx_active", Value::Gauge(read(&self.active_connections)));
@@ -169,6 +171,7 @@ impl ListenerStats {
             filter.add("downstream_rq_active", Value::Gauge(read(&self.active_requests)));
             self.responses.export(&mut filter, "downstream_rq");
         }
+
         // In Envoy, the RBAC filter of a TCP listener has statistics of its own.
         let mut rules = if name.is_http { filter } else { metrics.scope("connect_authz", "") };
         rules.add("rbac.allowed", Value::Counter(read(&self.allowed)));
@@ -179,6 +182,7 @@ impl ListenerStats {
             rules.add("rbac.shadow_allowed", Value::Counter(allowed));
             rules.add("rbac.shadow_denied", Value::Counter(denied));
         }
+
         let within = read(&self.within_limits);
         let limited = read(&self.limited);
         if !name.is_http && limited > 0 {

@@ -130,6 +130,7 @@ impl Metrics {
 
     /// The statistics in Prometheus's text format. Every time series has the labels of the proxy.
     pub(crate) fn prometheus(&self, proxy: &Labels) -> String {
+        // The format requires the lines of a metric family to stand together, under one line with their type.
         let mut families: BTreeMap<String, (&str, String)> = BTreeMap::new();
         for (name, value) in &self.0 {
             let (family, class) = name.family();
@@ -139,6 +140,7 @@ impl Metrics {
                 let pairs = pairs.map(|(name, value)| format!("{name}=\"{}\"", escaped(&value)));
                 pairs.collect::<Vec<_>>().join(",")
             };
+
             let kind = match value {
                 Value::Counter(_) => "counter",
                 Value::Gauge(_) => "gauge",
@@ -151,6 +153,7 @@ impl Metrics {
                     let _ = writeln!(lines, "{family}{{{}}} {value}", labels(class));
                 }
                 Value::Histogram(times) => {
+                    // There is one histogram for each class of status, beginning with 1xx.
                     let seen = times.iter().enumerate().filter(|(_, counts)| counts.total() > 0);
                     for (class, counts) in seen {
                         buckets(lines, &family, &labels(Some(&(class + 1).to_string())), counts);
@@ -158,8 +161,14 @@ impl Metrics {
                 }
             }
         }
-        let families = families.iter().filter(|(_, (_, lines))| !lines.is_empty());
-        families.map(|(family, (kind, lines))| format!("# TYPE {family} {kind}\n{lines}")).collect()
+
+        let mut text = String::new();
+        for (family, (kind, lines)) in &families {
+            if !lines.is_empty() {
+                let _ = write!(text, "# TYPE {family} {kind}\n{lines}");
+            }
+        }
+        text
     }
 }
 

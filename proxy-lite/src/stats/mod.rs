@@ -87,22 +87,26 @@ impl Stats {
     pub(crate) fn metrics(&self, server: &Server) -> Metrics {
         let mut metrics = Metrics::default();
         server.export(&mut metrics);
-        self.workers.lock().iter().enumerate().for_each(|(number, worker)| worker.export(number, &mut metrics));
+        for (number, worker) in self.workers.lock().iter().enumerate() {
+            worker.export(number, &mut metrics);
+        }
         let connected = Value::Gauge(self.connected.load(Ordering::Relaxed));
         metrics.scope("control_plane", "").add("connected_state", connected);
+
         let clusters = self.clusters.lock().clone();
         let listeners = self.listeners.lock().clone();
         let updates = self.updates.lock().clone();
-        for (kind, scope, name, active) in [
-            (Kind::Cluster, "cluster_manager", "cds", ("active_clusters", clusters.len())),
-            (Kind::Listener, "listener_manager", "lds", ("total_listeners_active", listeners.len())),
+        for (kind, scope, name, active_gauge, active) in [
+            (Kind::Cluster, "cluster_manager", "cds", "active_clusters", clusters.len()),
+            (Kind::Listener, "listener_manager", "lds", "total_listeners_active", listeners.len()),
         ] {
             let (taken, refused) = updates.get(&kind).copied().unwrap_or_default();
             let mut scope = metrics.scope(scope, "");
             scope.add(&format!("{name}.update_success"), Value::Counter(taken));
             scope.add(&format!("{name}.update_rejected"), Value::Counter(refused));
-            scope.add(active.0, Value::Gauge(active.1 as u64));
+            scope.add(active_gauge, Value::Gauge(active as u64));
         }
+
         for (name, calls) in &clusters {
             calls.export(metrics.scope("cluster", name));
         }

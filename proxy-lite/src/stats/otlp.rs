@@ -39,33 +39,42 @@ impl Deltas {
 
     /// The metrics of the interval that ends now.
     pub(crate) fn next(&mut self, stats: &Stats, now: SystemTime) -> Vec<Metric> {
-        let interval = (std::mem::replace(&mut self.time, nanos(now)), nanos(now));
+        let start = std::mem::replace(&mut self.time, nanos(now));
+        let interval = (start, nanos(now));
         let mut metrics = vec![metric("server.live".to_owned(), gauge(1, interval))];
+
         let mut before = std::mem::take(&mut self.clusters);
         let clusters = stats.clusters.lock().clone();
         let is_reported = |name: &str| cluster_name::is_of_service(name) || name.starts_with("local_app");
         for (name, cluster) in clusters.into_iter().filter(|(name, _)| is_reported(name)) {
             // The counters of a cluster that was removed and added again begin at 0.
-            let last = before.remove(&name).filter(|(known, _)| Arc::ptr_eq(known, &cluster));
+            let previous = match before.remove(&name) {
+                Some((known, totals)) if Arc::ptr_eq(&known, &cluster) => totals,
+                Some(_) | None => Totals::default(),
+            };
+
             let totals = cluster.totals();
-            let changes = changes(&last.map(|(_, last)| last).unwrap_or_default(), &totals, interval);
-            metrics.extend(changes.into_iter().map(|(stat, data)| metric(format!("cluster.{name}.{stat}"), data)));
+            for (stat, data) in changes(&previous, &totals, interval) {
+                metrics.push(metric(format!("cluster.{name}.{stat}"), data));
+            }
             self.clusters.insert(name, (cluster, totals));
         }
         metrics
     }
 }
 
+/// What a cluster's counters and histogram have gained in an interval, and its gauges. Zeros are left out.
 fn changes(last: &Totals, now: &Totals, interval: (u64, u64)) -> Vec<(&'static str, Data)> {
     let aggregation_temporality = AggregationTemporality::Delta.into();
     let mut changes = Vec::new();
     for (stat, total) in &now.counters {
-        let more = total.saturating_sub(last.counters.get(stat).copied().unwrap_or(0));
-        if more > 0 {
-            let data_points = vec![point(more, interval)];
+        let increase = total.saturating_sub(last.counters.get(stat).copied().unwrap_or(0));
+        if increase > 0 {
+            let data_points = vec![point(increase, interval)];
             changes.push((*stat, Data::Sum(Sum { data_points, aggregation_temporality, is_monotonic: true })));
         }
     }
+
     if now.buckets != last.buckets {
         let bucket_counts: Vec<u64> =
             now.buckets.iter().zip(last.buckets).map(|(now, last)| now.saturating_sub(last)).collect();
@@ -80,7 +89,10 @@ fn changes(last: &Totals, now: &Totals, interval: (u64, u64)) -> Vec<(&'static s
         }];
         changes.push(("upstream_rq_time", Data::Histogram(Histogram { data_points, aggregation_temporality })));
     }
-    changes.extend((now.open > 0).then(|| ("upstream_cx_active", gauge(now.open, interval))));
+
+    if now.open > 0 {
+        changes.push(("upstream_cx_active", gauge(now.open, interval)));
+    }
     if now.detected != 0 && !changes.is_empty() {
         changes.push((detection::GAUGE, gauge(now.detected.into(), interval)));
     }

@@ -124,9 +124,11 @@ fn otlp(service: &str, batch: &[Span]) -> Vec<u8> {
     [&[0][..], &u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes(), &message].concat()
 }
 
+/// Encodes spans as Zipkin's JSON.
 fn zipkin(service: &str, batch: &[Span]) -> Vec<u8> {
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-    let spans = batch.iter().map(|span| {
+    let mut spans = Vec::with_capacity(batch.len());
+    for span in batch {
         let tags = span.attributes.iter().map(|(key, text)| (*key, text.as_str()));
         let tags = tags.chain(span.has_failed.then_some(("error", "true")));
         let mut json = json!({
@@ -143,7 +145,8 @@ fn zipkin(service: &str, batch: &[Span]) -> Vec<u8> {
         if let Some(id) = span.parent_id {
             json["parentId"] = format!("{id:016x}").into();
         }
-        json
-    });
-    spans.collect::<Value>().to_string().into_bytes()
+        spans.push(json);
+    }
+
+    Value::Array(spans).to_string().into_bytes()
 }

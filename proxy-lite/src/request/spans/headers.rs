@@ -32,6 +32,8 @@ pub(super) fn read<V: AsRef<[u8]>>(protocol: TraceProtocol, header: impl Fn(&str
     }
 }
 
+/// Reads the caller's trace from B3 headers. The single header, `TRACE-SPAN-SAMPLED` or only the sampling decision,
+/// overrides the separate ones.
 fn read_b3<V: AsRef<[u8]>>(header: &impl Fn(&str) -> Option<V>) -> CallerTrace {
     let single = header(SINGLE);
     let separate = [TRACE_ID, SPAN_ID, SAMPLED].map(header);
@@ -43,9 +45,12 @@ fn read_b3<V: AsRef<[u8]>>(header: &impl Fn(&str) -> Option<V>) -> CallerTrace {
         }
         None => separate.each_ref().map(|value| value.as_ref().map(AsRef::as_ref)),
     };
+
     let id = |digits: Option<&[u8]>| hex_id(digits?).filter(|id| *id != 0);
+    let trace_id = id(trace);
+    let span_id = id(span).and_then(|id| u64::try_from(id).ok());
     CallerTrace {
-        span: id(trace).zip(id(span).and_then(|id| u64::try_from(id).ok())),
+        span: trace_id.zip(span_id),
         is_sampled: match sampled {
             Some(b"1" | b"true" | b"d") => Some(true),
             Some(b"0" | b"false") => Some(false),
