@@ -72,10 +72,13 @@ struct Requester {
 type Asked = (NewKey, Streaming<IssueResponse>);
 
 impl Requester {
+    /// Sends each new certificate to `issued`, and requests another whenever the stream ends. Backs off if the stream
+    /// has failed or ended early.
     async fn run(&mut self, first: Result<Asked, Status>, issued: mpsc::Sender<Credentials>) {
         let mut asked = first;
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX).with_jitter(0.5, 1.0);
         let mut clock = ClockJumps::subscribe();
+
         loop {
             let begun = Instant::now();
             let ended = match asked {
@@ -85,12 +88,14 @@ impl Requester {
             if begun.elapsed() > RETRY_MAX {
                 backoff.reset();
             }
+
             match &ended {
                 // The control plane ends the stream when a new certificate is due, so the next request must not offer
                 // the current one.
                 Ok(()) => self.current = None,
                 Err(why) => tracing::warn!("the request for a new certificate has failed: {why}"),
             }
+
             if ended.is_err() || begun.elapsed() < RETRY_MIN {
                 clock.sleep(backoff.pause()).await;
             }

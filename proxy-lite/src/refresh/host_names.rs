@@ -28,19 +28,25 @@ impl HostNames {
     pub(super) fn update(&mut self, resources: &mut Resources) -> bool {
         let now = Instant::now();
         let mut has_changed = false;
-        while let Some(Ok((name, found))) = self.lookups.try_join_next() {
+        while let Some(Ok((name, resolved))) = self.lookups.try_join_next() {
             let Some(due) = self.due.get_mut(&name) else { continue };
             *due = Some(now + PAUSE);
-            match found {
-                Ok(found) => has_changed |= resources.addresses.insert(name.clone(), found.clone()) != Some(found),
+            match resolved {
+                Ok(addresses) => {
+                    let previous = resources.addresses.insert(name.clone(), addresses.clone());
+                    has_changed |= previous != Some(addresses);
+                }
                 // The addresses stay while the name servers do not answer. Only the text tells EAI_AGAIN from other errors.
                 Err(error) if error.raw_os_error().is_some() || error.to_string().contains("Temporary failure") => {}
                 Err(_) => has_changed |= resources.addresses.remove(&name).is_some(),
             }
         }
+
         if self.clusters.as_ptr() != Arc::as_ptr(&resources.clusters) {
             self.find_names(resources, now);
         }
+
+        // A name has no due time while its lookup runs.
         for (name, due) in &mut self.due {
             if due.take_if(|due| *due <= now).is_some() {
                 let name = name.clone();
@@ -50,11 +56,13 @@ impl HostNames {
         has_changed
     }
 
+    /// Collects the host names that the clusters need resolved. Forgets all others, and makes new ones due `now`.
     fn find_names(&mut self, resources: &mut Resources, now: Instant) {
         self.clusters = Arc::downgrade(&resources.clusters);
         let clusters = resources.clusters.values().filter(|cluster| cluster.uses_all_addresses);
         let endpoints = clusters.filter_map(|cluster| cluster.inline_endpoints()).flat_map(|endpoints| &endpoints.list);
         let wanted: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint.host.as_deref()).collect();
+
         resources.addresses.retain(|name, _| wanted.contains(name.as_str()));
         self.due.retain(|name, _| wanted.contains(name.as_str()));
         for name in wanted {

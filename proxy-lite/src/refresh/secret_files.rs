@@ -15,12 +15,16 @@ pub(crate) struct WatchedFiles(BTreeMap<String, (WatchedSecret, Option<Arc<Leaf>
 impl WatchedFiles {
     /// Reads the files that are new or have changed. Returns whether the content or the fault of a secret has changed.
     pub(crate) fn load(&mut self, resources: &mut Resources) -> bool {
+        // Stop watching the secrets that were removed or replaced.
         self.0.retain(|name, (secret, leaf)| {
-            secret.files.as_ref().map(Arc::as_ptr) == resources.files.get(name).map(Arc::as_ptr)
-                && leaf
-                    .as_ref()
-                    .is_none_or(|leaf| resources.leaves.get(name).is_some_and(|current| Arc::ptr_eq(current, leaf)))
+            let has_same_files = secret.files.as_ref().map(Arc::as_ptr) == resources.files.get(name).map(Arc::as_ptr);
+            let has_same_leaf = match leaf {
+                Some(leaf) => resources.leaves.get(name).is_some_and(|current| Arc::ptr_eq(current, leaf)),
+                None => true,
+            };
+            has_same_files && has_same_leaf
         });
+
         for (name, files) in &resources.files {
             self.0.entry(name.clone()).or_insert_with(|| (WatchedSecret::of_files(name, Arc::clone(files)), None));
         }
@@ -29,6 +33,7 @@ impl WatchedFiles {
                 .entry(name.clone())
                 .or_insert_with(|| (WatchedSecret::of_inline(name, leaf), Some(Arc::clone(leaf))));
         }
+
         let former = self.faults();
         let mut has_changed = false;
         for (name, (secret, _)) in &mut self.0 {

@@ -79,6 +79,7 @@ impl WatchedSecret {
         content
     }
 
+    /// Returns the secret's new content, if its files have changed and are accepted, and its fault at Unix time `now`.
     fn read_at(&mut self, now: i64) -> (Option<SecretContent>, Option<Fault>) {
         let Some(files) = &self.files else { return (None, self.fitness.flaw(now)) };
         let (path, versions) = match &**files {
@@ -89,6 +90,7 @@ impl WatchedSecret {
         if self.versions == Some(versions) {
             return (None, flaw(&self.fitness));
         }
+
         let content = match content(files) {
             Ok(content) => content,
             Err(fault) => return (None, Some(fault)),
@@ -97,11 +99,13 @@ impl WatchedSecret {
             SecretContent::Leaf(leaf) => Fitness::of(leaf, self.name.starts_with(IN_FILES)),
             SecretContent::Roots(_) | SecretContent::Files(_) => Fitness::default(),
         };
-        // A certificate with a flaw replaces none without one. It is better than none, because not all peers check it.
+
+        // A flawed certificate never replaces a sound one. It is better than none, because not all peers check it.
         let fault = flaw(&fitness);
         if fault.is_some() && self.versions.is_some() && flaw(&self.fitness).is_none() {
             return (None, fault);
         }
+
         self.versions = Some(versions);
         self.fitness = fitness;
         (Some(content), fault)

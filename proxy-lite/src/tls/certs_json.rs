@@ -14,21 +14,26 @@ pub(crate) fn certs_json(roots: &[CertificateDer<'static>], chain: &[Certificate
     json!({ "ca_cert": describe_all(roots), "cert_chain": describe_all(chain) })
 }
 
+/// Describes one certificate; `None` if it cannot be parsed.
 fn one(der: &CertificateDer<'static>) -> Option<Value> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
+
     let names = certificate.subject_alternative_name().ok().flatten();
     let names = names.map_or(&[][..], |names| names.value.general_names.as_slice());
-    let names = names.iter().filter_map(|name| {
+    let mut alt_names = Vec::new();
+    for name in names {
         if let GeneralName::DNSName(host) = name {
-            return Some(json!({ "dns": host }));
+            alt_names.push(json!({ "dns": host }));
+        } else if let GeneralName::URI(uri) = name {
+            alt_names.push(json!({ "uri": uri }));
         }
-        if let GeneralName::URI(uri) = name { Some(json!({ "uri": uri })) } else { None }
-    });
+    }
+
     let validity = certificate.validity();
     let left = (validity.not_after.timestamp() - ASN1Time::now().timestamp()).max(0) / DAY;
     Some(json!({
         "serial_number": format!("{:x}", certificate.serial),
-        "subject_alt_names": names.collect::<Vec<_>>(),
+        "subject_alt_names": alt_names,
         "days_until_expiration": left.to_string(),
         "valid_from": time(validity.not_before),
         "expiration_time": time(validity.not_after),

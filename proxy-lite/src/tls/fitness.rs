@@ -20,11 +20,13 @@ impl Fitness {
         let Some(own) = chain.next() else { return Self::default() };
         let issuers = chain.filter(|above| above.subject().as_raw() == own.issuer().as_raw());
         let issuer = issuers.max_by_key(|issuer| issuer.validity().not_after.timestamp());
+
         let period = |what, of: &X509Certificate<'_>| {
             (what, of.validity().not_before.timestamp(), of.validity().not_after.timestamp())
         };
         let mut periods = vec![period("the certificate", &own)];
         periods.extend(issuer.map(|issuer| period("the issuer's certificate in the chain", &issuer)));
+
         let wrong_usage = match (own.key_usage(), own.extended_key_usage()) {
             (Ok(Some(usage)), _) if !usage.value.digital_signature() => Some("key usage lacks digitalSignature"),
             (_, Ok(Some(usage))) if is_for_listener && !usage.value.server_auth => {
@@ -38,10 +40,15 @@ impl Fitness {
     /// Why peers refuse the certificate at this Unix time.
     pub(crate) fn flaw(&self, now: i64) -> Option<Fault> {
         let time = |second| jiff::Timestamp::from_second(second).unwrap_or(jiff::Timestamp::MAX);
-        let of_time = self.periods.iter().find_map(|&(what, first, last)| {
-            let expired = (now > last).then(|| format!("{what} has expired at {}", time(last)));
-            expired.or_else(|| (now < first).then(|| format!("{what} is not valid before {}", time(first))))
-        });
-        of_time.or_else(|| self.wrong_usage.map(|why| format!("the certificate's {why}")))
+        for &(what, not_before, not_after) in &self.periods {
+            if now > not_after {
+                return Some(format!("{what} has expired at {}", time(not_after)));
+            }
+            if now < not_before {
+                return Some(format!("{what} is not valid before {}", time(not_before)));
+            }
+        }
+
+        self.wrong_usage.map(|why| format!("the certificate's {why}"))
     }
 }

@@ -95,6 +95,7 @@ impl Identities {
 }
 
 impl Identity {
+    /// Builds the server and client configurations for mutual TLS with this certificate and these roots.
     fn new(leaf: &Arc<Leaf>, roots: &Arc<Roots>, suites: &[CipherSuite]) -> anyhow::Result<Self> {
         let provider = Arc::new(provider(suites));
         let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
@@ -104,6 +105,7 @@ impl Identity {
         if !provider.cipher_suites.iter().any(|suite| suite.usable_for_signature_algorithm(algorithm)) {
             tracing::warn!("TLS handshakes will fail: none of the cipher suites {suites:?} is for {algorithm:?} keys");
         }
+
         let clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots.store), Arc::clone(&provider)).build()?;
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -114,6 +116,7 @@ impl Identity {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.enable_secret_extraction = true;
+
         let servers = Arc::new(ChainOnly::new(Arc::clone(&roots.store), &provider));
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)?
@@ -122,6 +125,7 @@ impl Identity {
             .with_client_auth_cert(chain, key)?;
         client.resumption = Resumption::disabled();
         client.enable_secret_extraction = true;
+
         let own = Peer::read(&leaf.chain).map_err(anyhow::Error::msg)?;
         Ok(Self {
             leaf: Arc::clone(leaf),

@@ -198,24 +198,29 @@ impl Records {
         Ok(())
     }
 
+    /// Encrypts `content` and appends it to `output` as one record of the content type `kind`.
     pub(super) fn seal_record(&mut self, kind: u8, content: &[u8], output: &mut Vec<u8>) -> Result<(), Error> {
         let (sequence, nonce) = self.sending.next()?;
+        let is_tls13 = self.schedule.is_some();
         // TLS 1.3 encrypts the type together with the content.
-        let (outer, inner): (u8, &[u8]) = if self.schedule.is_some() { (DATA, &[kind]) } else { (kind, &[]) };
+        let (outer, inner): (u8, &[u8]) = if is_tls13 { (DATA, &[kind]) } else { (kind, &[]) };
+
         let begin = output.len();
         let header = header(outer, self.explicit + content.len() + inner.len() + TAG);
         output.extend_from_slice(&header);
         output.extend_from_slice(&nonce[NONCE_LEN - self.explicit..]);
-        let before = output.len();
-        output.resize(before + content.len() + inner.len() + TAG, 0);
-        let (text, end) = output[before..].split_at_mut(content.len());
-        let older = associated(sequence, kind, content.len());
-        let aad = Aad::from(if self.schedule.is_some() { &header[..] } else { &older[..] });
+        let payload_start = output.len();
+        output.resize(payload_start + content.len() + inner.len() + TAG, 0);
+        let (ciphertext, type_and_tag) = output[payload_start..].split_at_mut(content.len());
+
+        let tls12_aad = associated(sequence, kind, content.len());
+        let aad = Aad::from(if is_tls13 { &header[..] } else { &tls12_aad[..] });
         let nonce = Nonce::assume_unique_for_key(nonce);
-        if self.sending.aead.seal_out_of_place_scatter(nonce, aad, content, text, inner, end).is_err() {
+        if self.sending.aead.seal_out_of_place_scatter(nonce, aad, content, ciphertext, inner, type_and_tag).is_err() {
             output.truncate(begin);
             return Err(Error::EncryptError);
         }
+
         // Each record also uses a block for its tag, and up to one more for its last bytes.
         self.encrypted = self.encrypted.saturating_add((content.len() + 2 * TAG) as u64);
         Ok(())

@@ -79,6 +79,7 @@ impl Leaf {
         if parsed.first().is_some_and(|(_, own)| own.public_key().algorithm.algorithm == OID_PKCS1_RSASSAPSS) {
             return Err("the certificate has an RSA-PSS key; expected RSA, ECDSA or Ed25519".to_owned());
         }
+
         let key = any_supported_type(&self.key).map_err(
             |_| "the private key is not RSA with 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519",
         )?;
@@ -110,6 +111,7 @@ impl SecretContent {
     pub(crate) fn inline(&self, name: String) -> Option<Secret> {
         let source =
             |text| Some(DataSource { specifier: Some(Specifier::InlineString(text)), ..DataSource::default() });
+
         let content = match self {
             Self::Leaf(Leaf { chain, key }) => {
                 let label = if matches!(key, PrivateKeyDer::Pkcs1(_)) {

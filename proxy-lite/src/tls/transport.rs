@@ -133,17 +133,22 @@ pub(super) fn suites(wire: &TlsParameters) -> Result<Vec<CipherSuite>, Fault> {
     let max = wire.tls_maximum_protocol_version;
     let allows =
         |version: TlsProtocol| min <= version as i32 && (max == TlsProtocol::TlsAuto as i32 || version as i32 <= max);
-    let named = |name: &String| {
-        let known = TLS_12.iter().find(|(known, _)| *known == name.as_str());
-        known.map(|(_, suite)| *suite).ok_or_else(|| format!("the cipher suite {name} is not supported"))
-    };
+
     let mut suites = if allows(TlsProtocol::TlSv13) { TLS_13.to_vec() } else { Vec::new() };
     if allows(TlsProtocol::TlSv12) {
         match wire.cipher_suites.as_slice() {
             [] => suites.extend(TLS_12.map(|(_, suite)| suite)),
-            names => suites.extend(names.iter().map(named).collect::<Result<Vec<_>, _>>()?),
+            names => {
+                for name in names {
+                    let Some((_, suite)) = TLS_12.iter().find(|(known, _)| *known == name.as_str()) else {
+                        return Err(format!("the cipher suite {name} is not supported"));
+                    };
+                    suites.push(*suite);
+                }
+            }
         }
     }
+
     if suites.is_empty() {
         return Err("the TLS parameters allow neither TLS 1.2 nor TLS 1.3, the supported versions".to_owned());
     }

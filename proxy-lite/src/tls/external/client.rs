@@ -53,6 +53,7 @@ impl ExternalClient {
 fn config(TlsInputs { settings, leaves, roots }: &TlsInputs) -> anyhow::Result<ClientConfig> {
     let roots = roots.clone().context("the CA certificates cannot be read")?;
     anyhow::ensure!(leaves.len() == settings.certificates.len(), "the client certificate cannot be read");
+
     let provider = Arc::new(provider(&settings.suites));
     let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
     let authorities = Authorities::new(roots);
@@ -60,8 +61,12 @@ fn config(TlsInputs { settings, leaves, roots }: &TlsInputs) -> anyhow::Result<C
         .with_protocol_versions(&versions)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Verifier { settings: Arc::clone(settings), authorities }));
-    let mut config = match leaves.first().map(|leaf| leaf.certified()).transpose().map_err(anyhow::Error::msg)? {
-        Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
+
+    let mut config = match leaves.first() {
+        Some(leaf) => {
+            let certified = leaf.certified().map_err(anyhow::Error::msg)?;
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified)))
+        }
         None => builder.with_no_client_auth(),
     };
     config.resumption = Resumption::disabled();

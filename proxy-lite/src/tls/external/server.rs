@@ -45,11 +45,13 @@ impl ExternalServer {
                 subjects: roots.store.subjects(),
             }),
         };
+
         let mut certificates = Certificates::default();
         for leaf in &inputs.leaves {
             certificates.add(leaf.certified().map_err(anyhow::Error::msg)?.into());
         }
         let certificates = Arc::new(certificates);
+
         let build = |provider: CryptoProvider| {
             let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
             let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
@@ -62,8 +64,9 @@ impl ExternalServer {
             config.ignore_client_order = true;
             anyhow::Ok(config)
         };
+
         let mut config = build(provider(&inputs.settings.suites))?;
-        // A resumed session would be accepted after the client's certificate has expired.
+        // Resume sessions only without client certificates: a session would outlive its certificate's expiry.
         if inputs.roots.is_none() {
             config.ticketer = Ticketer::new()?;
         }

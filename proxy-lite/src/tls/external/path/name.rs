@@ -37,7 +37,9 @@ impl Name {
 }
 
 impl Value {
+    /// Normalizes an attribute's value for comparison: text is decoded, lowercased, and its whitespace collapsed.
     fn of(value: &Any<'_>) -> Self {
+        // Decodes big-endian characters of `width` bytes each.
         let of_width = |width: usize| {
             let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte));
             value.data.chunks(width).map(|bytes| char::from_u32(number(bytes))).collect::<Option<String>>()
@@ -50,6 +52,7 @@ impl Value {
             _ => None,
         };
         let Some(text) = text else { return Self::Other(value.tag().0, value.data.to_vec()) };
+
         let words = text.split([' ', '\t', '\n', '\x0b', '\x0c', '\r']).filter(|word| !word.is_empty());
         Self::Text(Vec::from_iter(words).join(" ").to_ascii_lowercase())
     }

@@ -22,25 +22,32 @@ struct Policies<'a> {
 
 /// Checks the policies of a path, which begins with the leaf. Those of the trusted certificate do not count.
 pub(super) fn check(path: &[Certificate<'_>]) -> Result<(), &'static str> {
-    let mut explicit = u32::MAX;
-    let mut mapping = u32::MAX;
-    let mut any = u32::MAX;
+    // As in RFC 5280, 6.1: how many more certificates may follow until an explicit policy is required, until policy
+    // mapping is forbidden, and until anyPolicy is ignored.
+    let mut until_explicit = u32::MAX;
+    let mut until_no_mapping = u32::MAX;
+    let mut until_no_any = u32::MAX;
     let mut expected = BTreeSet::from([ANY]);
+
     for (at, certificate) in path.iter().enumerate().rev().skip(1) {
         let policies = Policies::of(certificate);
-        let counts = at == 0 || !certificate.is_self_issued();
+        let is_leaf = at == 0;
+        let counts = is_leaf || !certificate.is_self_issued();
+
         let is_expected = |policy: &&[u8]| *policy != ANY && (expected.contains(policy) || expected.contains(ANY));
         let mut valid: BTreeSet<&[u8]> = policies.own.iter().copied().filter(is_expected).collect();
-        if policies.own.contains(ANY) && (any > 0 || !counts) {
+        if policies.own.contains(ANY) && (until_no_any > 0 || !counts) {
             valid.append(&mut expected);
         }
-        expected = if at == 0 { valid } else { policies.mapped(&valid, mapping > 0)? };
+        expected = if is_leaf { valid } else { policies.mapped(&valid, until_no_mapping > 0)? };
+
         let lower = |left: u32, limit: Option<u32>| left.saturating_sub(counts.into()).min(limit.unwrap_or(u32::MAX));
-        explicit = lower(explicit, policies.require_explicit);
-        mapping = lower(mapping, policies.inhibit_mapping);
-        any = lower(any, policies.inhibit_any);
+        until_explicit = lower(until_explicit, policies.require_explicit);
+        until_no_mapping = lower(until_no_mapping, policies.inhibit_mapping);
+        until_no_any = lower(until_no_any, policies.inhibit_any);
     }
-    if explicit == 0 && expected.is_empty() {
+
+    if until_explicit == 0 && expected.is_empty() {
         return Err("a CA requires a certificate policy, and none is valid for the whole path");
     }
     Ok(())
