@@ -71,6 +71,8 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
+    /// Starts the worker threads of a proxy that has no configuration yet.
+    ///
     /// # Errors
     /// A thread cannot be started.
     pub(crate) fn new(
@@ -82,6 +84,7 @@ impl Proxy {
     ) -> io::Result<Self> {
         let (connected, control_plane) = watch::channel(None);
         limit::serve(control_plane);
+
         let demand = Arc::default();
         Ok(Self {
             threads: Threads::start(threads.max(1), &node, &stats, &demand, gateway.map(Clients::new).as_ref())?,
@@ -126,15 +129,18 @@ impl Proxy {
         successor: Successor,
         admin: OwnedFd,
     ) -> io::Result<()> {
+        // The successor starts from the state directory, so bring it up to date and release it.
         self.store.changed();
         self.store.flush(&mut self.session, self.credentials.as_ref()).await;
         let dir = self.store.release();
+
         let mut sockets = Sockets::from([(ADMIN.to_owned(), vec![admin])]);
         for (name, socket) in self.threads.sockets().await {
             if let Some(live) = self.config.listeners.get(&name) {
                 sockets.entry(live.address.to_string()).or_default().push(socket);
             }
         }
+
         let mut handed_over = tokio::task::spawn_blocking(move || successor.hand_over(&sockets));
         let outcome = loop {
             tokio::select! {
@@ -142,6 +148,7 @@ impl Proxy {
                 () = self.follow(control_plane) => {}
             }
         };
+
         if let (Err(_), Some(dir)) = (&outcome, dir) {
             self.store.reacquire(dir).await;
         }
@@ -188,6 +195,7 @@ impl Proxy {
         let mut issuing = self.request_certificates(channel.clone(), control_plane).await;
         let mut node = self.node.clone();
         let mut asking = Asking::begin(&self.demand, &self.session, &mut node);
+
         // With the index, a server without a majority may accept the stream, so all servers are tried without it first.
         if let Some(index) = self.session.index
             && self.session.attempts > control_plane.addresses.len()
@@ -195,29 +203,34 @@ impl Proxy {
             let index = Value { kind: Some(value::Kind::StringValue(index.to_string())) };
             node.metadata.get_or_insert_default().fields.insert(nonce::INDEX_METADATA.to_owned(), index);
         }
+
         let mut first = self.session.begin(&node);
         first.push(runtime::subscription());
         let (requests, mut responses) = xds::subscribe(channel.clone(), control_plane.token.clone(), first).await?;
         tracing::info!("connected to the control plane at {address}");
         self.stats.control_plane(true);
         self.connected.send_replace(Some(channel));
+
         // Listeners that could not be opened, which this proxy has reported to the control plane (NACK).
         let mut refused = BTreeSet::new();
         let mut reported = ReportedFaults::default();
         loop {
             let serves = |name: &String| self.config.listeners.contains_key(name) && !self.faults.contains_key(name);
-            let well: Vec<_> = refused.extract_if(.., |name| serves(name)).collect();
-            if !well.is_empty() {
+            let recovered: Vec<_> = refused.extract_if(.., |name| serves(name)).collect();
+            if !recovered.is_empty() {
                 // The control plane sends these listeners again, and the reply (ACK) clears their error.
-                requests.send(Session::resubscribe(Kind::Listener, well)).await?;
+                requests.send(Session::resubscribe(Kind::Listener, recovered)).await?;
             }
+
+            // Likewise, ask again for the secrets whose fault has changed, so that the reply can report it.
             let mut outdated = reported.update(self.refresh.files.faults());
             let resources = &self.session.resources;
             outdated.retain(|name| resources.files.contains_key(name) || resources.leaves.contains_key(name));
             if !outdated.is_empty() {
                 requests.send(Session::resubscribe(Kind::Secret, outdated)).await?;
             }
-            let again = self.again;
+
+            let retry_at = self.again;
             let idle_timeout = self.session.resources.destinations.idle_timeout();
             tokio::select! {
                 response = responses.message() => {
@@ -225,11 +238,13 @@ impl Proxy {
                     let response = response.context("the control plane has closed the stream")?;
                     self.session.index = nonce::index(&response.nonce);
                     self.session.attempts = 0;
+
                     if let Some((taps, reply)) = runtime::read_tap(&response) {
                         agent::set_tap(taps);
                         requests.send(reply).await?;
                         continue;
                     }
+
                     let mut received = asking.receive(&mut self.session, response);
                     for fault in &received.faults {
                         tracing::warn!("rejected a resource of the control plane: {fault}");
@@ -241,26 +256,30 @@ impl Proxy {
                     if kind == Some(Kind::Secret) {
                         self.read_files(&mut received);
                     }
+
                     // Endpoints refer to no other resources, so the subscriptions stay the same.
-                    let follows = if kind == Some(Kind::Endpoints) { Vec::new() } else { self.session.update_subscriptions() };
+                    let subscriptions =
+                        if kind == Some(Kind::Endpoints) { Vec::new() } else { self.session.update_subscriptions() };
                     self.store.changed();
                     if matches!(kind, Some(Kind::Listener | Kind::Routes | Kind::Filter)) {
                         // These resources contain the intentions, keys and limits, and a restart must not bring back older
                         // ones.
                         self.store.flush(&mut self.session, self.credentials.as_ref()).await;
                     }
+
                     self.apply_config((kind == Some(Kind::Endpoints)).then_some(&received.names)).await;
                     let faults = self.faults.iter().map(|(name, fault)| (name.clone(), fault.clone()));
                     let faults: BTreeMap<_, _> = faults.chain(self.bind_errors(&received.names)).collect();
                     if kind == Some(Kind::Listener) {
                         refused.extend(received.names.iter().filter(|name| faults.contains_key(*name)).cloned());
                     }
+
                     let reply = Session::reply(received, &faults);
                     if let Some(kind) = kind {
                         self.stats.update(kind, reply.error_detail.is_some());
                     }
                     requests.send(reply).await?;
-                    for request in follows {
+                    for request in subscriptions {
                         requests.send(request).await?;
                     }
                 }
@@ -274,7 +293,7 @@ impl Proxy {
                 }
                 () = self.refresh.changed(&mut self.session.resources) => self.apply_config(None).await,
                 () = self.store.due() => self.store.save(&mut self.session, self.credentials.as_ref()),
-                () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {
+                () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
                     self.apply_config(None).await;
                 }
                 Ok(()) = self.lifecycle.changed() => self.apply_config(None).await,

@@ -64,32 +64,37 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
         settings;
     raise_file_limit();
     let is_sidecar = gateway.is_none();
+
     let mut inherited = predecessor.as_mut().map(Predecessor::take_sockets).unwrap_or_default();
     let admin = admin_socket(admin, &mut inherited)?;
     let addresses = inherited.keys().cloned().collect();
     let state_dir = state.as_ref().map(|state| state.path().to_owned());
-    let (view, seen) = watch::channel(ProxyView::default());
+
+    let (view, view_receiver) = watch::channel(ProxyView::default());
     let stats = Arc::<Stats>::default();
-    let (lifecycle, wished) = watch::channel(Lifecycle::default());
+    let (lifecycle, lifecycle_receiver) = watch::channel(Lifecycle::default());
     let store = StateStore::new(state, &node);
-    let seen_by = (view, Arc::clone(&stats), wished.clone());
-    let mut proxy = Proxy::new(node.clone(), (threads, gateway.map(within_file_limit)), store, inherited, seen_by)?;
+    let shared = (view, Arc::clone(&stats), lifecycle_receiver.clone());
+    let mut proxy = Proxy::new(node.clone(), (threads, gateway.map(within_file_limit)), store, inherited, shared)?;
+
     let (reporting, end) = tokio::sync::oneshot::channel();
     let reports = reports::send(node.clone(), control_plane.token.clone(), Arc::clone(&stats), proxy.connection(), end);
     let reports = AbortOnDropHandle::new(weft_tasks::spawn(reports));
     let logs = agent::Sender { node: node.clone(), token: control_plane.token.clone(), connection: proxy.connection() };
     let _logs = AbortOnDropHandle::new(weft_tasks::spawn(logs.run()));
+
     let interface = Admin {
         node,
         threads,
         started: std::time::Instant::now(),
-        view: seen.clone(),
+        view: view_receiver.clone(),
         stats: Arc::clone(&stats),
         lifecycle: lifecycle.clone(),
         set_log_level,
     };
     let interface = interface.serve(tokio::net::TcpListener::from_std(admin.try_clone()?)?);
     let interface = AbortOnDropHandle::new(weft_tasks::spawn(interface));
+
     proxy.restore().await;
     let replaced = async {
         until_replaced(&mut proxy, &control_plane, state_dir.as_deref(), admin.into()).await;
@@ -107,25 +112,31 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     };
     let outcome = tokio::select! {
         () = replaced => Ok(()),
-        error = confirm_takeover(predecessor, seen, addresses) => Err(error),
+        error = confirm_takeover(predecessor, view_receiver, addresses) => Err(error),
         () = stop => {
             tracing::info!("shutting down");
             Ok(())
         }
-        () = lifecycle::ending(wished) => {
+        () = lifecycle::ending(lifecycle_receiver) => {
             tracing::info!("shutting down, as requested through the admin interface");
             Ok(())
         }
     };
-    lifecycle.send_modify(|now| now.is_unhealthy = true);
+
+    lifecycle.send_modify(|state| state.is_unhealthy = true);
     let until = Instant::now() + GRACE;
     if is_sidecar {
         // No other process can have the ports before this one ends, and one idle connection delays that.
-        lifecycle.send_modify(|now| (now.draining, now.closed) = (Listeners::All, now.closed.max(Listeners::Inbound)));
+        lifecycle.send_modify(|state| {
+            state.draining = Listeners::All;
+            state.closed = state.closed.max(Listeners::Inbound);
+        });
         proxy.apply_config(None).await;
         let _ = timeout(ACCEPTING_MAX, until_no_clients(&stats, LOOK_EVERY / 100)).await;
     }
     proxy.end(until).await?;
+
+    // Dropping the sender triggers the last report of calls.
     drop(reporting);
     let _ = timeout(reports::LAST_REPORT_MAX, reports).await;
     outcome
@@ -168,10 +179,10 @@ fn admin_socket(wanted: SocketAddr, inherited: &mut Sockets) -> anyhow::Result<T
 
 /// Applies the configuration of the control plane until another proxy process has taken over the listening sockets.
 async fn until_replaced(proxy: &mut Proxy, control_plane: &ControlPlane, state_dir: Option<&Path>, admin: OwnedFd) {
-    // A new process that failed has replaced the hot restart socket with its own: create it again.
     let mut failures = Vec::<Instant>::new();
+    // A new process that failed has replaced the hot restart socket with its own, so each round creates it again.
     while let Some(successors) = state_dir.and_then(listen_for_successors) {
-        // Each attempt costs the stream to the control plane, so a process that fails again and again has to wait.
+        // Each attempt interrupts the xDS stream, so after three recent failures the next one has to wait.
         failures.retain(|at| at.elapsed() < FAILURES_WINDOW);
         let next = async {
             if let [first, _, _, ..] = failures[..] {
@@ -183,6 +194,7 @@ async fn until_replaced(proxy: &mut Proxy, control_plane: &ControlPlane, state_d
             () = proxy.follow(control_plane) => continue,
             successor = next => successor,
         };
+
         failures.push(Instant::now());
         let handed_over = async { proxy.hand_over(control_plane, successor?, admin.try_clone()?).await };
         match handed_over.await {
@@ -190,6 +202,8 @@ async fn until_replaced(proxy: &mut Proxy, control_plane: &ControlPlane, state_d
             Err(error) => tracing::warn!("hot restart failed, and this process keeps serving: {error}"),
         }
     }
+
+    // Without a hot restart socket, no process can take over.
     proxy.follow(control_plane).await;
 }
 

@@ -56,9 +56,11 @@ impl Destinations {
     ) {
         let Some(name) = self.listener().map(|listener| &listener.name) else { return };
         let Some(whole) = former.clone().find(|listener| listener.name == *name) else { return };
+
         let prefix = Listener::of_chain_named(name, "");
         let chains = former.filter(|chain| chain.name.starts_with(&prefix)).map(|chain| Listener::clone(chain));
         let answer = Arc::new((Listener::clone(whole), chains.collect()));
+
         for address in used {
             self.answers.entry(address).or_insert_with(|| Some(Arc::clone(&answer)));
         }

@@ -18,12 +18,14 @@ pub(crate) struct Telemetry {
 }
 
 impl Telemetry {
+    /// Reads a listener's access logs and the prefix of its statistics, which the chain's last filter holds.
     pub(super) fn read(wire: &Listener, chain: Option<&FilterChain>) -> Self {
         let last = chain.and_then(|chain| chain.filters.last());
         let config = last.and_then(|filter| match &filter.config_type {
             Some(filter::ConfigType::TypedConfig(config)) => Some(config),
             Some(filter::ConfigType::ConfigDiscovery(_)) | None => None,
         });
+
         let http = config.and_then(|config| unpack::<HttpConnectionManager>(config).ok());
         let tcp = config.and_then(|config| unpack::<TcpProxy>(config).ok());
         let (stat_prefix, logs) = match (http, tcp) {
@@ -31,6 +33,7 @@ impl Telemetry {
             (None, Some(tcp)) => (tcp.stat_prefix, tcp.access_log),
             (None, None) => Default::default(),
         };
+
         Self { stat_prefix, logs: AccessLogs::read(&logs), connection_logs: AccessLogs::read(&wire.access_log) }
     }
 }

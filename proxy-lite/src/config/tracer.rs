@@ -49,10 +49,15 @@ impl Tracer {
             },
             Err(_) => Self::open_telemetry(unpack(config).ok()?)?,
         };
+
         let has_upstream_span = wire.spawn_upstream_span.is_some_and(|on| on.value);
         let tracer = Self { has_upstream_span, propagates: !wire.no_context_propagation, ..tracer };
+
         let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
-        (is_word(&tracer.host) && is_word(&tracer.path)).then_some(tracer)
+        if !is_word(&tracer.host) || !is_word(&tracer.path) {
+            return None;
+        }
+        Some(tracer)
     }
 
     fn open_telemetry(config: OpenTelemetryConfig) -> Option<Self> {

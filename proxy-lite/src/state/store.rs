@@ -100,16 +100,19 @@ impl StateStore {
             reader.resources(kind, &mut session);
             session.resources.join_destinations();
         }
+
         let leaves = session.resources.leaves.iter();
         let expired: Vec<_> = leaves.filter_map(|(name, leaf)| Some((name.clone(), expired(leaf)?))).collect();
         for (name, why) in expired {
             reader.leave_out(file(Kind::Secret), &why);
             session.forget(Kind::Secret, &name);
         }
+
         if let Ok(Some(saved)) = dir.read(UNREAD, &self.owner) {
             session.resources.formerly_unread = serde_json::from_slice(&saved.content).unwrap_or_default();
         }
         drop(session.take_changed());
+
         if let Some(newest) = reader.newest {
             let age = SignedDuration::from_secs(Timestamp::now().duration_since(newest).as_secs().max(0));
             let path = dir.path().display();

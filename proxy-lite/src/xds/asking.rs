@@ -68,18 +68,24 @@ impl Asking {
         if Kind::of(&response.type_url) != Some(Kind::Listener) {
             return session.receive(response);
         }
+
+        // Hold back the removal of on-demand listeners. `kept` has the addresses whose removal is pending.
         for address in response.resources.iter().filter_map(|resource| on_demand::address(&resource.name)) {
             self.kept.remove(&address);
         }
         self.kept.extend(response.removed_resources.iter().filter_map(|name| on_demand::address(name)));
         response.removed_resources.retain(|name| on_demand::address(name).is_none());
+
+        // If this response switches to on-demand listeners, the addresses in use keep their previous filter chains.
         let former = session.resources.destinations.listener().is_none().then(|| session.resources.listeners.clone());
         let received = session.receive(response);
         if let Some(former) = former {
             session.resources.destinations.inherit(former.values(), self.demand.addresses());
         }
-        let asks = session.resources.destinations.listener().is_some();
-        for address in self.kept.extract_if(.., |address| !asks || self.demand.release(*address)) {
+
+        // Carry out the pending removals that have become possible.
+        let is_on_demand = session.resources.destinations.listener().is_some();
+        for address in self.kept.extract_if(.., |address| !is_on_demand || self.demand.release(*address)) {
             session.forget(Kind::Listener, &on_demand::resource(address));
         }
         session.resources.join_destinations();

@@ -56,8 +56,10 @@ pub(crate) async fn connect(control_plane: &ControlPlane, address: &str) -> anyh
         .keep_alive_timeout(ALIVE_MAX)
         .keep_alive_while_idle(true);
     let Some((config, name)) = control_plane.tls.clone() else { return Ok(endpoint.connect().await?) };
+
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let name = ServerName::try_from(name.unwrap_or_else(|| host.trim_matches(['[', ']']).to_owned()))?;
+
     let address = address.to_owned();
     let connector = service_fn(move |_| {
         let config = Arc::clone(&config);

@@ -23,16 +23,21 @@ pub(crate) fn read_tap(response: &DeltaDiscoveryResponse) -> Option<(Taps, Delta
     if response.type_url != Runtime::type_url() {
         return None;
     }
+
     let layers = response.resources.iter().filter_map(|entry| unpack::<Runtime>(entry.resource.as_ref()?).ok()?.layer);
     let mut taps = Taps::default();
     for (key, value) in layers.flat_map(|layer| layer.fields) {
         let Some(Kind::NumberValue(wanted)) = value.kind else { continue };
+        // Round down to a whole percentage from 0 to 100.
         let percent = (0..=100).rfind(|percent| f64::from(*percent) <= wanted).unwrap_or(0);
         if key == TAP {
             taps.percent = percent;
         }
-        taps.of_clusters.extend(key.strip_prefix(TAP_PREFIX).map(|cluster| (cluster.to_owned(), percent)));
+        if let Some(cluster) = key.strip_prefix(TAP_PREFIX) {
+            taps.of_clusters.insert(cluster.to_owned(), percent);
+        }
     }
+
     let type_url = response.type_url.clone();
     let response_nonce = response.nonce.clone();
     Some((taps, DeltaDiscoveryRequest { type_url, response_nonce, ..Default::default() }))
