@@ -17,6 +17,7 @@ pub(crate) struct Deadline {
 impl Deadline {
     /// Waits until the time `until`, which may differ at each call.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>, until: Instant) -> Poll<()> {
+        // A running timer that wakes this task early enough is left alone, and only extended once it has fired.
         let is_known = self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker()));
         let is_running = |timer: &Pin<Box<Sleep>>| timer.deadline() <= until && !timer.is_elapsed();
         if is_known && self.timer.as_ref().is_some_and(is_running) {
@@ -25,10 +26,12 @@ impl Deadline {
         if !is_known {
             self.waker = Some(cx.waker().clone());
         }
+
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(until)));
         if timer.deadline() > until {
             timer.as_mut().reset(until);
         }
+
         loop {
             // Without `unconstrained`, tokio's cooperative budget makes a busy task yield before the timer is polled.
             ready!(pin!(unconstrained(timer.as_mut())).poll(cx));

@@ -17,23 +17,28 @@ pub(crate) fn name(input: &[u8]) -> Result<String, Unparsed> {
     host_name(&text).ok_or(Invalid)
 }
 
+/// The host, without its port, of the HTTP/1 request that `input` begins with. Requires exactly one `Host` header.
 fn of_request(input: &[u8]) -> Result<String, Unparsed> {
     if !METHODS.iter().any(|method| input.starts_with(method) || method.starts_with(input)) {
         return Err(Invalid);
     }
-    let first = &input[..memchr::memchr(b'\n', input).ok_or(Incomplete)?];
-    // A request with a whole URL goes to a forward proxy, and not to its host.
-    let has_path = first.split(|byte| *byte == b' ').nth(1).is_some_and(|target| target.starts_with(b"/"));
-    if !has_path || !(first.ends_with(b" HTTP/1.1\r") || first.ends_with(b" HTTP/1.0\r")) {
+
+    let request_line = &input[..memchr::memchr(b'\n', input).ok_or(Incomplete)?];
+    // A request with an absolute URL goes to a forward proxy, and not to its host.
+    let has_path = request_line.split(|byte| *byte == b' ').nth(1).is_some_and(|target| target.starts_with(b"/"));
+    let is_http1 = request_line.ends_with(b" HTTP/1.1\r") || request_line.ends_with(b" HTTP/1.0\r");
+    if !has_path || !is_http1 {
         return Err(Invalid);
     }
+
     let head = &input[..memmem::find(input, b"\r\n\r\n").ok_or(Incomplete)?];
-    let fields = head.split(|byte| *byte == b'\n').skip(1).filter_map(|line| line.split_at_checked(5));
+    let fields = head.split(|byte| *byte == b'\n').skip(1).filter_map(|line| line.split_at_checked("host:".len()));
     let mut hosts = fields.filter(|(name, _)| name.eq_ignore_ascii_case(b"host:"));
     let (_, value) = hosts.next().ok_or(Invalid)?;
     if hosts.next().is_some() {
         return Err(Invalid);
     }
+
     let authority = str::from_utf8(value.trim_ascii()).map_err(|_| Invalid)?;
     Ok(authority.split(':').next().unwrap_or_default().to_owned())
 }

@@ -29,21 +29,28 @@ pub(crate) fn read(input: &[u8]) -> Result<ProxyHeader, Unparsed> {
 
 /// The header for a connection with these ends; without them, one that names no client.
 pub(crate) fn write(is_binary: bool, ends: Option<(SocketAddr, SocketAddr)>) -> Vec<u8> {
+    // In the binary form, the signature is followed by the command, the protocol and the length of the addresses.
+    const LOCAL: &[u8] = &[0x20, 0, 0, 0];
+    const PROXY_TCP4: &[u8] = &[0x21, 0x11, 0, 12];
+    const PROXY_TCP6: &[u8] = &[0x21, 0x21, 0, 36];
+
     let canonical = |end: SocketAddr| SocketAddr::new(end.ip().to_canonical(), end.port());
     let ends =
         ends.map(|(from, to)| (canonical(from), canonical(to))).filter(|(from, to)| from.is_ipv4() == to.is_ipv4());
     let Some((from, to)) = ends else {
-        return if is_binary { [BINARY, &[0x20, 0, 0, 0]].concat() } else { b"PROXY UNKNOWN\r\n".to_vec() };
+        return if is_binary { [BINARY, LOCAL].concat() } else { b"PROXY UNKNOWN\r\n".to_vec() };
     };
+
     if !is_binary {
         let family = if from.is_ipv4() { "TCP4" } else { "TCP6" };
         return format!("PROXY {family} {} {} {} {}\r\n", from.ip(), to.ip(), from.port(), to.port()).into_bytes();
     }
+
     let octets = |end: SocketAddr| match end.ip() {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
-    let kind: &[u8] = if from.is_ipv4() { &[0x21, 0x11, 0, 12] } else { &[0x21, 0x21, 0, 36] };
+    let kind = if from.is_ipv4() { PROXY_TCP4 } else { PROXY_TCP6 };
     [BINARY, kind, &octets(from), &octets(to), &from.port().to_be_bytes(), &to.port().to_be_bytes()].concat()
 }
 

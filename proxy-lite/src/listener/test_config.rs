@@ -114,6 +114,7 @@ impl TestConfig {
         let options =
             HttpProtocolOptions { upstream_protocol_options: Some(explicit), ..HttpProtocolOptions::default() };
         let options = ("envoy.extensions.upstreams.http.v3.HttpProtocolOptions".to_owned(), any(&options));
+
         let cluster = WireCluster {
             name: name.to_owned(),
             cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),

@@ -38,24 +38,31 @@ pub(crate) fn is_grpc(content_type: &[u8]) -> bool {
 pub(crate) fn query_parameter(request: &dyn RequestAttributes, name: &str) -> Option<Vec<u8>> {
     let target = request.header(":path")?;
     let start = target.iter().position(|byte| *byte == b'?')? + 1;
-    target.get(start..)?.split(|byte| *byte == b'&').find_map(|parameter| {
+
+    for parameter in target.get(start..)?.split(|byte| *byte == b'&') {
         let length = parameter.iter().position(|byte| *byte == b'=').unwrap_or(parameter.len());
-        let (known, value) = parameter.split_at(length);
-        (known == name.as_bytes()).then(|| value.strip_prefix(b"=").unwrap_or_default().to_vec())
-    })
+        let (key, value) = parameter.split_at(length);
+        if key == name.as_bytes() {
+            return Some(value.strip_prefix(b"=").unwrap_or_default().to_vec());
+        }
+    }
+    None
 }
 
 /// The value of the first cookie with this name, without quotes.
 pub(crate) fn cookie(request: &dyn RequestAttributes, name: &str) -> Option<Vec<u8>> {
-    let mut found = None;
+    let mut first: Option<Vec<u8>> = None;
     request.each_value("cookie", &mut |line| {
+        if first.is_some() {
+            return;
+        }
+
         let mut pairs = line.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
         let value = pairs.find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="));
-        let unquoted = |value: &[u8]| {
-            let inside = value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\""));
-            inside.unwrap_or(value).to_vec()
-        };
-        found = found.take().or_else(|| value.map(unquoted));
+        if let Some(value) = value {
+            let unquoted = value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\""));
+            first = Some(unquoted.unwrap_or(value).to_vec());
+        }
     });
-    found
+    first
 }

@@ -68,6 +68,7 @@ fn delay(wire: &FaultDelay) -> Result<(Duration, Fraction), Fault> {
     }
 }
 
+/// Reads an injected abort, and the share of requests that get it.
 fn abort(wire: &FaultAbort) -> Result<(Abort, Fraction), Fault> {
     let (status, grpc_status) = match &wire.error_type {
         Some(ErrorType::HttpStatus(status)) => (*status, None),
@@ -78,9 +79,10 @@ fn abort(wire: &FaultAbort) -> Result<(Abort, Fraction), Fault> {
     };
     let status = u16::try_from(status).ok().filter(|status| (200..600).contains(status));
     let status = status.ok_or("the http_status of an injected abort has to be from 200 to 599")?;
-    let body = Some(wire.response_body.clone()).filter(|body| !body.is_empty());
-    let body = body.unwrap_or_else(|| "fault filter abort".to_owned());
-    Ok((Abort { status, grpc_status, body }, Fraction::read(&wire.percentage.unwrap_or_default())?))
+
+    let body = if wire.response_body.is_empty() { "fault filter abort".to_owned() } else { wire.response_body.clone() };
+    let share = Fraction::read(&wire.percentage.unwrap_or_default())?;
+    Ok((Abort { status, grpc_status, body }, share))
 }
 
 #[cfg(test)]

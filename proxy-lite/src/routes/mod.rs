@@ -128,14 +128,17 @@ impl Routes {
         Ok(Self { clusters: names.list, index, ..routes })
     }
 
-    /// For each virtual host of a new version, the equal one of this version; and the clusters that these hosts use.
+    /// Finds the virtual hosts that a new version of the routes can reuse. Returns the existing equal host, if any, for
+    /// each of the encoded `hosts`, and the clusters that the reused hosts refer to.
     fn unchanged(&self, table: &RouteConfiguration, hosts: &[&[u8]]) -> (Vec<Option<Arc<Host>>>, ClusterNames) {
         let has_same_settings = self.index.as_ref().is_some_and(|index| index.table == *table);
         let known = if has_same_settings { self.hosts.as_slice() } else { &[] };
         let known: HashMap<_, _> = known.iter().map(|host| (host.name.as_bytes(), host)).collect();
+
         let equal =
             |new: &&[u8]| known.get(encoded::name(new)?).copied().filter(|host| *host.encoded == **new).cloned();
         let kept: Vec<_> = hosts.iter().map(equal).collect();
+
         let names = ClusterNames::keeping(&self.clusters, kept.iter().flatten().flat_map(|host| &host.clusters));
         (kept, names)
     }

@@ -37,14 +37,18 @@ fn owner(address: SocketAddr) -> Option<(u32, bool)> {
         IpAddr::V6(ip) => request[28..44].copy_from_slice(&ip.octets()),
     }
     request[64..].fill(255);
+
     let mut response = [0; 256];
     SOCKET.with(|socket| {
         send(socket.as_ref()?, &request, SendFlags::empty()).ok()?;
         recv(socket.as_ref()?, &mut response[..], RecvFlags::empty()).ok()
     })?;
+
     // An `inet_diag_msg` follows the header.
     let user = u32::from_ne_bytes(*response[80..].first_chunk()?);
-    (response[4..6] == BY_FAMILY.to_ne_bytes()).then(|| (user, response[24..40] == [0; 16]))
+    let has_found_socket = response[4..6] == BY_FAMILY.to_ne_bytes();
+    let listens_on_all = response[24..40] == [0; 16];
+    has_found_socket.then_some((user, listens_on_all))
 }
 
 #[cfg(test)]

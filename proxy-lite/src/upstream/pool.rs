@@ -452,6 +452,7 @@ impl Slots {
         other.or(Some(first))
     }
 
+    /// Chooses an endpoint that has not `failed`, preferably one that the request has not tried yet.
     fn choose_untried(&self, choice: &Choice, failed: &[usize]) -> Option<usize> {
         let choose = |skipped: &[usize]| {
             self.balancer.choose(choice.hash, skipped, |first, second| self.is_better(first, second))
@@ -459,9 +460,11 @@ impl Slots {
         if choice.tried.is_empty() {
             return choose(failed);
         }
+
         let endpoints = self.endpoints.list.iter().enumerate();
         let tried = endpoints.filter(|(_, endpoint)| choice.tried.contains(&endpoint.address)).map(|(index, _)| index);
-        choose(&tried.chain(failed.iter().copied()).collect::<Vec<_>>()).or_else(|| choose(failed))
+        let skipped: Vec<_> = tried.chain(failed.iter().copied()).collect();
+        choose(&skipped).or_else(|| choose(failed))
     }
 
     /// Whether the first endpoint is likely to respond sooner than the second one.

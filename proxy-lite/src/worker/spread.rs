@@ -88,20 +88,24 @@ impl Spread {
         if self.threads.len() == 1 {
             return Ok(Some((accepted, None)));
         }
+
         let remote = if let Accepted::Tcp(_, remote) = &accepted { Some(*remote) } else { None };
         let source = remote.map(|remote| remote.ip());
         let is_free = |thread: usize| self.threads[thread].capacity() > 0 && !self.threads[thread].is_closed();
         let thread = self.counts.lock().assign(source, self.own, is_free);
         let assigned = Assigned { counts: Arc::clone(&self.counts), source, thread };
-        let place = if thread == self.own { None } else { self.threads[thread].try_reserve().ok() };
-        let Some(place) = place else {
+
+        // The connection also stays here if the other thread's queue has no room.
+        let permit = if thread == self.own { None } else { self.threads[thread].try_reserve().ok() };
+        let Some(permit) = permit else {
             return Ok(Some((accepted, Some(assigned))));
         };
+
         let socket = match accepted {
             Accepted::Tcp(stream, _) => stream.into_std()?.into(),
             Accepted::Unix(stream) => stream.into_std()?.into(),
         };
-        place.send((socket, remote, assigned));
+        permit.send((socket, remote, assigned));
         Ok(None)
     }
 

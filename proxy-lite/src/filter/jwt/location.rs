@@ -40,8 +40,9 @@ impl Location {
             }
             Self::QueryParameter(name) => {
                 let target = text(&request.header(":path").unwrap_or_default());
-                let mut parameters = target.split_once('?').into_iter().flat_map(|(_, query)| query.split('&'));
-                tokens.extend(parameters.find_map(|parameter| value_of(name, parameter)));
+                if let Some((_, query)) = target.split_once('?') {
+                    tokens.extend(query.split('&').find_map(|parameter| value_of(name, parameter)));
+                }
             }
             Self::Cookie(name) => tokens.extend(cookie(request, name).map(|value| text(&value))),
         }

@@ -77,15 +77,21 @@ impl Session {
 
     /// Whether the peer accepts a head or trailers of this size.
     pub(in crate::http2) fn accepts_head(&self, text: &[u8]) -> bool {
-        let most = self.head_max.map_or(SENT_HEAD_MAX, |most| most.min(SENT_HEAD_MAX));
-        // A line has at least four bytes, and counts with 32 more. The first line becomes up to four headers.
-        let of_first_line = 4 * 32;
-        if text.len() * 9 + of_first_line <= most {
+        let limit = self.head_max.map_or(SENT_HEAD_MAX, |of_peer| of_peer.min(SENT_HEAD_MAX));
+
+        // HTTP/2 counts 32 extra bytes for each header, and the first line becomes up to four headers.
+        let first_line_overhead = 4 * 32;
+        // A line has at least four bytes, so it counts as at most nine times its length.
+        if text.len() * 9 + first_line_overhead <= limit {
             return true;
         }
-        let lines = || text.split(|byte| *byte == b'\n').map(<[u8]>::len).filter(|length| *length > 1);
-        lines().map(|length| length + 32).sum::<usize>() + of_first_line <= most
-            && (self.head_max.is_some() || lines().all(|length| length <= SENT_HEADER_MAX))
+
+        let line_lengths = || text.split(|byte| *byte == b'\n').map(<[u8]>::len).filter(|length| *length > 1);
+        let size = line_lengths().map(|length| length + 32).sum::<usize>() + first_line_overhead;
+        if size > limit {
+            return false;
+        }
+        self.head_max.is_some() || line_lengths().all(|length| length <= SENT_HEADER_MAX)
     }
 
     /// Writes the head of a request that asks for a WebSocket to an HTTP/2 stream.

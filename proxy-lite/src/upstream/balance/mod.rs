@@ -49,19 +49,22 @@ struct Priority {
 }
 
 impl Balance {
-    /// `before`: the former value of the same cluster. What is known about its endpoints stays.
+    /// Builds the balancing state of a cluster. Endpoints keep their age and health from its previous state, `before`.
     pub(crate) fn new(cluster: &Arc<Cluster>, endpoints: &Arc<Endpoints>, before: Option<&Arc<Self>>) -> Arc<Self> {
-        let is_same =
-            |before: &&Arc<Self>| Arc::ptr_eq(&before.cluster, cluster) && Arc::ptr_eq(&before.endpoints, endpoints);
-        if let Some(same) = before.filter(is_same) {
-            return Arc::clone(same);
+        if let Some(before) = before
+            && Arc::ptr_eq(&before.cluster, cluster)
+            && Arc::ptr_eq(&before.endpoints, endpoints)
+        {
+            return Arc::clone(before);
         }
+
         let begun = before.map_or_else(Instant::now, |before| before.begun);
         let now = millis_between(begun, Instant::now());
         let known: HashMap<_, _> = before.iter().flat_map(|before| before.known()).collect();
         let state =
             |endpoint: &Endpoint| known.get(&endpoint.address).cloned().unwrap_or_else(|| (now, Arc::default()));
         let (since, health) = endpoints.list.iter().map(state).unzip();
+
         let balance = Self {
             detector: Detector::new(cluster.outliers, health, before.map(|before| &before.detector)),
             since,
@@ -70,6 +73,7 @@ impl Balance {
             cluster: Arc::clone(cluster),
             endpoints: Arc::clone(endpoints),
         };
+
         // The hash tables are made now, so that no worker thread waits for them.
         drop(Usable::new(&balance, now));
         Arc::new(balance)
@@ -86,6 +90,7 @@ impl Balance {
             };
             Vec::from_iter(members.iter().filter_map(entry))
         };
+
         let table = &priority.table;
         Some(match self.cluster.policy {
             Policy::RingHash { size_min, size_max } => {

@@ -22,16 +22,18 @@ pub(super) fn loads(counts: &[Count], overprovisioning: usize, panic_percent: us
     let capacity = |count: &Count| (count.healthy * overprovisioning).checked_div(count.all).unwrap_or(0).min(100);
     let capacities: Vec<_> = counts.iter().map(capacity).collect();
     let total = capacities.iter().sum::<usize>().min(100);
+
     // As long as all priorities together can handle the load, none of them uses its unhealthy endpoints.
     let is_panic = |count: &Count| total < 100 && count.healthy * 100 < panic_percent * count.all.max(1);
     let shares = if counts.iter().all(is_panic) {
-        let all = counts.iter().map(|count| count.all).sum();
-        shares(&counts.iter().map(|count| count.all).collect::<Vec<_>>(), all)
+        // With every priority in panic, health is ignored and the load follows the number of endpoints.
+        let sizes: Vec<_> = counts.iter().map(|count| count.all).collect();
+        shares(&sizes, sizes.iter().sum())
     } else {
         shares(&capacities, total)
     };
-    let both = counts.iter().zip(shares);
-    both.map(|(count, percent)| Load { percent, is_panic: is_panic(count) }).collect()
+
+    counts.iter().zip(shares).map(|(count, percent)| Load { percent, is_panic: is_panic(count) }).collect()
 }
 
 /// Converts numbers to percentages of `total`, in order, until 100 percent are distributed. The first number that is

@@ -40,9 +40,11 @@ enum Selection {
 }
 
 impl Usable {
+    /// Works out which endpoints get requests at the time `now`, and the load of each priority.
     pub(super) fn new(balance: &Balance, now: u64) -> Self {
         // Read the number of ejections first: if an endpoint is ejected meanwhile, this value is not valid.
         let ejections = balance.detector.ejections();
+
         let count = |priority: &Priority| Count {
             healthy: priority.endpoints.iter().filter(|endpoint| balance.is_healthy(**endpoint, || now)).count(),
             all: priority.endpoints.len(),
@@ -53,8 +55,10 @@ impl Usable {
         let loads = loads(&counts, overprovisioning as usize, panic as usize);
         let levels =
             balance.priorities.iter().zip(loads).map(|(priority, load)| Level::new(balance, priority, load, now));
-        let returns = balance.detector.endpoints().iter().filter_map(|health| health.ejected_until(|| now));
         let levels = Vec::from_iter(levels);
+
+        // The result expires when an ejected endpoint returns, a weight changes, or an outdated hash table is due.
+        let returns = balance.detector.endpoints().iter().filter_map(|health| health.ejected_until(|| now));
         let is_outdated = levels.iter().any(|level| matches!(level.selection, Selection::Table(Table::Outdated(_))));
         let until = returns.chain(next_weights(balance, now)).chain(is_outdated.then_some(now + OUTDATED_MS)).min();
         Self { ejections, until, levels }
@@ -100,10 +104,12 @@ fn next_weights(balance: &Balance, now: u64) -> Option<u64> {
 }
 
 impl Level {
+    /// Collects the healthy endpoints of a priority, or all in panic mode, and prepares the choice among them.
     fn new(balance: &Balance, priority: &Priority, load: Load, now: u64) -> Self {
         let used = priority.endpoints.iter().filter(|endpoint| load.is_panic || balance.is_healthy(**endpoint, || now));
         let weighted = used.map(|endpoint| Weighted { endpoint: *endpoint, weight: balance.weight(*endpoint, now) });
         let candidates: Candidates = weighted.collect();
+
         let table = balance.table(priority, candidates.list().iter().map(|candidate| candidate.endpoint));
         let selection = match (table, &balance.cluster.policy) {
             (Some(table), _) => Selection::Table(table),
