@@ -121,14 +121,16 @@ async fn update(call: &ApiCall) -> ApiResult {
     let body: TokenBody = call.decode_as(DECODE_FAILED)?;
     check_same(call, "Token Accessor ID", &body.accessor_id)?;
     let accessor = accessor(&call.rest)?;
-    // A client may send back a token in which the response replaced the secret by `HIDDEN`: then the secret stays as it
-    // is.
-    let given = Some(body.secret_id.clone()).filter(|given| !given.is_empty() && given != HIDDEN);
+
+    // A client may send back a token whose secret was shown as `HIDDEN`, which leaves the secret unchanged.
+    let keeps_secret = body.secret_id.is_empty() || body.secret_id == HIDDEN;
+    let given = if keeps_secret { None } else { Some(body.secret_id.clone()) };
     let mut token = token_of(body, accessor, now())?;
     if let Some(given) = &given {
         secret::set(call, &mut token, given)?;
     }
     propose(call, AclOp::TokenSet { token: Box::new(token), form: TokenForm::Update }).await?;
+
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
@@ -191,12 +193,14 @@ pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     Ok(Answer::json(row))
 }
 
+/// A token's roles and policies in full, including the policies of its roles.
 fn expanded(call: &ApiCall, view: &StateView<'_>, token: &Token) -> Expanded {
     let roles: Vec<_> = token.roles.iter().filter_map(|link| view.role(link.id)).collect();
     let of_roles = roles.iter().flat_map(|role| role.value.policies.clone());
     let mut policies: Vec<_> = token.policies.iter().cloned().chain(of_roles).map(|link| link.id).collect();
     policies.sort_unstable();
     policies.dedup();
+
     let policies = policies.into_iter().filter_map(|id| view.policy(id));
     Expanded {
         expanded_policies: policies.map(|policy| PolicyRow::whole(&policy)).collect(),
@@ -225,9 +229,11 @@ pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     if call.host.agent.is_consul && filters.iter().filter(|value| !value.is_empty()).count() > 1 {
         return Err(ApiError::failed("can only filter by one of policy, role, serviceName, or methodName at a time"));
     }
+
     let mut tokens = view.tokens();
     let now = now();
     tokens.retain(|token| !token.value.is_expired(now) && is_asked_for(call, &token.value));
+
     let keys = secret::keys(call, view);
     let secret = |token: &Token| keys.map(|_| secret::shown(call, view, token));
     let rows: Vec<_> = tokens.iter().map(|token| TokenRow::new(view, token, secret(&token.value))).collect();
@@ -249,20 +255,25 @@ fn is_asked_for(call: &ApiCall, token: &Token) -> bool {
 pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let text = call.path_name("Bad request: Missing token ID")?;
     let accessor = parse_uuid(text).map_err(|_| ApiError::failed("Accessor ID is missing or an invalid UUID"))?;
+
     let state = call.host.store.current();
-    let own = StateView::new(&state).token_by_secret(&secret_hash(&call.token));
-    if own.is_some_and(|own| own.value.accessor == accessor) {
+    let request_token = StateView::new(&state).token_by_secret(&secret_hash(&call.token));
+    if request_token.is_some_and(|token| token.value.accessor == accessor) {
         return Err(ApiError::failed("Deletion of the request's authorization token is not permitted"));
     }
+
     let revokes = revocation::is_wanted(&call, &state)?;
     let view = StateView::new(&state);
     let is_local = view.token(accessor).is_some_and(|token| token.value.local);
     // The deletion of an agent's token removes its machine.
     let machine =
         view.machines().iter().find(|(_, machine)| machine.agent_token == accessor).map(|(node, _)| node.clone());
-    let accessors =
-        machine.map_or_else(|| BTreeSet::from([accessor]), |node| crate::v1::machines::tokens(&state, &node));
+    let accessors = match machine {
+        Some(node) => crate::v1::machines::tokens(&state, &node),
+        None => BTreeSet::from([accessor]),
+    };
     drop(view);
+
     propose(&call, AclOp::TokenDelete(accessor)).await?;
     if revokes {
         revocation::revoke(&call, &format!("token {accessor}"), accessors, is_local).await?;

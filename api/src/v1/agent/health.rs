@@ -40,11 +40,13 @@ pub(crate) fn health_by_id(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 pub(crate) fn health_by_name(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = name(call, "Bad request: Missing service Name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
+
     let checks = local::checks(call, view);
     let services = local::services(call, view).into_iter().filter(|service| service.value.name == name);
     let healths: Vec<_> = services.map(|service| health(service, &checks)).collect();
-    let Some(worst) = healths.iter().map(|health| health.aggregated_status).max_by_key(|verdict| status(verdict))
-    else {
+
+    let worst = healths.iter().map(|health| health.aggregated_status).max_by_key(|verdict| status(verdict));
+    let Some(worst) = worst else {
         let reason = format!("ServiceName {name} Not Found");
         return Ok(not_found(call, &reason, Answer::json(healths)));
     };

@@ -23,6 +23,7 @@ pub(crate) fn members(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
         return Err(ApiError::failed("Network segments are not supported in this version of Consul"));
     }
     let filter = call.filter(&MEMBER)?;
+
     let mut members: Vec<_> = call.host.cluster.members().into_iter().map(Member::from).collect();
     if members.iter().all(|member| call.own_node() != member.name.as_str()) {
         members.push(own_member(call));
@@ -32,6 +33,8 @@ pub(crate) fn members(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
         members.retain(|member| member.tags.get("role").is_some_and(|role| role == SERVERS));
         members.extend(servers_elsewhere(call, &call.host.server()?.datacenters.links(), view));
     }
+
+    // ACL rules apply to the node's name, so the datacenter is appended afterwards.
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut members, |member| access::node(&member.name, AccessLevel::Read));
     if is_wan {
@@ -161,11 +164,13 @@ async fn force_leave_wan(call: &ApiCall) -> ApiResult {
     let (node, datacenter) = call.rest.rsplit_once('.').ok_or_else(unknown)?;
     let mut other =
         StateView::new(&call.host.store.current()).datacenters().get(datacenter).cloned().ok_or_else(unknown)?;
+
     let count = other.servers.len();
     other.servers.retain(|server| server.name != *node);
     if other.servers.len() == count {
         return Err(unknown());
     }
+
     if call.host.server()?.datacenters.links().get(datacenter).is_some_and(|link| link.is_reachable) {
         return Err(ApiError::failed(format!("Datacenter {datacenter} lists its servers itself: remove {node} there")));
     }
@@ -175,6 +180,7 @@ async fn force_leave_wan(call: &ApiCall) -> ApiResult {
     {
         return Err(ApiError::failed(format!("{node} is the last server: run `weft datacenter forget {datacenter}`")));
     }
+
     let op = if other.servers.is_empty() { FederationOp::Forget(other.name) } else { FederationOp::Update(other) };
     call.propose(op.into()).await?;
     Ok(Answer::empty())

@@ -112,17 +112,20 @@ fn ingress_links(view: &StateView<'_>, gateway: &IngressGateway, indexes: (u64, 
 /// The services of the routes that are bound to an API gateway.
 fn api_links(mesh: &Mesh, view: &StateView<'_>, gateway: &str) -> Vec<Link> {
     let Some(entry) = view.config_entry(Kind::ApiGateway, gateway) else { return Vec::new() };
-    let mut found = BTreeSet::new();
-    for bound in entry.value.document::<ApiGateway>().into_iter().flat_map(|document| bind(mesh, view, document)) {
+    let Some(document) = entry.value.document::<ApiGateway>() else { return Vec::new() };
+
+    let mut exposed = BTreeSet::new();
+    for bound in bind(mesh, view, document) {
         let services = bound.routes.iter().flat_map(|route| route_services(route));
-        found.extend(services.map(|service| (service, bound.listener.port, bound.listener.protocol.clone())));
+        exposed.extend(services.map(|service| (service, bound.listener.port, bound.listener.protocol.clone())));
     }
+
     let link = |(service, port, protocol)| Link {
         port,
         protocol,
         ..Link::new(gateway, Kind::ApiGateway, &service, (entry.create_index, entry.modify_index))
     };
-    found.into_iter().map(link).collect()
+    exposed.into_iter().map(link).collect()
 }
 
 /// As in Consul, the wildcard is listed for all ordinary services, also for those that have sidecars.

@@ -37,6 +37,8 @@ pub(crate) fn services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let acl_filter = catalog.acl_filter()?;
     services.retain(|name, _| call.scope.lists(view.state(), name.as_str()));
     services.retain(|name, _| acl_filter.shows(&access::service(name.as_str(), AccessLevel::Read)));
+
+    // The filter selects instances. A service is listed if any match, and only with their tags.
     if let Some(filter) = filter {
         services.retain(|name, tags| {
             let mut instances = catalog.instances(name);
@@ -88,14 +90,18 @@ pub(crate) fn node_services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     }
 }
 
+/// The node that the path names, with its readable services; `None` if it is missing or hidden by ACLs.
 fn on_node(call: &ApiCall, view: &StateView<'_>, form: Form) -> Result<Option<NodeServices>, crate::error::ApiError> {
     let name = call.path_name("Missing node name")?;
     let filter = call.filter(&SERVICE)?;
     let catalog = Catalog::of(call, view);
     let acl_filter = catalog.acl_filter()?;
-    let known = find(&catalog, name);
-    let found = known.filter(|node| acl_filter.shows(&access::node(node.value.name.as_str(), AccessLevel::Read)));
-    let Some(node) = found else { return Ok(None) };
+
+    let Some(node) = find(&catalog, name) else { return Ok(None) };
+    if !acl_filter.shows(&access::node(node.value.name.as_str(), AccessLevel::Read)) {
+        return Ok(None);
+    }
+
     let mut services = catalog.node_services(&node.value.name);
     services.retain(|service| call.scope.lists(view.state(), service.value.name.as_str()));
     acl_filter.retain(&mut services, |service| access::service(service.value.name.as_str(), AccessLevel::Read));

@@ -68,6 +68,7 @@ pub(crate) async fn configure(call: ApiCall) -> ApiResult {
     if config.is_vault() && call.caught_up().await?.level() < VAULT_CA {
         return Err(call.too_early("Vault as the CA provider", VAULT_CA));
     }
+
     call.host.server()?.authority.configure(config, by).await?;
     // The state of a follower that lags would name an earlier change.
     if let Some(policy) = &call.policy
@@ -75,10 +76,16 @@ pub(crate) async fn configure(call: ApiCall) -> ApiResult {
     {
         policy.found_written(vec![Topic::Ca]);
     }
+
     let ca = StateView::new(&call.host.store.current()).ca();
-    let notices = ca.into_iter().flat_map(|ca| {
-        let has_mount = ca.value.config.config.contains_key("IntermediatePKIPath");
-        [weft_ca::rotation::staged(&ca.value).map(|_| STAGED), has_mount.then_some(OWN_KEY)]
-    });
-    Ok(notices.flatten().fold(Answer::empty(), Answer::notice))
+    let mut answer = Answer::empty();
+    if let Some(ca) = ca {
+        if weft_ca::rotation::staged(&ca.value).is_some() {
+            answer = answer.notice(STAGED);
+        }
+        if ca.value.config.config.contains_key("IntermediatePKIPath") {
+            answer = answer.notice(OWN_KEY);
+        }
+    }
+    Ok(answer)
 }

@@ -19,11 +19,14 @@ pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     intentions.retain(|intention| {
         [&intention.source, &intention.destination].iter().any(|name| call.scope.lists(view.state(), name.as_str()))
     });
+
     let acl_filter = call.acl_filter(view.state())?;
     intentions.retain(|intention| {
-        let either = [&intention.source, &intention.destination].map(|name| read(name.as_str()));
-        (intention.source_peer.is_empty() && acl_filter.allows(&either[0])) || acl_filter.shows(&either[1])
+        let read_source = read(intention.source.as_str());
+        let read_destination = read(intention.destination.as_str());
+        (intention.source_peer.is_empty() && acl_filter.allows(&read_source)) || acl_filter.shows(&read_destination)
     });
+
     retain(filter.as_ref(), &mut intentions, intention_value);
     answer(call, IntentionRows(intentions))
 }

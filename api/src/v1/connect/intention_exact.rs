@@ -100,6 +100,7 @@ pub(super) fn check_size(call: &ApiCall, write: &IntentionWrite) -> Result<(), A
     let state = call.host.store.current();
     let stored = StateView::new(&state).document::<ServiceIntentions>(write.destination.as_str());
     let sources = stored.map_or(&[][..], |entry| &entry.sources);
+
     // The permissions of the wildcard repeat each other source.
     let is_repeated = write.action == Some(Action::Allow)
         && sources.iter().any(|source| source.name.is_wildcard() && !source.permissions.is_empty())
@@ -107,6 +108,7 @@ pub(super) fn check_size(call: &ApiCall, write: &IntentionWrite) -> Result<(), A
     if write.permissions.is_empty() && !is_repeated {
         return Ok(());
     }
+
     let mut entry = ServiceIntentions { name: write.destination.clone(), ..stored.cloned().unwrap_or_default() };
     entry.sources.retain(|source| source.name != write.source || !source.peer.is_empty());
     entry.sources.push(Source {

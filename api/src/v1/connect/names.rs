@@ -22,6 +22,7 @@ pub(crate) fn service(call: &ApiCall, parameter: &str, text: &str) -> Result<Ser
     if text.starts_with("peer:") {
         return Err(refuse("cannot specify a peer here"));
     }
+
     let parts: Vec<&str> = text.split('/').collect();
     let (outer, name) = match parts.as_slice() {
         [outer @ .., name] if outer.len() <= 2 => (outer, *name),
@@ -35,11 +36,12 @@ pub(crate) fn service(call: &ApiCall, parameter: &str, text: &str) -> Result<Ser
     if name.is_empty() {
         return Err(refuse("the name is empty"));
     }
-    let own = outer.last().copied().unwrap_or(call.scope.name());
-    if (own, name) != (WILDCARD, WILDCARD) {
-        namespace::check(own).map_err(|why| refuse(&format!("for the namespace, {why}")))?;
+
+    let in_namespace = outer.last().copied().unwrap_or(call.scope.name());
+    if (in_namespace, name) != (WILDCARD, WILDCARD) {
+        namespace::check(in_namespace).map_err(|why| refuse(&format!("for the namespace, {why}")))?;
     }
-    Ok(ServiceName::new(own, name))
+    Ok(ServiceName::new(in_namespace, name))
 }
 
 /// The rules of a service, without the ended grants that no leader has removed yet.

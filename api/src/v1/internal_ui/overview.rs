@@ -14,16 +14,18 @@ pub(crate) fn overview(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let mut nodes = Tally::default();
     let mut services = Vec::new();
     let mut checks = BTreeMap::new();
+
     for node in view.nodes() {
-        let own = view.node_checks(&node.value.name);
-        nodes
-            .count(worst(own.iter().filter(|check| check.value.service_id.is_empty()).map(|check| check.value.status)));
-        for check in own {
+        let checks_on_node = view.node_checks(&node.value.name);
+        let node_checks = checks_on_node.iter().filter(|check| check.value.service_id.is_empty());
+        nodes.count(worst(node_checks.map(|check| check.value.status)));
+        for check in checks_on_node {
             let name = check.value.name.clone();
             let tally = checks.entry(name.clone()).or_insert_with(|| Tally { name, ..Tally::default() });
             tally.count(check.value.status);
         }
     }
+
     for name in view.services(|_| true).into_keys() {
         let mut tally = Tally { name: name.to_string(), ..Tally::default() };
         for instance in view.instances(&name) {
@@ -31,6 +33,7 @@ pub(crate) fn overview(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
         }
         services.push(tally);
     }
+
     Ok(Answer::json(Overview { nodes: vec![nodes], services, checks: checks.into_values().collect() }))
 }
 

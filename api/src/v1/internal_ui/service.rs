@@ -23,15 +23,19 @@ pub(crate) fn services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     if !catalog.is_imported() {
         return Ok(Answer::json(summaries(call, view, names.collect())?));
     }
+
     let filter = call.filter(&HEALTH_ROW)?;
     let acl_filter = catalog.acl_filter()?;
-    let imported = names.filter_map(|name| {
+    let mut imported = Vec::new();
+    for name in names {
         let mut instances = catalog.instances(&name);
         acl_filter.instances(&mut instances);
         retain(filter.as_ref(), &mut instances, health_value);
-        Some(summary(name.as_str(), instances.first()?.node.value.datacenter.as_str(), &instances))
-    });
-    Ok(Answer::json(imported.collect::<Vec<_>>()))
+        if let Some(first) = instances.first() {
+            imported.push(summary(name.as_str(), first.node.value.datacenter.as_str(), &instances));
+        }
+    }
+    Ok(Answer::json(imported))
 }
 
 /// Summarizes the services exported to a peer.

@@ -102,23 +102,26 @@ impl TopologyContext<'_> {
     /// The services whose proxies have this service as an upstream, and the ingress gateways that expose it. Also the
     /// services that intentions allow to call it through a transparent proxy or a Connect-native instance.
     fn downstreams(&self, name: &ServiceName) -> Names {
+        // Many sidecars share an upstream, so remember whether its routes lead to the service.
         let mut leading = BTreeMap::<ServiceName, bool>::new();
         let mut leads = |to: &ServiceName| *leading.entry(to.clone()).or_insert_with(|| self.routes_to(to, name));
-        let mut found = Names::new();
+
+        let mut callers = Names::new();
         for (from, sidecars) in &self.sidecars {
             if sidecars.iter().filter_map(proxy).flat_map(upstream_names).any(&mut leads) {
-                found.insert(from.clone(), Source::Registration);
+                callers.insert(from.clone(), Source::Registration);
             }
         }
-        found.extend(self.view.ingress_gateways_to(name).into_iter().map(|gateway| (gateway, Source::Registration)));
+        callers.extend(self.view.ingress_gateways_to(name).into_iter().map(|gateway| (gateway, Source::Registration)));
+
         if !self.view.connect_instances(name).is_empty() {
             for other in self.others(name).into_iter().filter(|other| self.calls_by_intentions(other)) {
                 if let Some(source) = self.allowed(&other, name) {
-                    found.entry(other).or_insert(source);
+                    callers.entry(other).or_insert(source);
                 }
             }
         }
-        found
+        callers
     }
 
     /// The services of an ingress gateway.

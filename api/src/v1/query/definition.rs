@@ -77,22 +77,24 @@ fn id(call: &ApiCall, prefix: &str) -> Result<Uuid, ApiError> {
 /// Parses the request body. Returns its `ID` field and the prepared query.
 fn request(call: &ApiCall) -> Result<(String, PreparedQuery), ApiError> {
     let mut document = call.json(DECODE_FAILED)?;
+
     let mut id = String::new();
     let mut session = String::new();
-    let mut own = String::new();
+    let mut namespace = String::new();
     if let Some(fields) = document.as_object_mut() {
         id = take_text(fields, "ID");
         session = take_text(fields, "Session");
         if let Some((_, Value::Object(service))) =
             fields.iter_mut().find(|(key, _)| key.eq_ignore_ascii_case("Service"))
         {
-            own = take_text(service, "Namespace");
+            namespace = take_text(service, "Namespace");
         }
         // Remove the index fields of a response, which clients may send back.
         fields.retain(|field, _| !["CreateIndex", "ModifyIndex"].iter().any(|known| known.eq_ignore_ascii_case(field)));
     }
+
     let mut query: PreparedQuery = body::decode_value(document, DECODE_FAILED)?;
-    query.service.service = ServiceName::new(&call.scope.or_field(&own)?, query.service.service.as_str());
+    query.service.service = ServiceName::new(&call.scope.or_field(&namespace)?, query.service.service.as_str());
     if !session.is_empty() {
         let session = parse_uuid(&session).map_err(|error| ApiError::failed(format!("invalid session: {error}")))?;
         query.session = Some(SessionId(session));
