@@ -44,10 +44,12 @@ pub(crate) async fn refusals(call: ApiCall) -> ApiResult {
     let (refusals, servers) = call.host.server()?.all.ask(REFUSALS, &query, ANSWER_MAX).await.split();
     let refusals = Refusals::merge(refusals);
     let elsewhere = elsewhere(&call, &query).await?;
+
     let filter = call.acl_filter(&call.host.store.current())?;
     let is_shown = |pair: &RefusedPair| {
         may(&filter, pair, AccessLevel::Read) || filter.shows(&access::service(&pair.to, AccessLevel::Read))
     };
+
     let pairs: Vec<_> = refusals.pairs.iter().filter(|row| is_shown(&row.pair)).map(count_row).collect();
     let recent = refusals.recent.iter().filter(|row| is_shown(&row.pair));
     let recent: Vec<_> = recent.map(|row| refusal_row(row, may(&filter, &row.pair, AccessLevel::Write))).collect();
@@ -201,6 +203,7 @@ fn tap_query(call: &ApiCall) -> Result<TapQuery, ApiError> {
     let method = |text: &str| Method::from_bytes(text.as_bytes()).is_ok().then(|| text.to_ascii_uppercase());
     let path = |text: &str| (text.starts_with('/') && !text.contains('?')).then(|| text.to_owned());
     let rate = |text: &str| text.parse().ok().filter(|rate| (1..=RATE_MAX).contains(rate));
+
     Ok(TapQuery {
         service: name(call, "service").ok_or_else(missing)?,
         from: name(call, "from"),

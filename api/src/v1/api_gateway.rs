@@ -25,15 +25,20 @@ pub(super) fn bound(mesh: &Mesh, view: &StateView<'_>, entry: &Indexed<ConfigEnt
     let reference = |route: &ConfigEntry| json!({ "Kind": route.kind().as_str(), "Name": route.name() });
     let listeners = entry.value.document::<ApiGateway>().map(|document| gateway::bind(mesh, view, document));
     let listeners = listeners.unwrap_or_default();
+
+    // For each service, the routes that lead to it.
     let mut services = Map::new();
     for route in listeners.iter().flat_map(|bound| &bound.routes) {
         for service in gateway::route_services(route) {
             let routes = services.entry(service.to_string()).or_insert_with(|| json!([])).as_array_mut();
-            if let Some(routes) = routes.filter(|routes| !routes.contains(&reference(route))) {
+            if let Some(routes) = routes
+                && !routes.contains(&reference(route))
+            {
                 routes.push(reference(route));
             }
         }
     }
+
     let listener = |bound: &BoundListener<'_>| {
         let routes: Vec<Value> = bound.routes.iter().map(|route| reference(route)).collect();
         json!({ "Name": bound.listener.name, "Routes": routes, "Certificates": bound.certificates })

@@ -21,7 +21,9 @@ pub(super) fn of(call: &ApiCall, ops: &[TxnOp]) -> Result<Vec<TxnOp>, ApiError> 
         if ops.is_empty() || !ops.iter().all(TxnOp::is_config) {
             return Err(invalid("a transaction of Config operations"));
         }
-        let mark = is_about_mark.then(|| mark(call).ok_or_else(|| invalid("the parameter mark too"))).transpose()?;
+
+        let mark =
+            if is_about_mark { Some(mark(call).ok_or_else(|| invalid("the parameter mark too"))?) } else { None };
         conditions.push(TxnOp::Config(ConfigOp::Unchanged { since, mark: mark.map(str::to_owned) }));
     }
     Ok(conditions)

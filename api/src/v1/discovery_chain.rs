@@ -39,23 +39,27 @@ pub(crate) fn customized(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     compiled(call, view, overrides)
 }
 
+/// Answers with the discovery chain and the virtual IPs of the service that the path names.
 fn compiled(call: &ApiCall, view: &StateView<'_>, overrides: Overrides) -> ApiResult {
     let name = call.path_name("Bad request: Missing chain name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
+
     let datacenter = match call.query.text("compile-dc") {
         "" => call.host.agent.node.datacenter.clone(),
         named => named.into(),
     };
     let service = ServiceName::from(name);
-    let caller_datacenter = Some(call.host.agent.node.datacenter.clone()).filter(|own| *own != datacenter);
+    let local = &call.host.agent.node.datacenter;
+    let caller_datacenter = (*local != datacenter).then(|| local.clone());
     let overrides = Overrides { caller_datacenter, ..overrides };
     let chain = weft_mesh::chain::compiled(view, &service, &datacenter, overrides).map_err(ApiError::failed)?;
+
     let mut shown = json!({"Chain": chain});
     go_types::convert_chain(&mut shown["Chain"]);
-    let own = view.virtual_ip(&service);
+    let automatic = view.virtual_ip(&service);
     let chosen = view.chosen_ips(&service);
-    if let Some(own) = own {
-        shown["Chain"]["AutoVirtualIPs"] = json!([own]);
+    if let Some(automatic) = automatic {
+        shown["Chain"]["AutoVirtualIPs"] = json!([automatic]);
     }
     if !chosen.is_empty() {
         shown["Chain"]["ManualVirtualIPs"] = weft_codec::json::value(&chosen);

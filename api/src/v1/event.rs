@@ -78,15 +78,21 @@ fn concerning(call: &ApiCall, view: &StateView<'_>, acl_filter: &AclFilter<'_>) 
     events
 }
 
+/// Whether this agent's node passes the event's node, service and tag filters.
 fn concerns(call: &ApiCall, view: &StateView<'_>, event: &UserEvent) -> bool {
     // The event's regular expressions were validated before the event was stored.
     let fits = |filter: &str, text: &str| regexp::compile(filter).is_ok_and(|filter| filter.is_match(text));
-    let node = event.node_filter.is_empty() || fits(&event.node_filter, call.own_node().as_str());
-    node && (event.service_filter.is_empty()
-        || view.node_services(call.own_node()).iter().any(|service| {
-            let name = service.value.name.as_str();
-            let tags = &service.value.tags;
-            fits(&event.service_filter, name)
-                && (event.tag_filter.is_empty() || tags.iter().any(|tag| fits(&event.tag_filter, tag)))
-        }))
+    if !event.node_filter.is_empty() && !fits(&event.node_filter, call.own_node().as_str()) {
+        return false;
+    }
+    if event.service_filter.is_empty() {
+        return true;
+    }
+
+    view.node_services(call.own_node()).iter().any(|service| {
+        let name = service.value.name.as_str();
+        let tags = &service.value.tags;
+        fits(&event.service_filter, name)
+            && (event.tag_filter.is_empty() || tags.iter().any(|tag| fits(&event.tag_filter, tag)))
+    })
 }

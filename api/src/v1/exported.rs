@@ -34,6 +34,7 @@ pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
             }
         }
     }
+
     let rows = peers.into_iter().map(|(service, peers)| json!({"Service": service, "Consumers": {"Peers": peers}}));
     Ok(Answer::json(rows.collect::<Vec<_>>()))
 }

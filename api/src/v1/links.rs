@@ -120,11 +120,13 @@ fn trust(own: &CaState, theirs: Roots) -> TrustRow {
     }
 }
 
+/// The state of the link to a peer: its lag, its mesh gateways, and whether each side trusts the other's roots.
 fn peer(view: &StateView<'_>, peering: Indexed<Peering>, streams: &BTreeMap<Uuid, StreamStatus>) -> PeerRow {
     let now = weft_host::now();
     let cluster = peering.value.peer().cloned();
     let stream = streams.get(&peering.value.id);
     let copies = view.imported(&Origin::Peer(peering.value.name.clone()), &Listing::MeshGateways);
+
     let trust = cluster.as_ref().map(|cluster| {
         let roots: Vec<_> = cluster.roots.iter().filter_map(|pem| CertificateInfo::from_pem(pem).ok()).collect();
         TrustRow {
@@ -135,6 +137,7 @@ fn peer(view: &StateView<'_>, peering: Indexed<Peering>, streams: &BTreeMap<Uuid
                 .and_then(|stream| Some(stream.trusted_roots.as_ref()?.contains(&view.ca()?.value.active_root()?.id))),
         }
     });
+
     PeerRow {
         lag_ms: stream.and_then(|stream| stream.last_heartbeat).map(|at| now.since(at).as_millis()),
         gateways: cluster.filter(|cluster| !cluster.services.is_empty()).map(|_| gateways(&copies)),

@@ -32,16 +32,19 @@ const NAME_MAX: usize = 200;
 const GATEWAYS: [ServiceKind; 4] =
     [ServiceKind::MeshGateway, ServiceKind::ApiGateway, ServiceKind::IngressGateway, ServiceKind::TerminatingGateway];
 
+/// Lists the machines that have joined, and then those with a join token that is unused and still valid.
 pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let row = |node: &NodeName, services: &MachineServices| MachineRow {
         node: node.to_string(),
         services: services.keys().cloned().collect(),
         ..MachineRow::default()
     };
+
     let joined = view
         .machines()
         .iter()
         .map(|(node, machine)| MachineRow { joined_at: Some(rfc3339(machine.joined)), ..row(node, &machine.services) });
+
     let unused = view.machine_grants().iter().filter(|(_, grant)| grant.expires > weft_host::now());
     let unused = unused.map(|(node, grant)| MachineRow {
         token_expires_at: Some(rfc3339(grant.expires)),
@@ -89,18 +92,22 @@ pub(crate) async fn remove(call: ApiCall) -> ApiResult {
     if !has_joined && !StateView::new(&state).machine_grants().contains_key(&node) {
         return Err(ApiError::not_found(format!("No machine has the name {node}: see `weft machine list`")));
     }
+
     let revokes = revocation::is_wanted(&call, &state)?;
     let subject = format!("machine {node}");
     call.propose(MachineOp::Remove(node.clone()).into()).await?;
-    let revoked = match has_joined {
-        true if revokes => revocation::revoke(&call, &subject, tokens(&state, &node), true).await,
-        true => {
-            revocation::note_valid(&call, &state, &subject, tokens(&state, &node));
-            Ok(())
-        }
-        false => Ok(()),
+    if !has_joined {
+        return Ok(Answer::json(true));
+    }
+
+    // The node is deregistered even if the revocation fails.
+    let revoked = if revokes {
+        revocation::revoke(&call, &subject, tokens(&state, &node), true).await
+    } else {
+        revocation::note_valid(&call, &state, &subject, tokens(&state, &node));
+        Ok(())
     };
-    if has_joined && !is_server(&StateView::new(&state), &node) {
+    if !is_server(&StateView::new(&state), &node) {
         call.propose(Command::Deregister { node, target: Target::Node }).await?;
     }
     revoked.map(|()| Answer::json(true))

@@ -43,6 +43,7 @@ fn row(acl_filter: &AclFilter<'_>, view: &StateView<'_>, node: &Node) -> NodeRow
     let mut checks = view.node_checks(&node.name);
     acl_filter.retain(&mut services, |service| access::service(&service.value.name, Read));
     acl_filter.checks(&mut checks);
+
     let proxies = services.iter().filter(|service| service.value.proxy_identity().is_some()).count();
     let count = |status: CheckStatus| checks.iter().filter(|check| check.value.status == status).count();
     NodeRow {

@@ -17,20 +17,23 @@ type Fields = BTreeMap<String, Value>;
 pub(super) fn revisions<'a>(state: &'a State, difference: &Difference) -> Vec<&'a Revision> {
     let current = fields(difference.before.as_ref());
     let planned = fields(difference.after.as_ref());
-    let mut open: BTreeSet<_> =
+    let mut unattributed: BTreeSet<_> =
         current.keys().chain(planned.keys()).filter(|path| current.get(*path) != planned.get(*path)).collect();
+
     let changes = state.revisions().filter_map(|revision| Some((revision, revision.before(&difference.subject)?)));
-    let mut found = Vec::new();
+    let mut responsible = Vec::new();
     for (revision, former) in changes.take(SEARCHED_MAX) {
         let former = fields(former);
-        let count = open.len();
-        open.retain(|path| former.get(*path) == current.get(*path));
-        found.extend((open.len() < count).then_some(revision));
-        if open.is_empty() || found.len() == NAMED_MAX {
+        let count = unattributed.len();
+        unattributed.retain(|path| former.get(*path) == current.get(*path));
+        if unattributed.len() < count {
+            responsible.push(revision);
+        }
+        if unattributed.is_empty() || responsible.len() == NAMED_MAX {
             break;
         }
     }
-    found
+    responsible
 }
 
 fn fields(setting: Option<&Setting>) -> Fields {

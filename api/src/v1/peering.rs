@@ -25,23 +25,27 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
         return Err(ApiError::bad_request("PeerName is required in the payload when generating a new peering token."));
     }
     validate(&name, &partition, &meta)?;
+
     let id = Uuid::new_v4();
     let secret = Secret::from(Uuid::new_v4().to_string().as_str());
-    let text = |id| {
+    let encode_token = |id| {
         call.host
             .server()?
             .peerings
             .token(id, &secret, &addresses)
             .map_err(|error| ApiError::bad_request(error.to_string()))
     };
+
     call.caught_up().await?;
     // A request that cannot get a token must change nothing.
-    text(id)?;
+    encode_token(id)?;
     let hash = secret_hash(&secret);
     call.propose(PeeringOp::Invite { id, name: name.clone(), meta, secret: hash }.into()).await?;
+
+    // A peering that already existed has kept its ID.
     let stored = StateView::new(&call.host.store.current()).peering(&name);
     let stored = stored.ok_or_else(|| ApiError::failed(format!("The peering {name:?} was deleted meanwhile")))?;
-    Ok(Answer::json(PeeringTokenAnswer { peering_token: text(stored.value.id)? }))
+    Ok(Answer::json(PeeringTokenAnswer { peering_token: encode_token(stored.value.id)? }))
 }
 
 /// Presents a token to the cluster that has generated it. The peering is stored only if that cluster accepts.

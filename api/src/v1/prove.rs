@@ -63,10 +63,13 @@ pub(crate) fn offline(state: &State, default: DefaultPolicy, query: &Query) -> R
     let row = |invariant: &str, assertion: Assertion<'_>| {
         ProofRow::new(invariant.to_owned(), statement(assertion), prove_with_gaps(&view, default, assertion))
     };
+
+    // An assertion in the query is proved instead of the stored invariants.
     if PARAMETERS.iter().any(|name| query.has(name)) {
         let (mode, calls) = assertion(query)?;
         return Ok(ProofsRow::new(0, vec![row("", Assertion { mode, calls: &calls, except_grants: false })]));
     }
+
     let rows = view
         .documents::<Invariant>()
         .flat_map(|invariant| invariant.assertions().map(|assertion| row(&invariant.name, assertion)));

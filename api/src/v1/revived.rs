@@ -30,9 +30,15 @@ pub(super) fn summary(state: &State, selects: &dyn Fn(&Object) -> bool) -> Optio
     let selected = || state.revived().filter(|object| selects(object));
     let view = StateView::new(state);
     let count = selected().count();
+    if count == 0 {
+        return None;
+    }
+
     let mut named: Vec<_> = selected().take(NAMED_MAX).map(|object| row(&view, object).to_string()).collect();
-    named.extend((count > NAMED_MAX).then(|| format!("and {} more", count - NAMED_MAX)));
-    (count > 0).then(|| named.join(", "))
+    if count > NAMED_MAX {
+        named.push(format!("and {} more", count - NAMED_MAX));
+    }
+    Some(named.join(", "))
 }
 
 /// Describes a revived object by its kind, its name, and a detail that helps to recognize it.

@@ -112,13 +112,16 @@ fn has_ended(change: &Difference) -> bool {
     former.value.document::<Grant>().is_some_and(|grant| grant.end() <= weft_host::now())
 }
 
+/// The conflict for a refused rollback. It names the later revisions that are in the way, if that is the cause.
 fn refused(error: &RollbackError) -> ApiError {
     let RollbackError::Changed(later) = error else { return conflict(&error.to_string()) };
+
     let line = |(subject, revision): &(Subject, Revision)| {
         let author = revision.author.as_ref().map(|author| author.name.as_str()).filter(|name| !name.is_empty());
         let by = author.map(|name| format!(" by {name:?}")).unwrap_or_default();
         format!("{subject} {ChangedAgain} {}{by} at {}", revision.index, rfc3339(revision.at))
     };
+
     let lines: Vec<_> = later.iter().take(NAMED_MAX).map(line).collect();
     conflict(&format!("{}. Roll back the later revisions first, or overwrite them with --force", lines.join("; ")))
 }

@@ -56,11 +56,13 @@ pub(crate) async fn save(call: ApiCall) -> ApiResult {
     let options = options::without_blocking(&call.query)?;
     let fresh = Freshness::reach(&*call.host.cluster, &options).await?;
     let contact = fresh.contact(&*call.host.cluster, false);
+
     let state = call.host.store.current();
     let configuration = call.host.server()?.cluster.raft_configuration(options.consistency.read_from()).await;
     let meta = meta(&call, &state, configuration.unwrap_or_default());
     let index = state.index();
     let keys = call.host.server()?.cluster.seal_keys();
+
     let (pieces, receiver) = mpsc::channel(QUEUE);
     // Encoding and compression are slow, so they run on a blocking thread, which ends when the client disconnects.
     tokio::task::spawn_blocking(move || {
@@ -71,6 +73,7 @@ pub(crate) async fn save(call: ApiCall) -> ApiResult {
             drop(pieces.blocking_send(Err(error)));
         }
     });
+
     Ok(Answer::stream("application/x-gzip", Body::from_stream(ReceiverStream::new(receiver)))
         .number(INDEX, index.max(1))
         .contact(contact))
@@ -85,6 +88,7 @@ fn meta(call: &ApiCall, state: &State, configuration: RaftConfiguration) -> Meta
         address: server.address,
         suffrage: u8::from(!server.voter),
     });
+
     Meta {
         version: Meta::VERSION,
         id: format!("{term}-{}-{milliseconds}", state.index()),
@@ -165,6 +169,7 @@ pub(crate) async fn dry_run(call: ApiCall, upload: Body) -> ApiResult {
     let Prepared { mut state, report, .. } = prepare(&call, upload).await?;
     let known = KnownCalls::in_all_datacenters(&call).await?;
     let before = call.host.store.current();
+
     let impact = Queue::Snapshots
         .run(move || {
             let mut copy = State::clone(&before);
@@ -176,12 +181,14 @@ pub(crate) async fn dry_run(call: ApiCall, upload: Body) -> ApiResult {
                 copy = copy.after(Command::RestoreChunk { id, seq: chunks, bytes: bytes.slice_ref(chunk) }, now).state;
                 chunks += 1;
             }
+
             let commit = Command::RestoreCommit { id, chunks, sha256: Sha256::digest(&bytes).into() };
             let applied = copy.after(commit, now);
             applied.reply.map_err(refused)?;
             Ok::<_, ApiError>(impact::restore::judge(known, &call.host.mesh, &before, &applied.state))
         })
         .await?;
+
     Ok(Answer::json(RestoreDryRun { rows: report.rows, impact: Some(impact) }))
 }
 

@@ -49,6 +49,7 @@ fn topics() -> Vec<StreamTopic> {
     let services = || any(NamedResource::Service);
     let catalog = || vec![Topic::Nodes, Topic::Services, Topic::Checks];
     let acl = [AclTable::Tokens, AclTable::Policies, AclTable::Roles, AclTable::Methods, AclTable::Rules];
+
     vec![
         topic("services", catalog(), vec![services()]),
         topic("nodes", catalog(), vec![any(NamedResource::Node)]),
@@ -109,11 +110,13 @@ pub(crate) async fn stream(call: ApiCall) -> ApiResult {
 fn wanted(call: &ApiCall) -> Result<Vec<StreamTopic>, ApiError> {
     let names: Vec<_> =
         call.query.all("topics").flat_map(|list| list.split(',')).filter(|name| !name.is_empty()).collect();
+
     let mut topics = topics();
     if let Some(unknown) = names.iter().find(|name| topics.iter().all(|topic| topic.name != **name)) {
         let known = topics.iter().map(|topic| topic.name).collect::<Vec<_>>().join(", ");
         return Err(ApiError::bad_request(format!("topics {unknown:?} is invalid: expected some of {known}")));
     }
+
     topics.retain(|topic| names.is_empty() || names.contains(&topic.name));
     Ok(topics)
 }
@@ -152,12 +155,20 @@ impl Events {
 
     /// The events for the changed topics of the state, or a comment if there are none. `None` ends the stream.
     fn message(&self, changed: &BTreeSet<Topic>, is_tick: bool) -> Option<String> {
-        let mut topics = readable(&self.call, &self.topics).ok().filter(|topics| !topics.is_empty())?;
+        let mut topics = readable(&self.call, &self.topics).ok()?;
+        if topics.is_empty() {
+            return None;
+        }
+
         topics.retain(|topic| (is_tick && topic.ticks) || topic.of_state.iter().any(|part| changed.contains(part)));
+        if topics.is_empty() {
+            return Some(": alive\n\n".to_owned());
+        }
+
         let index = self.call.host.store.current().index();
         let event = |topic: &&StreamTopic| {
             format!("event: changed\ndata: {{\"topic\":\"{}\",\"index\":{index}}}\n\n", topic.name)
         };
-        Some(if topics.is_empty() { ": alive\n\n".to_owned() } else { topics.iter().map(event).collect() })
+        Some(topics.iter().map(event).collect())
     }
 }

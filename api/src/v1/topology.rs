@@ -93,18 +93,27 @@ fn instances<'a>(
     by_service
 }
 
+/// Summarizes the instances of a service; `None` if it has none.
 fn service(view: &StateView<'_>, name: ServiceName, instances: &[(&Service, CheckStatus)]) -> Option<ServiceRow> {
     let kind = instances.first()?.0.kind;
     let count = |wanted: CheckStatus| instances.iter().filter(|(_, status)| *status == wanted).count();
-    let mut uniform = [CheckStatus::Passing, CheckStatus::Critical].into_iter();
+    let status = if count(CheckStatus::Passing) == instances.len() {
+        CheckStatus::Passing
+    } else if count(CheckStatus::Critical) == instances.len() {
+        CheckStatus::Critical
+    } else {
+        CheckStatus::Warning
+    };
+
+    // Without a group in the metadata, the group is the name up to its first hyphen.
     let group = instances.iter().find_map(|(instance, _)| instance.meta.get(GROUP));
     let prefix = name.as_str().split('-').next().unwrap_or_default();
-    let status = uniform.find(|status| count(*status) == instances.len()).or(Some(CheckStatus::Warning));
+
     Some(ServiceRow {
         kind: kind.as_str(),
         group: group.map_or(prefix, String::as_str).to_owned(),
-        status,
-        state: Some(Health::of_checks(status)),
+        status: Some(status),
+        state: Some(Health::of_checks(Some(status))),
         instances: instances.len(),
         passing: count(CheckStatus::Passing),
         mesh: kind.is_gateway() || view.is_in_mesh(&name),

@@ -65,15 +65,22 @@ pub(crate) async fn forget(call: ApiCall) -> ApiResult {
     let is_for_all = call.host.store.current().is_for_primary(&FederationOp::Forget(name.clone()).into());
     let note =
         format!("the proxies of {name} keep their last endpoints, and are trusted until the CA root is replaced");
-    Ok(Answer::json(KnownCalls::in_all_datacenters(&call).await?.judge(vec![note], |known_call| {
+
+    let known_calls = KnownCalls::in_all_datacenters(&call).await?;
+    Ok(Answer::json(known_calls.judge(vec![note], |known_call| {
         let has = |datacenter: &Datacenter| known_call.ends().any(|end| end.datacenter == *datacenter);
+        let crosses_datacenters = known_call.from.datacenter != known_call.to.datacenter;
+        let is_affected = crosses_datacenters && has(&name) && (is_for_all || has(local));
+        if !is_affected {
+            return None;
+        }
+
         let reason = if known_call.to.datacenter == name {
             format!("upstreams in {name} lose their listeners")
         } else {
             format!("{name} learns no more endpoints, and fails when they change")
         };
-        (known_call.from.datacenter != known_call.to.datacenter && has(&name) && (is_for_all || has(local)))
-            .then_some(reason)
+        Some(reason)
     })))
 }
 
@@ -132,13 +139,16 @@ async fn allows(call: &ApiCall, primary: &Datacenter, from: &str, to: &str, is_i
             pairs.map(|(key, value)| format!("{key}={}", utf8_percent_encode(value, NON_ALPHANUMERIC))).join("&");
         crate::members::ask_chosen::<Value>(call, primary, &format!("/v1/connect/intentions/{path}?{query}")).await
     };
+
     if is_imported {
         let matching = ask("match", [("by", "destination"), ("name", to)]).await?;
         if matching[to].as_array().into_iter().flatten().all(|intention| intention["DestinationName"] != to) {
             return Ok(true);
         }
     }
-    Ok(ask("check", [("source", from), ("destination", to)]).await?["Allowed"] == true)
+
+    let decision = ask("check", [("source", from), ("destination", to)]).await?;
+    Ok(decision["Allowed"] == true)
 }
 
 fn other_trust_domain(call: &KnownCall) -> &'static str {
