@@ -62,6 +62,7 @@ pub(crate) fn evaluate(
 pub(crate) fn state(call: &ApiCall, current: &State, parameter: &str) -> Result<(u64, State), ApiError> {
     let text = call.query.text(parameter);
     let floor = floor(call, current)?;
+
     let invalid = |expected: &str| ApiError::bad_request(format!("{parameter} {text:?} is invalid: {expected}"));
     let time = || text.parse::<jiff::Timestamp>().ok().and_then(|time| i64::try_from(time.as_nanosecond()).ok());
     let index = match (text.parse::<u64>(), time()) {
@@ -72,7 +73,10 @@ pub(crate) fn state(call: &ApiCall, current: &State, parameter: &str) -> Result<
         (Err(_), Some(time)) => current.index_at(Timestamp(time)),
         (Err(_), None) => return Err(invalid("expected a revision, or a time such as 2026-12-18T14:00:00Z")),
     };
-    index.and_then(|index| Some((index, current.as_of(index)?))).ok_or_else(|| gone(floor))
+
+    let Some(index) = index else { return Err(gone(floor)) };
+    let state = current.as_of(index).ok_or_else(|| gone(floor))?;
+    Ok((index, state))
 }
 
 /// The oldest state in the history, or the error of a cluster without a history.

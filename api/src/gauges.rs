@@ -31,12 +31,14 @@ pub async fn gauges(host: &Host) -> Vec<Gauge> {
     gauges
 }
 
+/// The numbers of live servers and clients, whose `role` tags are `consul` and `node`.
 fn members(host: &Host) -> Vec<Gauge> {
     let members = host.cluster.members();
     let of = |role: &str| {
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
         alive.filter(|member| member.tags.get("role").is_some_and(|known| known == role)).count()
     };
+
     let labels = || vec![("datacenter", host.agent.node.datacenter.as_str().to_owned())];
     vec![Gauge::count("members.servers", labels(), of("consul")), Gauge::count("members.clients", labels(), of("node"))]
 }

@@ -32,6 +32,7 @@ pub fn with_http_config(config: HttpConfig, router: Router) -> Router {
     })
 }
 
+/// Why the agent's configuration forbids a request; `None` if it is allowed.
 fn refusal(config: &HttpConfig, request: &Request) -> Option<&'static str> {
     // Compare the decoded path, so that escapes cannot bypass a blocked path prefix. An undecodable path is refused
     // later.
@@ -39,11 +40,15 @@ fn refusal(config: &HttpConfig, request: &Request) -> Option<&'static str> {
     if config.blocked.iter().any(|blocked| path.starts_with(blocked.as_str())) {
         return Some("Endpoint is blocked by agent configuration");
     }
-    let reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
+
+    let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
+    if is_read || config.writers.is_empty() {
+        return None;
+    }
+
     let caller = request.extensions().get::<Caller>().map(|caller| caller.0);
     let is_writer = |caller: IpAddr| config.writers.iter().any(|network| network.contains(caller));
-    let may_write = config.writers.is_empty() || caller.is_some_and(is_writer);
-    (!reads && !may_write).then_some("Access is restricted")
+    if caller.is_some_and(is_writer) { None } else { Some("Access is restricted") }
 }
 
 fn mark(config: &HttpConfig, mut answer: Response) -> Response {

@@ -41,6 +41,7 @@ pub(crate) fn check_overrides(state: &State, names: &[&str]) -> Result<(), ApiEr
     if let Some(name) = names.iter().find(|name| !is_known(name)) {
         return Err(ApiError::bad_request(format!("Invalid ?override: no invariant has the name {name:?}")));
     }
+
     if names.join(", ").len() > OVERRIDES_BYTES_MAX {
         let text = format!("Invalid ?override: expected names of at most {OVERRIDES_BYTES_MAX} bytes together");
         return Err(ApiError::bad_request(text));

@@ -164,7 +164,12 @@ impl Offline {
         let view = StateView::untracked(&self.state);
         let stored = view.document::<InlineCertificate>(&sent.name);
         let stored = stored.filter(|stored| certificates::leaf(stored).is_ok_and(|leaf| leaf.public_key == public_key));
-        let holder = stored.or((!self.has_base).then_some(sent)).ok_or(config_entry::NO_STORED_KEY)?;
+        let holder = match stored {
+            Some(stored) => stored,
+            None if !self.has_base => sent,
+            None => return Err(config_entry::NO_STORED_KEY.into()),
+        };
+
         let entry = ConfigEntry::from(InlineCertificate { private_key: holder.private_key.clone(), ..sent.clone() });
         restrictions::check_size(&entry).map_err(|faults| faults.to_string())?;
         Ok(ConfigOp::Set { entry: Box::new(entry), cas: None })

@@ -120,11 +120,13 @@ pub(crate) fn unescape(text: &str, plus: Plus) -> Result<String, ApiError> {
     if !text.bytes().any(|byte| matches!(byte, b'%' | b'+' | 0)) {
         return Ok(text.to_owned());
     }
+
     let mut escapes = text.match_indices('%').map(|(at, _)| &text.as_bytes()[at..text.len().min(at + 3)]);
     if let Some(invalid) = escapes.find(|escape| escape.get(1..3).and_then(hex).is_none()) {
         let escape = String::from_utf8_lossy(invalid);
         return Err(ApiError::bad_request(format!("Bad request: invalid URL escape {escape:?}")));
     }
+
     let text = if plus == Plus::IsSpace && text.contains('+') { &text.replace('+', " ") } else { text };
     let bytes = percent_decode_str(text).collect();
     let text = String::from_utf8(bytes).map_err(|_| ApiError::bad_request("Bad request: the URL is not UTF-8"))?;

@@ -399,7 +399,10 @@ impl Route {
     /// The queue in which the handler runs for a request; `None` if its work is short.
     pub(crate) fn queue(&self, call: &ApiCall) -> Option<Queue> {
         let query = &call.query;
-        let filter = call.query.text("filter");
+        if query.has("as-of") {
+            return Some(Queue::Overviews);
+        }
+
         let rows = self.scans.and_then(|scans| match scans {
             Scans::Keys => (query.has("recurse") || query.has("keys")).then_some(Rows::Keys(&call.rest)),
             _ if !query.text("peer").is_empty() && self.params.iter().any(|parameter| parameter.name == "peer") => {
@@ -410,14 +413,24 @@ impl Route {
             Scans::OwnNode => Some(Rows::OnNode(call.own_node().as_str())),
             Scans::Service => Some(Rows::OfService(&call.rest)),
         });
+        if let Some(rows) = rows
+            && let Some(queue) = Queue::of_list(&call.host.store.current(), rows)
+        {
+            return Some(queue);
+        }
+
+        let filter = query.text("filter");
         let is_costly = filter.len() > SMALL_FILTER_BYTES || filter.contains("matches");
+        if is_costly && self.verb == Verb::Get {
+            return Some(Queue::Filters);
+        }
+
         let is_large = call.body.len() > SMALL_DOCUMENT_BYTES && !matches!(self.body, Payload::Bytes(_));
-        let of_list = rows.and_then(|rows| Queue::of_list(&call.host.store.current(), rows));
+        if !is_large {
+            return None;
+        }
         let is_dry_run = query.has("dry-run") || matches!(self.path, "/v1/weft/lint" | "/v1/weft/prove");
-        (query.has("as-of").then_some(Queue::Overviews))
-            .or(of_list)
-            .or((is_costly && self.verb == Verb::Get).then_some(Queue::Filters))
-            .or(is_large.then_some(if is_dry_run { Queue::DryRuns } else { Queue::Documents }))
+        Some(if is_dry_run { Queue::DryRuns } else { Queue::Documents })
     }
 
     pub(crate) const fn statuses(self, statuses: &'static [u16]) -> Self {

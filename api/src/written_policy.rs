@@ -12,6 +12,9 @@ use weft_state::history::Subject;
 
 use crate::error::ApiError;
 
+/// Stands for the commit index of a request that found its values already written. It sets no upper limit.
+const ALREADY_WRITTEN: u64 = u64::MAX;
+
 /// The parameter that asks for a cut of connections.
 pub(crate) const CUT: &str = "cut";
 
@@ -88,7 +91,7 @@ impl WrittenPolicy {
     /// Records that these topics have the wanted values, so that the request waits for their last change.
     pub(crate) fn found_written(&self, topics: Vec<Topic>) {
         self.0.lock().topics = topics;
-        self.committed(u64::MAX);
+        self.committed(ALREADY_WRITTEN);
     }
 
     /// The last changes of what the write names. So a write that is repeated waits for the effect of the first one. `None`
@@ -96,17 +99,21 @@ impl WrittenPolicy {
     pub(crate) fn change(&self, state: &State) -> Option<Change> {
         let written = self.0.lock();
         let committed_until = written.committed_until?;
+
         let pruned: Vec<_> = written.mark.iter().flat_map(|mark| state.pruned(mark)).map(Subject::topic).collect();
         let indexes =
             || written.topics.iter().chain(&written.relied_on).chain(&pruned).map(|topic| state.touched_at(topic));
         let newest = indexes().max()?;
         let oldest = indexes().filter(|index| *index > 0).min();
+
         // A follower that lags can learn of the commit without the entry, and then does not know what it has changed.
-        if committed_until != u64::MAX && state.index() < committed_until {
+        if committed_until != ALREADY_WRITTEN && state.index() < committed_until {
             return Some(Change { index: committed_until, since: oldest.unwrap_or(state.index() + 1) });
         }
+
         // What has never existed has no index.
-        let index = if newest == 0 { state.index() } else { newest }.min(committed_until);
+        let changed_at = if newest == 0 { state.index() } else { newest };
+        let index = changed_at.min(committed_until);
         Some(Change { index, since: oldest.map_or(index, |oldest| oldest.min(index)) })
     }
 }

@@ -20,10 +20,12 @@ pub(super) fn allow(origins: &[Origin], api: Router) -> Router {
     if origins.is_empty() {
         return api;
     }
+
     let origins = origins.to_vec();
     Router::new(move |request| {
         let page = request.headers().get(ORIGIN).filter(|page| origins.iter().any(|origin| **page == *origin.as_str()));
         let page = page.cloned();
+
         let allowing = api.answer(request).map(|mut response| {
             let headers = response.headers_mut();
             headers.append(VARY, HeaderValue::from_static("Origin"));

@@ -32,29 +32,27 @@ pub struct IdentityRows {
 
 impl From<&Identities> for IdentityRows {
     fn from(identities: &Identities) -> Self {
-        let services = identities.services.iter().cloned();
-        let nodes = identities.nodes.iter().cloned();
-        let templates = identities.templates.iter().cloned();
+        let services = identities
+            .services
+            .iter()
+            .cloned()
+            .map(|identity| ServiceIdentityBody { service_name: identity.service, datacenters: identity.datacenters });
+        let nodes = identities
+            .nodes
+            .iter()
+            .cloned()
+            .map(|identity| NodeIdentityBody { node_name: identity.node, datacenter: identity.datacenter });
+        let templates = identities.templates.iter().cloned().map(|policy| TemplatedPolicyBody {
+            template_name: policy.template,
+            template_variables: if policy.name.is_empty() { None } else { Some(VariablesBody { name: policy.name }) },
+            datacenters: policy.datacenters,
+            ..TemplatedPolicyBody::default()
+        });
+
         Self {
-            service_identities: services
-                .map(|identity| ServiceIdentityBody {
-                    service_name: identity.service,
-                    datacenters: identity.datacenters,
-                })
-                .collect(),
-            node_identities: nodes
-                .map(|identity| NodeIdentityBody { node_name: identity.node, datacenter: identity.datacenter })
-                .collect(),
-            templated_policies: templates
-                .map(|policy| TemplatedPolicyBody {
-                    template_name: policy.template,
-                    template_variables: Some(policy.name)
-                        .filter(|name| !name.is_empty())
-                        .map(|name| VariablesBody { name }),
-                    datacenters: policy.datacenters,
-                    ..TemplatedPolicyBody::default()
-                })
-                .collect(),
+            service_identities: services.collect(),
+            node_identities: nodes.collect(),
+            templated_policies: templates.collect(),
         }
     }
 }

@@ -94,6 +94,7 @@ impl Overview {
         let datacenter = host.agent.node.datacenter.clone();
         let place = view.federation().unwrap_or_default();
         let links = datacenters.links();
+
         let own_data = place.primary.is_empty().then(|| view.own_data()).map(|own| OwnData {
             config_entries: own.config_entries,
             policies: own.policies,
@@ -101,12 +102,14 @@ impl Overview {
             tokens: own.tokens,
             issued_certificates: own.has_issued_certificates,
         });
+
         let other = |other: &OtherDatacenter| {
             // A datacenter that does not answer has not heard of a promotion yet.
             let primary =
                 if other.primary.is_empty() || place.primary.is_empty() { &other.primary } else { &place.primary };
             Other::new(other, primary, links.get(&other.name).cloned().unwrap_or_default())
         };
+
         let in_step_at = links.get(&place.primary).and_then(|link| link.in_step_at);
         Self {
             role: role(&datacenter, &place.primary),
@@ -176,6 +179,7 @@ impl SetAsideRows {
     pub(crate) fn new(rows: Vec<Row>, revived: Vec<RevivedRow>) -> Self {
         let ids = |links: Vec<Link>| links.into_iter().map(|link| link.id).collect();
         let some = |identities: Identities| (identities != Identities::default()).then_some(identities);
+
         let mut all = Self { revived, ..Self::default() };
         for row in rows {
             if let Row::Entry(entry) = row {

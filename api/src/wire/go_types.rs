@@ -59,11 +59,16 @@ pub(crate) fn convert_chain(chain: &mut Value) {
     nodes.into_iter().flatten().for_each(|(_, node)| convert_entry(Kind::ServiceResolver, node));
 }
 
+/// Converts `fields` to `form` in each object at the dotted `path`. Arrays on the way are converted item by item.
 fn convert(value: &mut Value, path: &str, fields: &[&str], form: Form) {
     if let Value::Array(items) = value {
-        return items.iter_mut().for_each(|item| convert(item, path, fields, form));
+        for item in items {
+            convert(item, path, fields, form);
+        }
+        return;
     }
     let Value::Object(block) = value else { return };
+
     if !path.is_empty() {
         let (first, rest) = path.split_once('.').unwrap_or((path, ""));
         if let Some(inner) = block.get_mut(first) {
@@ -71,6 +76,7 @@ fn convert(value: &mut Value, path: &str, fields: &[&str], form: Form) {
         }
         return;
     }
+
     for field in fields {
         let converted = match (form, block.get(*field)) {
             (Nanoseconds, Some(text)) => Timeout::deserialize(text).ok().map(|time| time.nanoseconds().into()),
@@ -79,6 +85,8 @@ fn convert(value: &mut Value, path: &str, fields: &[&str], form: Form) {
             (Zero, None) => Some(json!(0)),
             (Nanoseconds | NullIfEmpty, None) | (Block | Zero, Some(_)) => None,
         };
-        block.extend(converted.map(|value| ((*field).to_owned(), value)));
+        if let Some(converted) = converted {
+            block.insert((*field).to_owned(), converted);
+        }
     }
 }

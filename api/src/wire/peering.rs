@@ -100,12 +100,14 @@ impl StoredPeering {
         let Indexed { value: peering, create_index, modify_index } = self.peering;
         let stream = streams.get(&peering.id).cloned().unwrap_or_default();
         let state = state(peering.phase, &stream, now);
+
         let peer = peering.cluster.as_deref();
         let dialer = peering.dialer();
         let mut addresses = dialer.map(|dialer| dialer.addresses.clone()).unwrap_or_default();
         if dialer.is_some_and(|dialer| !dialer.is_manual) {
             addresses.extend(peer.into_iter().flat_map(|peer| peer.addresses.iter().cloned()));
         }
+
         PeeringRow {
             id: peering.id.to_string(),
             name: peering.name.clone(),
