@@ -275,7 +275,7 @@ fn request_id(headers: &HeaderMap) -> Result<Option<Uuid>, ApiError> {
 }
 
 /// Takes a request through all steps around its handler: parsing, reading the body, ACLs, forwarding to the primary
-/// datacenter, and waiting until proxies enforce a write of policy.
+/// datacenter, and, if a write of policy has `?enforced`, waiting until proxies enforce it.
 async fn run(
     host: Arc<Host>,
     route: &'static Route,
