@@ -255,6 +255,7 @@ impl Filters {
             "envoy.filters.http.router" | "envoy.filters.http.grpc_stats" | "envoy.filters.http.grpc_http1_bridge" => {}
             "envoy.filters.http.rbac" => {
                 let config = typed_config(filter).ok_or("the RBAC filter has no typed_config")?;
+                // The filter must be empty or deny everybody. Any other one is rejected.
                 self.has_rbac |= denies_by_default(&unpack(config)?)?;
             }
             "envoy.filters.http.fault" => {
