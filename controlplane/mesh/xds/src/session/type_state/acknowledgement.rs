@@ -96,6 +96,9 @@ impl TypeState {
     /// Records a rejected response. Afterwards, the client has either the valid changes of the response or none of
     /// them. The server cannot tell which, except for resources that the client had before and those that the error
     /// message names.
+    ///
+    /// Also updates `unsettled`: the Raft indexes of the changes that the client lacks, which tell whether a write is
+    /// enforced, pending or refused.
     fn nack(&mut self, of: ResourceType, pending: PendingResponse, named_resources: &HashSet<Name>, error: &Arc<str>) {
         let alone = pending.items.len() == 1;
         for (name, item) in pending.items {
@@ -111,6 +114,7 @@ impl TypeState {
                 self.unsettled.ack(&name);
                 continue;
             }
+            // A client that has unsubscribed does not keep the resource. `resend` only marks its changes as unsent.
             if !self.subscription.covers(&name) {
                 self.unsettled.resend(&name);
                 continue;
@@ -124,6 +128,8 @@ impl TypeState {
             } else {
                 self.unsettled.refuse(&name, error)
             }
+            // A requested resource counts as changed at all earlier indexes. Narrow that span to its last index, or
+            // drop it if the client had this version, so that a bad certificate does not hold up unrelated writes.
             if is_certificate {
                 self.unsettled.narrow(&name, had);
             }
@@ -132,6 +138,7 @@ impl TypeState {
             // later.
             match item {
                 Some(resource) if alone || is_named => {
+                    // Such a client has also lost the version that it had accepted before.
                     if self.drops_former_versions {
                         self.copies.insert(name.clone(), Held::Unknown(Some(Arc::clone(&resource))));
                     }
