@@ -76,6 +76,7 @@ impl State {
     /// so that a proxy wakes only for the addresses and rules that concern it.
     pub(crate) fn touch_transparent(&mut self, older: &Self, index: u64, touched: &mut BTreeSet<Topic>) {
         // After a restore, or if too many topics are tracked, treat all of them as changed.
+        // Touching `Outside` is enough, because each plan that reads any of these topics also reads that one.
         if touched.contains(&Topic::Everything) || self.transparent_indexes.changed.len() > TOPICS_MAX {
             self.transparent_indexes = TransparentIndexes::all_at(index, self);
             touched.insert(Topic::Transparent(TransparentTopic::Outside));
@@ -92,11 +93,14 @@ impl State {
             {
                 instances.extend(older.services_on(name).map(|service| (name.clone(), service.value.id.clone())));
             } else if let Topic::Intentions(destination) = topic {
+                // A plan watches a caller's rules for all destinations (`None`) or for single ones. `watched_as` turns
+                // every wildcard into `*`.
                 for caller in self.changed_callers(older, destination) {
                     topics.push(TransparentTopic::Callable(caller.watched_as(), None));
                     topics.push(TransparentTopic::Callable(caller.watched_as(), Some(destination.watched_as())));
                 }
             } else if let Topic::ConfigEntry(Kind::ServiceDefaults, name) = topic {
+                // `Outside` covers the `Destination` of all entries: the addresses outside the mesh.
                 let destination = |state: &Self| StateView::new(state).service_defaults(name)?.destination;
                 if destination(older) != destination(self) {
                     topics.push(TransparentTopic::Outside);
