@@ -41,7 +41,10 @@ pub fn taken<'t>(targets: &[&'t Target], states: TargetStates<'_>) -> Taken<'t> 
     Taken { targets: targets.iter().copied().filter(is_taken).collect(), depends_on_proxy: isolated != others }
 }
 
-/// The targets that one proxy tries, in order, until one accepts its handshake. See [`taken`] for hidden targets.
+/// The targets that one proxy tries, in order, until one accepts its handshake.
+///
+/// A target is hidden if the proxy is isolated and does not get its endpoints, because intentions deny the calls. The
+/// proxy does not fail over from a hidden first target. It skips later ones, which decide only if no other one is up.
 fn taken_by_proxy<'t>(
     targets: &[&'t Target],
     TargetStates { is_up, refuses, .. }: TargetStates<'_>,
@@ -61,6 +64,7 @@ fn taken_by_proxy<'t>(
     let mut taken = Vec::new();
     for target in known {
         taken.push(target);
+        // The intentions of this mesh apply only to guarded targets: not to peers, nor to plain backends.
         if !(target.is_guarded() && refuses(target)) {
             break;
         }

@@ -85,8 +85,9 @@ impl<'a> Router<'a> {
         Ok(tables.into_iter().map(Rc::new).collect())
     }
 
-    /// The table of the upstream, and then those of transparent proxies for the `Ports` of a resolver. These count as
-    /// calls for the default port.
+    /// The tables with which a sidecar can route a call: first that of the upstream, then one for each of the `Ports`
+    /// of the service's resolver. Transparent proxies call those by number at a virtual IP. A [`Call`] knows ports only
+    /// by name, so their tables belong to the call without a port name.
     fn of_sidecar(&self, call: &Call) -> Result<Vec<Table>, RoutingError> {
         let Call { to, .. } = call;
         let view = self.view;
@@ -94,6 +95,7 @@ impl<'a> Router<'a> {
         let is_http = self.protocol(call).is_http();
         let upstream = upstream(call);
 
+        // For a peer or a query, `requests` and `connections` are the same routing, so either will do.
         let routing = match call.upstream.as_ref().map(|settings| &settings.lookup) {
             Some(Lookup::Peer(_)) => peers::chain(view, local, &upstream).requests?,
             Some(Lookup::Query(_)) => {

@@ -71,7 +71,8 @@ pub(super) fn add(listener: &mut TransparentListener, plan: &mut Plan, context: 
         add_intercepted(listener, plan, context, socket, &mut http_ports);
     }
 
-    // All HTTP hosts of a port share one chain, which routes requests by their host.
+    // All HTTP hosts of a port share one chain, which routes requests by their host. If all of them are refused,
+    // `shared` is `None` and the chain closes connections.
     for (port, shared) in http_ports {
         let name = format!("destinations?port={port}");
         listener.hosts.entry(port).or_default().http = Some(name.clone());
@@ -82,13 +83,17 @@ pub(super) fn add(listener: &mut TransparentListener, plan: &mut Plan, context: 
         listener.add_chain(plan, name, prepared);
     }
 
+    // Complete the rules for other addresses outside the mesh: find the clusters of those that lead to a terminating
+    // gateway, and add the chains with which Envoy allows or denies networks.
     listener.add_gateways(plan, context);
     listener.add_outside(plan);
 
-    // Directly called IP addresses get chains of their own, so that a later deny rule closes their connections by
-    // replacing the chain.
+    // These destinations do not set `Direct`, but no gateway serves them and intentions allow the caller. Their IP
+    // addresses are allowed or denied like any unlisted address outside the mesh. They get chains of their own, so
+    // that a later deny rule closes their connections by replacing the chain.
     for Socket { service, address, port, .. } in direct {
         let Ok(ip) = address.parse::<IpAddr>() else { continue };
+        // `others` is the chain for all remaining ports of an address, which only a service of the mesh has.
         let is_free = listener.addresses.get(&ip).is_none_or(|known| known.others.is_none());
         if is_free && !listener.hosts.contains_key(&port) {
             listener.select(ip, port, &format!("{service}?direct"), listener.unlisted());
