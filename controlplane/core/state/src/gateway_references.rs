@@ -54,6 +54,8 @@ impl State {
     }
 }
 
+/// The names of the services, parent gateways, certificates and JWT providers that a gateway or route entry refers to.
+/// Names may repeat. Empty for other kinds of entries.
 fn references(entry: &ConfigEntry) -> Vec<&String> {
     let mut names = Vec::new();
     let mut requirements = Vec::new();

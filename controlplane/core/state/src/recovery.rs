@@ -140,8 +140,10 @@ impl State {
         }
     }
 
-    /// Remembers which rules and credentials a command has deleted, and lists those that a restore or a first copy has
-    /// brought back. Compares the states, so that no kind of command can be missed.
+    /// Updates two recovery tables after a command. In a federation, `tombstones` gets the rules and credentials that
+    /// the command has deleted. `revived` gets those that a restore, or the first replication from a new primary, has
+    /// brought back; they are only listed, not deleted again. Compares the states, so that no kind of command can be
+    /// missed.
     pub(crate) fn record_deletions(&mut self, before: &Self, revives: Revives, now: Timestamp) {
         let is_restore = revives == Revives::All;
         if self.level >= CAREFUL_RESTORES {
@@ -159,12 +161,14 @@ impl State {
             return;
         }
 
+        // The objects in the changed rows, before and after the command, each with its row's create index.
         let former = differing(before, self);
         let present = differing(self, before);
         let has_expired = |token: &Token| token.expires.is_some_and(|expires| expires <= now);
 
         // The objects that the command has deleted.
         for (object, created) in former.iter().filter(|(object, _)| !present.contains_key(object)) {
+            // `true` marks what a restore has overwritten or removed, so the restore itself must leave it listed.
             if !is_restore || self.recovery.revived.get(object) != Some(&true) {
                 self.recovery.revived.remove(object);
             }
@@ -180,9 +184,11 @@ impl State {
         // The objects that the command has added.
         let tombstones: BTreeMap<_, _> = before.recovery.tombstones.iter().map(|(object, at)| (object, *at)).collect();
         for (object, created) in present.into_iter().filter(|(object, _)| !former.contains_key(object)) {
+            // A rebuilt primary (`DeletedNames`) has other log indexes, so create indexes cannot be compared.
             let was_deleted =
                 tombstones.get(&object).is_some_and(|at| revives == Revives::DeletedNames || *at == created);
             if (is_restore || was_deleted) && !self.token_of(&object).is_some_and(has_expired) {
+                // An intention with another action is another object: it has overwritten the one with these names.
                 let is_changed = matches!(&object, Object::Intention { destination, peer, source, .. }
                     if StateView::new(before).intention_of_peer(peer, &source.into(), &destination.into()).is_some());
                 self.recovery.revived.insert(object, is_changed);
@@ -279,7 +285,7 @@ fn is_same(object: &Object, one: &State, other: &State) -> bool {
                 |state| intention(state, destination, peer, source).map(|stored| (stored.action, &stored.permissions));
             rule(one) == rule(other)
         }
-        // Its sources are objects of their own.
+        // Compare only the entry's JWT requirement. Each of its sources is a separate `Object::Intention`.
         Object::Entry(Kind::ServiceIntentions, name) => {
             let tokens = |state| {
                 StateView::untracked(state).document::<ServiceIntentions>(name).and_then(|entry| entry.jwt.as_ref())

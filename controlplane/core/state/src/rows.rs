@@ -30,7 +30,8 @@ pub enum Rows<'a> {
 }
 
 impl State {
-    /// The number of rows in a list. The count ends once it has reached `most`.
+    /// The approximate size of a list, in rows. Scans stop early once they reach `most`, but the result is not capped
+    /// and may exceed it.
     #[must_use]
     pub fn count(&self, rows: Rows<'_>, most: usize) -> usize {
         match rows {

@@ -102,7 +102,9 @@ impl State {
         CHAIN_KINDS.into_iter().any(|kind| self.config.contains_key(&(kind, name.to_string())))
     }
 
-    /// Assigns or frees the virtual IP of a service of another cluster. It has one while its mesh endpoints are copied.
+    /// Assigns or frees the virtual IP of a service of another cluster. From the feature level `MORE_VIRTUAL_IPS`, the
+    /// service has one while any of its mesh endpoints are imported. The address derives from a hash of its name and
+    /// origin; after a collision, it is the next free one.
     pub(crate) fn update_imported_ip(&mut self, key: &(Origin, ServiceName)) {
         let (origin, name) = key;
         let listing = Listing::Connect(name.clone());

@@ -57,6 +57,7 @@ impl Txn {
 
     /// Reserves the next serial number for a leaf certificate that is valid `until` the given time. `holder` is the
     /// accessor ID of the requesting token, which is recorded so that its certificates can be revoked later.
+    /// Refused if the CA has no active root, or while that token's certificates are revoked.
     pub(super) fn ca_issue(
         &mut self,
         service: &ServiceName,
@@ -70,8 +71,8 @@ impl Txn {
             ));
         };
 
-        // The record with the nil ID stands for all leaves whose holder is unknown. In an upgraded cluster, such
-        // leaves may precede the first recorded one.
+        // `holdings` records the issued leaves by token. The record with the nil ID stands for all leaves whose holder
+        // is unknown. In an upgraded cluster, such leaves may precede the first recorded one.
         let is_first = self.state.holdings.is_empty() && self.state.may_have(Legacy::UnrecordedLeaves);
         if let Some(until) = until
             && (is_first || !self.state.has_revocable_leaves())

@@ -95,7 +95,8 @@ impl Txn {
         }
     }
 
-    /// Pauses a restored canary. If it `was_rolled_back` after the snapshot, its new version gets no traffic.
+    /// Pauses a restored canary, or marks it as not started if it has taken no step yet. If it `was_rolled_back` after
+    /// the snapshot, its new version gets no traffic.
     fn hold_canary(&mut self, mut canary: Canary, was_rolled_back: bool) {
         // Statistics from before the restore must not count.
         let progress: &mut Progress = canary.progress.get_or_insert_default();
@@ -111,7 +112,8 @@ impl Txn {
             progress.enter(Phase::Paused, "a snapshot was restored");
         }
 
-        // Derived routes follow the progress by themselves. Stored ones have to be rewritten.
+        // With `is_derived`, discovery chains compute the routes from the canary's progress. Otherwise the routes are
+        // stored as splitter and router entries, which have to be rewritten.
         if was_rolled_back
             && let Some(routing) = &mut progress.routing
             && !routing.is_derived

@@ -67,7 +67,8 @@ impl Txn {
         Reply::Done
     }
 
-    /// Creates or updates a node. An unchanged node keeps its modify index and wakes no reader.
+    /// Creates or updates a node. An unchanged node keeps its modify index and wakes no reader. If a node with another
+    /// name has the same ID, that node is deregistered; the write is refused instead if its `serfHealth` check passes.
     pub(super) fn put_node(&mut self, node: &Node) -> Result<(), ApplyError> {
         if node.name.is_empty() {
             return Err(ApplyError::Refused("Must provide node".into()));
@@ -120,8 +121,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Returns the instance to register, with a number for each port that is 0. An instance that registers again keeps
-    /// its previous numbers; otherwise it gets the first free ones of the registration's range.
+    /// Returns the instance to register. If the registration has a port range, each port that is 0 gets a number: an
+    /// instance that registers again keeps its previous numbers, otherwise it gets the first free ones of the range.
     fn with_port(&self, node: &NodeName, registration: &ServiceRegistration) -> Result<Service, ApplyError> {
         let mut service = registration.service.clone();
         service.name = self.stored_service_name(service.name);
@@ -169,6 +170,7 @@ impl Txn {
         let destinations = [former.and_then(Service::mesh_destination), service.mesh_destination()];
         for destination in destinations.into_iter().flatten() {
             self.state.update_virtual_ip(destination);
+            // Frees the manually assigned virtual IPs if the service has left the mesh.
             self.drop_invalid_chosen_ips(destination);
         }
 

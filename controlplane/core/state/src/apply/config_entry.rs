@@ -55,6 +55,7 @@ impl Txn {
                     return stale("set", kind, name);
                 }
 
+                // `with_progress` affects only canaries, which may inherit the progress of the stored entry.
                 self.put_config(self.with_progress(entry));
                 if let ConfigOp::Restore { create_index, .. } = op {
                     self.set_create_index(kind, name, *create_index);
@@ -72,6 +73,8 @@ impl Txn {
                 let is_set = self.default_policy_set(*policy, *cas) == Reply::Swapped(true);
                 if is_set { Ok(vec![]) } else { Err(format!("failed to set the default policy, {StaleIndex}")) }
             }
+            // Only a precondition: fails if the policy history has a revision after the index `since`. With `mark`,
+            // only revisions of entries with that mark count.
             ConfigOp::Unchanged { since, mark } => self.state.check_unchanged(*since, mark.as_deref()).map(|()| vec![]),
         }
     }

@@ -40,6 +40,7 @@ impl Txn {
     /// Refuses a write to data that another datacenter owns, or is about to own: a secondary only copies the primary's
     /// data, and a primary that is handing over its role accepts no more changes to them.
     pub(super) fn check_owner(&self, command: &Command) -> Result<(), ApplyError> {
+        // `place` is this datacenter's role in its federation. An independent datacenter has none.
         let Some(place) = self.state.place() else { return Ok(()) };
 
         // Each datacenter removes its copy of an ended grant, so that the grant also ends without the primary.
@@ -136,8 +137,9 @@ impl Txn {
         self.state.recovery.awaited = self.state.awaited().filter(is_open).cloned().collect();
     }
 
-    /// Sets this datacenter's place in its federation, if it still has the `expected` one. A change of the primary
-    /// discards what belonged to the previous primary.
+    /// Sets this datacenter's role in its federation (`place`), if it still has the `expected` one; `None` stands for
+    /// an independent datacenter. A change of the primary discards the replication cursor, the copy of the previous
+    /// primary's roots, and the join tokens.
     fn federation_set(&mut self, federation: &Federation, expected: Option<&Federation>) -> Result<(), ApplyError> {
         if self.state.place() != expected {
             return Err(ApplyError::Stale);

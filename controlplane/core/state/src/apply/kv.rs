@@ -91,6 +91,7 @@ impl Txn {
 
     /// Stores a KV entry. An unchanged entry keeps its modify index and wakes no reader.
     pub(super) fn put_key(&mut self, key: &Key, mut entry: KvEntry) {
+        // A deliberate bug for tests, which makes replicas diverge.
         if mutant::active(Mutant::ApplyReadsClock) {
             entry.flags = clock();
         }
@@ -108,6 +109,7 @@ impl Txn {
             self.state.derived.add_lock(key, entry.session);
         }
 
+        // `graves` holds the tombstones of deleted keys.
         if table.graves.contains_key(key) {
             table.graves.remove(key);
         }

@@ -84,10 +84,12 @@ pub fn apply_in_place(state: &mut State, index: u64, envelope: &Envelope) -> (Re
 }
 
 /// Runs a command on a copy of the state, and updates everything that depends on its changes. If the command is
-/// refused, the copy is discarded.
+/// refused, the copy is discarded, but the state's log index still advances.
 fn in_transaction(before: &State, index: u64, envelope: &Envelope) -> Applied {
     let mut txn = Txn::new(before.clone(), index, envelope);
     let mut reply = txn.run(&envelope.command);
+    // While `invariant` config entries exist, the proposer of a policy write must prove that they still hold. Refuse
+    // the write if that proof is missing, or older than the last change to the data that proofs read.
     if reply.is_ok() && before.lacks_proof(envelope, &txn.state, &txn.touched) {
         reply = Err(ApplyError::Unproven);
     }
@@ -103,6 +105,8 @@ fn in_transaction(before: &State, index: u64, envelope: &Envelope) -> Applied {
         after.staged = None;
     }
 
+    // Record the changed topics (the keys that blocked readers watch), the destinations that may have lost a caller,
+    // the deleted or revived rules and credentials, and the revision in the policy history.
     after.record_topic_indexes(&changed);
     after.record_narrow_topics(before, &mut changed);
     after.record_revocations(before);

@@ -31,6 +31,8 @@ impl Txn {
                 self.establish_peering(peering, cluster)?;
             }
 
+            // `Delete` only marks a dialer's established peering as being deleted, and `Purge` then removes it.
+            // `Terminate` keeps the row, but drops the stream secret and the imported instances.
             PeeringOp::Delete(name) => self.delete_peering(name),
             PeeringOp::Purge(id) => self.purge_peering(*id)?,
             PeeringOp::Terminate { id, expected } => self.terminate_peering(*id, expected)?,

@@ -15,8 +15,8 @@ use crate::federation::ImportedKey;
 use crate::recovery::Revives;
 
 impl Txn {
-    /// Applies a batch of changes from another cluster, and advances the feed's cursor. The batch is stale unless it
-    /// continues exactly at that cursor.
+    /// Applies a batch of changes from another cluster, and advances the cursor of its feed (replication stream). The
+    /// batch is refused as stale unless it continues exactly at that cursor, and this cluster still copies the feed.
     pub(super) fn replicate(&mut self, replication: &Replication) -> Result<(), ApplyError> {
         let Replication { feed, after, source_index, changes } = replication;
         let cursor = self.state.cursor(feed);
@@ -31,7 +31,8 @@ impl Txn {
 
         match feed {
             Feed::Primary(primary) => {
-                // A rebuilt secondary has only an old copy, and no rows of its own.
+                // The first copy saves the local rows that it overwrites in `set_aside`. A secondary that was rebuilt
+                // from a snapshot also starts at index 0, but its rows are only an old copy of the primary's.
                 let has_old_copy =
                     self.state.recovery.awaited.contains(feed) && self.state.federation.primary_roots.is_some();
                 let is_first_copy = cursor.source_index == 0 && !has_old_copy;
@@ -44,6 +45,7 @@ impl Txn {
             }
         }
 
+        // `None`: further batches are needed before the copy reaches a new index of the source.
         let source_index = source_index.unwrap_or(cursor.source_index);
         self.state.federation.cursors.insert(feed.clone(), Cursor { written_at: self.index, source_index });
         if matches!(feed, Feed::Primary(_)) {
@@ -85,7 +87,8 @@ impl Txn {
         }
     }
 
-    /// Keeps the row of this datacenter that a change of the first copy replaces or removes.
+    /// Saves a local row in `federation.set_aside` before the first replication from the primary replaces or removes
+    /// it. A row whose content stays the same is not saved; private keys are compared by their digests.
     fn set_aside(&mut self, change: &Change) {
         let key = change.key();
         let state = &self.state;

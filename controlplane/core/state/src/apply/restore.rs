@@ -71,14 +71,18 @@ impl Txn {
         let index = self.index;
         let former = &self.state;
 
-        // A snapshot is this cluster's own, or that of a lost cluster whose place this one takes, or neither.
+        // The snapshot comes from this cluster or its federation (`is_own`), or from another one (`is_foreign`). With
+        // `takes_place`, this cluster succeeds the snapshot's lost cluster, and inherits its datacenters and peerings.
+        // Below the feature level `RECOVERY`, all three are false.
         let supports_recovery = former.level >= RECOVERY;
         let is_own = supports_recovery && former.is_source_of(&restored);
         let is_foreign = supports_recovery && !is_own;
         let takes_place =
             is_foreign && former.takes_place_of(&restored) && !mutant::active(Mutant::RebuildDropsRelations);
 
-        // A cluster with entries of its own keeps its history, in which the restore can be rolled back.
+        // Adopt the policy history of a foreign snapshot only if this cluster has no further config entries, and is
+        // neither federated nor peered. Otherwise `keep_cluster_data` replaces `None` with this cluster's history, in
+        // which the restore can be rolled back.
         let has_own_entries = former.config.keys().any(|key| !restored.config.contains_key(key));
         let adopts_history = is_foreign && !has_own_entries && !former.has_relations();
         if !adopts_history {
@@ -102,6 +106,8 @@ impl Txn {
             restored.recovery = former.recovery.clone();
         }
         if is_own {
+            // Keep trusting the CA roots that have signed since the snapshot, and have `record_deletions` list what the
+            // restore brings back.
             restored.keep_roots(former, self.at);
             self.revives = Revives::All;
         }
@@ -118,6 +124,7 @@ impl Txn {
             self.hold_restored_canaries(&former, is_own);
         }
         if !takes_place {
+            // A secondary keeps its current CA and the rows replicated from the primary, instead of the snapshot's.
             self.keep_copies(&former)?;
         }
         Ok(())
@@ -162,7 +169,7 @@ impl State {
         // A join token that is unused in the snapshot may have been used since.
         self.acl.machine_grants = former.acl.machine_grants.clone();
 
-        // A trial is about the policy from which it was made, and no snapshot has its counts.
+        // Policy trials end: each applies only to the policy from which it started, and no snapshot has its counts.
         self.trial = None;
         self.further_trials = OrdMap::new();
 

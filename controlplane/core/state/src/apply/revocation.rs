@@ -14,8 +14,9 @@ use crate::diff::differences;
 use crate::state::State;
 
 impl State {
-    /// Stores the current log index for each destination that may have lost a caller. Compares the states before and
-    /// after the command, so that no kind of command can be missed.
+    /// Stores the current log index for each destination service that may now deny a caller that it allowed before.
+    /// This concerns intentions, not revoked certificates. Compares the states before and after the command, so that no
+    /// kind of command can be missed.
     pub(super) fn record_revocations(&mut self, before: &Self) {
         let default_changed = self.default_policy != before.default_policy;
         if self.level < REVOCATIONS || (self.config.ptr_eq(&before.config) && !default_changed) {

@@ -169,6 +169,7 @@ impl Txn {
                 if !self.state.nodes.contains_key(node) {
                     return Err("Missing node registration".into());
                 }
+                // `false`: overwrite the stored status and output too.
                 self.put_check(check, false).map_err(text)?;
             }
             CatalogVerb::Delete | CatalogVerb::DeleteCas { .. } => {

@@ -149,8 +149,9 @@ impl State {
         self.revisions().find(|revision| revision.before(subject).is_some_and(|before| before.and_then(&part) != now))
     }
 
-    /// Adds a revision if the log entry that has led from `before` to this state has changed policy. The history begins
-    /// with the log entry that raises the feature level.
+    /// Adds a revision if the log entry that has led from `before` to this state has changed policy: config entries,
+    /// the default intention policy, or the CA's configuration or root. The history begins, still empty, with the log
+    /// entry that raises the feature level to `REVISIONS`.
     pub(crate) fn record_revision(&mut self, before: &Self, envelope: &Envelope, changes: &Changes) {
         if self.history.is_none() {
             if self.level >= REVISIONS {
@@ -160,7 +161,7 @@ impl State {
             return;
         }
 
-        // The history of a snapshot already ends with the restored policy.
+        // If a restore has adopted the snapshot's history, that history already ends with the restored policy.
         let is_restore = changes.0.contains(&Topic::Everything);
         if is_restore && self.history != before.history {
             return;

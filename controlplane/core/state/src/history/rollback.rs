@@ -59,6 +59,7 @@ impl State {
             let Difference { subject, before, after } = change;
             let current = self.setting(subject);
             let has_former_value = is_same(current.as_ref(), before.as_ref());
+            // The age of an API gateway route is its create index. It matters because the older of two routes wins.
             let lost_age = if self.level >= CONDITIONS { self.lost_age(change) } else { None };
             if has_former_value && lost_age.is_none() {
                 continue;

@@ -30,7 +30,8 @@ impl<'a> StateView<'a> {
         (self.token(accessor)?.value.secret == *secret).then_some(accessor)
     }
 
-    /// What the join token with this secret grants; `None` if the same agent has used it, and has missed the answer.
+    /// What the join token with this secret grants. `None` for a retry: the machine has already joined with this token
+    /// and the same `root`, which is the CA with which its agent signs certificates.
     ///
     /// # Errors
     /// The token is unknown, used, expired, or for other services. The text says what to do.

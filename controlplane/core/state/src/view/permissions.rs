@@ -79,6 +79,7 @@ impl StateView<'_> {
             }
 
             // A deletion is checked against the stored object, or against the given one if none is stored.
+            // `to_deregister` also accepts `node:write` alone.
             TxnOp::Node { verb: Delete | DeleteCas { .. }, node } => self.to_deregister(&node.name, None),
             TxnOp::Service { verb: Delete | DeleteCas { .. }, node, service } => {
                 let of_object = self
@@ -101,6 +102,7 @@ impl StateView<'_> {
         }
     }
 
+    /// The ACL permissions that a catalog registration requires for its node, service instances and health checks.
     fn to_register(&self, registration: &Registration) -> Vec<Permission> {
         let node = &registration.node.name;
         let mut required = Vec::new();
@@ -110,13 +112,15 @@ impl StateView<'_> {
         if self.node(node).is_none_or(|known| !registration.skip_node_update && !is_same(&known.value)) {
             required.extend(self.to_set_node(&registration.node));
         }
+        // Taking the ID of another node replaces that node, which needs `node:write` for its name.
         required.extend(self.rename_permission(&registration.node));
 
         for service in &registration.services {
             required.extend(self.to_set_service(node, &service.service));
         }
 
-        // A check of an instance in this registration is covered by that instance's permission.
+        // A check of an instance in this registration is covered by that instance's permission. Overwriting a stored
+        // check with the same ID still needs the permission for that check.
         for check in &registration.checks {
             let mut ids = registration.services.iter().map(|service| &service.service.id);
             if !check.service_id.is_empty() && ids.any(|id| *id == check.service_id) {

@@ -62,6 +62,8 @@ impl Txn {
             agent_token: accessor,
             service_tokens: BTreeMap::new(),
         };
+        // The grant is the stored join token. Removing the earlier machine also deletes its ACL tokens, so
+        // `machine_issue` creates the kept ones again.
         self.state.acl.machine_grants.remove(node);
         self.remove_machine(node);
 

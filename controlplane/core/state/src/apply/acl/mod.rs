@@ -22,7 +22,7 @@ impl Txn {
     /// Passes an ACL operation to its handler. The handler's error message becomes the reason of the refusal.
     pub(super) fn acl(&mut self, op: &AclOp) -> Result<Reply, ApplyError> {
         let refused = ApplyError::Refused;
-        // Older versions have refused such identities only here, so a log may contain them.
+        // Older versions refused identities in a namespace only at apply time, so a log may contain them.
         if self.state.level < NAMESPACES && !matches!(op, AclOp::PolicySet { .. }) && op.has_namespaces() {
             return Err(refused("an identity in a namespace needs a higher feature level".to_owned()));
         }

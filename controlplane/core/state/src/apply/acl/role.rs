@@ -28,6 +28,7 @@ impl Txn {
         stored.policies = self.policy_links(&role.policies, |link| {
             if link.id.is_nil() { no_such("policy", link) } else { format!("No such policy with ID: {}", link.id) }
         })?;
+        // `false`: a role is never local to one datacenter, as a token can be.
         stored.identities.validate("role", false)?;
         stored.identities.normalize();
 
