@@ -54,7 +54,8 @@ pub(super) struct Stream<'a> {
 }
 
 impl<'a> Stream<'a> {
-    /// Creates the session for the client's kind of proxy, and enters the stream in the ledger.
+    /// Creates the session for the client's kind of proxy, and registers the stream in the ledger, which tracks what
+    /// each proxy has acknowledged. `asked` holds the addresses that a transparent proxy has requested on demand.
     pub(super) fn new<S>(
         shared: &'a Shared<S>,
         identity: Identity,
@@ -69,11 +70,15 @@ impl<'a> Stream<'a> {
         let is_built_in_proxy = identity.agent.split(' ').next() == Some("weft");
         let session = Session::new(identity.protocol, number, config.limits.clone());
         let session = if is_built_in_proxy {
-            // The versions that can ask for destinations also let a connection wait for its chain.
+            // The built-in proxy loses the previous version of a resource that it rejects. Releases with on-demand
+            // discovery let a connection wait for its filter chain; otherwise new chains are sent before their
+            // addresses.
             session.without_former_versions().with_warmed_chains(!asked.can_ask())
         } else if config.serves_grpc_libraries {
             session.of_grpc_library()
         } else {
+            // An Envoy with on-demand discovery gets no listener before its cluster request, which names its
+            // destinations. Envoy's NACK names no secret, so incremental xDS sends each user certificate alone.
             session.with_clusters_first(asked.can_ask()).with_isolated_certificates()
         };
 
@@ -106,8 +111,9 @@ impl<'a> Stream<'a> {
                 return end;
             }
 
-            // If the proxy has asked for other destinations, wait for a resource set that has them. The previous set
-            // would remove the destinations that a reconnecting Envoy has just named.
+            // If the proxy has requested other destinations on demand, wait for a resource set that has them. The
+            // previous set would remove the destinations that a reconnecting Envoy has just named. Envoy's requests are
+            // batched until it has acknowledged all clusters, or the batch times out.
             if let Some((asked, resumes_asking)) =
                 self.asked.take_changed(|| self.is_built_in_proxy || self.session.is_settled(ResourceType::Cluster))
             {
@@ -125,10 +131,13 @@ impl<'a> Stream<'a> {
                 return end;
             }
 
+            // If this server's state may be stale, a response that would change the proxy's rules ends the stream
+            // instead.
             let is_send_queue_full = match self.send_ready::<V>(sender, subscription.may_be_stale()) {
                 Ok(is_send_queue_full) => is_send_queue_full,
                 Err(refusal) => return Some(refused(&self.node, refusal)),
             };
+            // Report to the ledger what the proxy has acknowledged, and clear the ACK deadline if nothing is pending.
             self.record_settled();
 
             // Wait for a request, a new resource set, room to send, a query of the ledger, or a deadline.

@@ -66,7 +66,8 @@ async fn open<'a, S: ResourceSource, V: Variant>(
     let cluster = node.cluster.clone();
     let asked = AskedAddresses::new(&node, V::PROTOCOL);
 
-    // The source authorizes the client, and then provides its first resource set.
+    // The source authorizes the client, and then provides its first resource set. `backlog` counts the streams that are
+    // waiting for that set.
     let mut subscription = match Box::pin(shared.source.open(caller.open::<V>(node, resumes))).await {
         Ok(subscription) => subscription,
         Err(refusal) => return Break(Some(refused(&id, refusal))),
@@ -81,7 +82,7 @@ async fn open<'a, S: ResourceSource, V: Variant>(
     let identity = Identity { agent, node: id, node_name, cluster, peer, protocol: V::PROTOCOL, reports_plain_callers };
     let mut opened = Box::new((Stream::new(shared, identity, asked, &subscription), subscription));
 
-    // A reconnecting client sends one request for each resource type. Read them all before the first response.
+    // A reconnecting client sends one request for each resource type. Read until it pauses, before the first response.
     let (stream, subscription) = &mut *opened;
     stream.offer(offer, subscription);
     stream.handle(first)?;

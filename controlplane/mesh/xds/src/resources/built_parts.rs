@@ -55,8 +55,9 @@ impl BuiltParts {
         self.parts.iter().flat_map(|(_, built)| &built.value.notices)
     }
 
-    /// Brings the resources up to date, and returns what has changed. Builds the parts that are new in `planned`, and
-    /// rebuilds those that have read a topic of `fired`. `planned` is `None` if the plan is unchanged.
+    /// Brings the resources up to date, and returns what has changed. Drops the parts that `planned` no longer has,
+    /// builds its new ones, and rebuilds those that have read one of the changed topics, `fired`. `planned` is `None`
+    /// if the plan is unchanged.
     pub(super) fn update(
         &mut self,
         cache: &SharedResources,
@@ -65,6 +66,7 @@ impl BuiltParts {
         planned: Option<Planned>,
     ) -> Difference {
         let mut difference = Difference::default();
+        // The clusters that have an endpoint with a host name, before this update.
         let had_names = self.with_names();
         let added = match planned {
             Some(planned) => self.adopt_plan(cache, planned, &mut difference),

@@ -16,8 +16,9 @@ use super::filter::rbac;
 use super::{secret, tls};
 use crate::set::Resource;
 
-/// Moves the callers out of a filter chain, and returns their resources: a secret for the TLS handshake, and the settings of
-/// the RBAC filter. No other chain of the proxy has the same `key`.
+/// Moves the allowed callers out of a TCP filter chain, so that allowing another one closes no connection. Returns
+/// their resources: a secret for the TLS handshake, and the settings of the RBAC filter. If the result is empty, the
+/// chain is unchanged and keeps its callers inline. No other chain of the proxy has the same `key`.
 pub(super) fn separate(
     mesh: &Mesh,
     view: &StateView<'_>,
@@ -32,6 +33,8 @@ pub(super) fn separate(
         return Vec::new();
     }
     let trust = mesh.trust(view);
+    // A revocation is a write that may have denied a previously allowed caller. `revoked` is the log index of the last
+    // one, and `inbound.cut` that of the last command to close the service's connections.
     let Some(revoked) = view.last_revocation(&inbound.service) else { return Vec::new() };
     let Some(trust) = &trust.value else { return Vec::new() };
 

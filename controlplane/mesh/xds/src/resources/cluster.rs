@@ -275,7 +275,8 @@ pub(super) fn aggregate_of(clusters: Vec<String>) -> ClusterDiscoveryType {
     ClusterDiscoveryType::ClusterType(kind)
 }
 
-/// The cluster of a target without its endpoints: load balancing, limits, health checks and mutual TLS.
+/// The cluster of a target without its endpoints: load balancing, limits, health checks and, unless the target has no
+/// sidecar, mutual TLS that verifies its identity.
 fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
     let name = spec.id.name(trust_domain);
     let target = &spec.id.target;

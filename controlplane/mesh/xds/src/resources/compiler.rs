@@ -183,7 +183,8 @@ impl ProxyCompiler {
         self.requested_leaves.insert(request.secret(), resource);
     }
 
-    /// Removes the leaves that a gateway no longer needs, and the linked services in `refused` with their leaves.
+    /// Removes the leaf certificates that a gateway no longer needs, and the linked services in `refused` with their
+    /// leaves. Plans the gateway again if the set of omitted services, `withheld`, changes.
     ///
     /// The first resource set waits for the leaves of all other services, because a running gateway that changes servers
     /// must not lose any. Later sets leave a service out until it has a leaf, so that no other change waits for the CA.

@@ -70,8 +70,8 @@ fn decode<M: Decode>(bytes: &[u8]) -> Result<M, String> {
     M::from_slice(bytes).map_err(|error| error.to_string())
 }
 
-/// Merges the user's cluster with the generated one. The generated name and TLS always win. Generated limits, protocol
-/// options and endpoints apply only if the user has set none.
+/// Merges the user's cluster with the generated one. The generated name always wins, and so does the generated TLS if
+/// there is any. Generated limits, protocol options and endpoints apply only if the user has set none.
 fn cluster(mut custom: Cluster, generated: Cluster) -> Cluster {
     let socket = generated.transport_socket.or(custom.transport_socket.take());
     // Without them, an HTTP/2 service would be called by HTTP/1.1.
@@ -219,7 +219,8 @@ fn overridden_filters(table: &RouteConfiguration) -> impl Iterator<Item = &Strin
     of_routes.chain(of_hosts).chain(table.typed_per_filter_config.keys()).chain(of_clusters)
 }
 
-/// The connection manager of the user with the filters that protect the service. That of a public listener also gets the
+/// Prepends the guards, which are the generated HTTP filters that no request may bypass, to the user's connection
+/// manager. Fails if the user's settings could disable a guard. The manager of a public listener also gets the
 /// service's limits, and all settings on which its intentions depend.
 fn guarded(
     mut custom: HttpConnectionManager,
@@ -227,6 +228,7 @@ fn guarded(
     routes: Option<&RouteConfiguration>,
 ) -> Result<HttpConnectionManager, String> {
     let mut guards: Vec<_> = generated.http_filters.into_iter().filter(filter::protects).collect();
+    // A user's filter with the name of a guard is renamed, so that both run.
     for guard in &guards {
         rename(&mut custom, &guard.name);
     }

@@ -72,6 +72,7 @@ fn load_assignment<'a>(
     });
 
     // By default, Envoy sends some requests to the failover target as soon as 29 % of the endpoints are not healthy.
+    // With this factor, a member of an aggregate cluster keeps all requests while one endpoint is healthy.
     let policy = cluster
         .is_some_and(|cluster| cluster.is_member)
         .then(|| Policy { overprovisioning_factor: Some(uint(UNTIL_THE_LAST)), ..Policy::default() });

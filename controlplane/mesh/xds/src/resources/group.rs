@@ -41,8 +41,9 @@ impl Group {
         Self { registration: Arc::new(registration), form, last: Mutex::default(), leaf: Mutex::default() }
     }
 
-    /// The resources for `state`. `former` are those that the caller has had, with the topics that have changed since;
-    /// `is_member` says whether they are of this group.
+    /// The upstream resources that the sidecars of this group share, compiled for `state`. `former` is the calling
+    /// stream's previous result, and `fired` the topics that have changed since. `is_member` says whether `former` came
+    /// from this group; if not, the resources are planned again.
     pub(super) fn resources(
         &self,
         cache: &SharedResources,

@@ -84,8 +84,11 @@ fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, keeps_called_po
     listener.continue_on_listener_filters_timeout = true;
 }
 
-/// The same for a sidecar to which the kernel redirects the ports of its application, whose clients may speak the
-/// application's own TLS. A strict listener has the same filters, so that a change of the mode closes no connection of the mesh.
+/// Selects the public listener's filter chain by the original port and the server name, for a sidecar to which the
+/// kernel redirects its application's ports. TLS alone does not identify a mesh connection there, because clients may
+/// speak the application's own TLS. Other connections get the plain-text chain in permissive mode, and the mutual TLS
+/// chain in strict mode. Both modes have the same listener filters, so that a change of the mode closes no mesh
+/// connection.
 fn by_called_port(listener: &mut Listener, inbound: &Inbound, settings: &Settings) {
     const PLAIN: &str = "plain text";
     let Bind::Tcp { port, .. } = &inbound.bind else { return };

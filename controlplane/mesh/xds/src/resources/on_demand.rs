@@ -48,7 +48,7 @@ pub const INTERNAL_LISTENER: &str = "outbound_first_connections";
 /// The name in the statistics of the chain and of its clusters.
 const STATS: &str = "on-demand";
 
-/// The listener of a transparent proxy, with the resources that it needs to ask for further destinations.
+/// The listener of a transparent proxy, with the resources that it needs to request further destinations on demand.
 pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
     let mut listener = transparent::listener(spec, trust_domain, settings);
     let mut resources = Vec::new();
@@ -62,6 +62,7 @@ pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings
     }
 
     match &spec.coverage {
+        // The listener already has all destinations.
         Coverage::All => {}
 
         // The built-in proxy asks through a listener filter, and gets each answer as a listener for one address.

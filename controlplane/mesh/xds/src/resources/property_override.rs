@@ -26,8 +26,9 @@ pub(super) static TYPES: LazyLock<Option<DescriptorPool>> =
 
 const CLOSED: &str = "all calls through this resource are refused";
 
-/// The resources of a part with the changes of the user. A change that is not possible gives a notice. If the
-/// change is `Required` or a whole resource, which may contain any restriction, the part also serves no calls.
+/// Applies the user's replacement JSON and property overrides to the resources of a part. A change that fails adds a
+/// notice. If it is `Required`, or a replacement, which may contain any restriction, the part also fails closed: its
+/// clusters lose their endpoints, its route tables their routes, and its other resources are dropped.
 pub(super) fn apply(built: &Built, part: &PatchedPart) -> Built {
     let mut built = built.clone();
     if let Some(json) = &part.replacement

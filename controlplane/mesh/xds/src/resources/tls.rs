@@ -41,13 +41,15 @@ pub(super) fn callers(inbound: &Inbound, authorization: &Authorization) -> Vec<S
     authorization.callers(inbound.protocol).iter().map(|pattern| uri(matching(pattern))).collect()
 }
 
-/// The socket of a public listener that accepts these callers, and those that the secret `roots` names.
+/// The mutual TLS transport socket of a public listener. `roots` names the SDS secret with the trusted CAs. The socket
+/// accepts the identities in `callers`, and any that this secret lists.
 pub(super) fn downstream_with(
     rules: &TlsRules,
     inbound: &Inbound,
     callers: Vec<SubjectAltNameMatcher>,
     roots: &str,
 ) -> TransportSocket {
+    // A uniform listener has the same options for all HTTP protocols.
     let alpn: &[&str] = match (inbound.protocol, inbound.form.is_uniform()) {
         (Protocol::Tcp, _) => &[],
         // The built-in proxy offers both protocols for an `http` service, and gets the first one: Envoy resets the HTTP/2
@@ -153,7 +155,8 @@ fn trusting(pem: &str, names: Vec<SubjectAltNameMatcher>) -> ValidationContextTy
     })
 }
 
-/// The TLS transport socket from a terminating gateway to a service, whose certificate must have one of `names`.
+/// The TLS transport socket from a terminating gateway to a service, whose certificate must have one of `names` unless
+/// `accepts_any_name` is set.
 pub(super) fn origination(spec: &Origination, protocol: Protocol, names: &BTreeSet<String>) -> TransportSocket {
     use subject_alt_name_matcher::SanType;
 
@@ -187,7 +190,7 @@ pub(super) fn origination(spec: &Origination, protocol: Protocol, names: &BTreeS
     socket(any(&UpstreamTlsContext {
         common_tls_context: Some(common),
         sni: only.cloned().unwrap_or_default(),
-        // With several host names, Envoy asks each instance for its own.
+        // With several host names, Envoy sends each endpoint's host name as the SNI.
         auto_host_sni: only.is_none() && !names.iter().any(is_ip),
         ..UpstreamTlsContext::default()
     }))

@@ -82,8 +82,9 @@ impl Composer<'_> {
         composed
     }
 
-    /// Puts the changes that are due into a response until it is full. A resource in `isolated` gets a response of its
-    /// own. Also returns whether a waiting change can be sent soon.
+    /// Puts the changes that are due into a response until it is full, and passes removals to `remove`. A resource in
+    /// `isolated`, which is being retried after a NACK, gets a response of its own. Also returns whether a change waits
+    /// only for a cluster that is about to be sent or acknowledged.
     fn parts(&self, mut remove: impl FnMut(&mut Message, &Name)) -> (Composed, bool) {
         let mut composed = Composed::default();
         let mut message = Message::default();
@@ -129,6 +130,7 @@ impl Composer<'_> {
     /// A resource whose change has to wait is repeated in the version that the client has.
     pub(super) fn whole(&self) -> Composed {
         let mut composed = Composed::default();
+        // `response_due`: the client is waiting for a response, even an empty one.
         let mut due = self.state.response_due();
         let mut soon = false;
         let mut message = Message::default();

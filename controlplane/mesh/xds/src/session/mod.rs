@@ -268,6 +268,7 @@ impl Session {
     /// Composes the next response of one resource type, and records it as sent. `None` if there is nothing to send now.
     fn poll_type(&mut self, of: ResourceType) -> Option<Response> {
         let offer = self.offer.as_ref()?;
+        // Each type has at most one unacknowledged response.
         if !self.types[of].may_send() {
             return None;
         }
@@ -296,6 +297,7 @@ impl Session {
         let nonce = weft_names::nonce::of(self.stream, self.nonces, index);
         state.note_sent_changes(of, &message, &offer.set);
         state.sent(&nonce, &message);
+        // Envoy warms a changed cluster or listener until it gets its endpoints or routes again, so schedule those.
         self.resend_children(of, &message.renewed, index);
 
         Some(Response {

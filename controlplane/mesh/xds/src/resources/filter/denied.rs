@@ -49,7 +49,8 @@ pub(in crate::resources) fn requests(rule: &str, form: ListenerForm, settings: &
             route_config_name: routes_name(rule),
         })),
         http_filters: filters.into(),
-        // Envoy would refuse the next request of an open connection also after the call is allowed.
+        // Close the connection after one request. Otherwise Envoy would keep refusing its requests even after the call
+        // is allowed.
         common_http_protocol_options: (form != ListenerForm::BuiltInProxy)
             .then(|| HttpProtocolOptions { max_requests_per_connection: Some(uint(1)), ..Default::default() }),
         http_protocol_options: Some(hcm::tolerant(Http1ProtocolOptions::default())),

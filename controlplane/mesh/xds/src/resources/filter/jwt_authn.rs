@@ -82,6 +82,7 @@ pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
     // The built-in proxy finds shared locations and headers itself, and its version 0.1.0 would reject their requirements.
     let is_built_in = tokens.0.iter().any(|spec| spec.is_for_built_in_proxy);
     let shared = if is_built_in { BTreeMap::new() } else { shared_locations(tokens) };
+    // A unit is a provider restricted to some of its token locations: all that only it uses, or one shared location.
     let units = units(tokens, &shared);
     let headers_by_setters = if is_built_in { BTreeMap::new() } else { shared_headers(&units) };
     let mut verification = Verification::default();

@@ -98,8 +98,8 @@ pub(in crate::resources) fn network(authorization: &Authorization, form: Listene
     })
 }
 
-/// Converts compiled intentions into RBAC policies. All policies have the same action, and other requests get the
-/// opposite one.
+/// Converts compiled intentions and grants into RBAC policies. All policies have the same action, `listed`, and
+/// requests that match none get the opposite one.
 fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     let caller = |caller: &Caller| principal(caller, &authorization.trust_domain);
     let mut policies = HashMap::new();
@@ -128,7 +128,8 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     if let Some(forged) = of_several_domains(&authorization.trust_domains().collect::<Vec<_>>()) {
         deny(&mut policies, SEVERAL_DOMAINS, listed, forged);
     }
-    // The built-in proxy gets the holders with its roots, and gRPC matches no subject.
+    // The built-in proxy gets the holders of revoked certificates with its CA roots instead, and proxyless gRPC cannot
+    // match a certificate's subject.
     if !authorization.revoked.is_empty() && !matches!(form, ListenerForm::BuiltInProxy | ListenerForm::Proxyless) {
         deny(&mut policies, REVOKED, listed, any_of(authorization.revoked.iter().map(revoked).collect()));
     }
@@ -246,7 +247,7 @@ pub(super) fn permission(expr: &Expr) -> Permission {
     })
 }
 
-/// The condition for the claims that the filter `jwt_authn` has found in a token of the provider.
+/// Matches requests in which the `jwt_authn` filter has verified a JWT of this provider, with `claim` if one is given.
 fn token(provider: &str, claim: Option<&RequiredClaim>) -> SourcedMetadata {
     let segment =
         |key: &String| metadata_matcher::PathSegment { segment: Some(path_segment::Segment::Key(key.clone())) };

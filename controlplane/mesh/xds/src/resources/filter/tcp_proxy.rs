@@ -52,7 +52,9 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
     })
 }
 
-/// The filter for several upstreams, each with its weight. It has the statistics of the `first` one.
+/// The TCP proxy filter that splits connections among several upstreams, `legs`, by weight. The `first` upstream
+/// provides the statistics prefix, and decides whether connecting waits for the client's first bytes, as external
+/// authorization requires.
 pub(super) fn split(first: &Outbound, legs: &[(Arc<Outbound>, u32)], trust_domain: &str, settings: &Settings) -> Any {
     let total: u64 = legs.iter().map(|(_, weight)| u64::from(*weight)).sum();
     let mut clusters = Vec::new();

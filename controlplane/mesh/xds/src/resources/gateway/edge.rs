@@ -13,7 +13,8 @@ use crate::resources::listener::tls_inspector;
 use crate::resources::{access_log, filter, tls};
 use crate::set::Resource;
 
-/// The listener of an ingress or API gateway, after the separate filter settings that it refers to.
+/// The resources of an ingress or API gateway's listener: the separate filter settings that it refers to, followed by
+/// the listener itself.
 pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
     let mut filter_chains = Vec::new();
     let mut resources = Vec::new();

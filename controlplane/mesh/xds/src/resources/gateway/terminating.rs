@@ -35,6 +35,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         let Some(linked) = &inbound.linked else { continue };
         notices.extend(authorization.notices.iter().cloned());
 
+        // Also accept the form of the name in which labels that are invalid in DNS are replaced by hashes.
         let name = linked.server_name.to_ascii_lowercase();
         let server_names = Vec::from_iter(BTreeSet::from([weft_names::server_name::for_tls(&name), name]));
         let mut chain = FilterChain {
@@ -43,9 +44,12 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
             ..inbound_chain(&linked.cluster, inbound, authorization, &settings)
         };
         if linked.is_for_peer {
+            // `cut` is the log index of the last command to close the service's connections. A new chain name closes
+            // them.
             chain.name = format!("{}@{}", linked.server_name, inbound.cut);
         }
 
+        // Where possible, move the allowed callers into separate resources. This also renames the chain.
         let key = format!("{}:{}", spec.name, linked.cluster);
         resources.extend(callers::separate(mesh, view, &mut chain, &key, inbound, authorization, &settings));
         chains.push(chain);
@@ -75,7 +79,8 @@ pub(super) fn routes(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Bu
     )
 }
 
-/// The cluster of a linked service, with its endpoints. Envoy resolves host names itself, all of them.
+/// The cluster of a service behind a terminating gateway, with its endpoints. It uses DNS discovery if any endpoint has
+/// a host name, and EDS otherwise.
 pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: &str) -> Built {
     let name = spec.id.name(trust_domain);
     let endpoints = endpoints::outside_mesh(view, &spec.id.target);

@@ -57,6 +57,7 @@ pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route>
     if policy.retriable_request_headers.is_empty() {
         return vec![whole];
     }
+    // The retry conditions under which no application has received the request, so that any method is safe to retry.
     let unsent = match &forward.retries {
         Some(retries) if !to.is_for_built_in_proxy => retries.of_unsent(),
         Some(_) | None => Vec::new(),

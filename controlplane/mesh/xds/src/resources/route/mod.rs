@@ -50,8 +50,8 @@ fn inbound_action(inbound: &Inbound) -> RouteAction {
         inbound.has_rate_limits || inbound.extensions.iter().any(|filter| filter.kind == ExtensionKind::SharedLimit);
     let mut action = RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(inbound.cluster())),
-        // The caller's proxy limits the time of a request. A second limit here would end requests for which the caller
-        // allows more time.
+        // No timeout (0) unless the service sets one. The caller's proxy already limits the request, and a default here
+        // would end requests for which the caller allows more time.
         timeout: Some(inbound.request_timeout_ms.map(millis).unwrap_or_default()),
         idle_timeout: inbound.limits.idle_ms.map(millis),
         max_stream_duration: deadlines(inbound.protocol, inbound.request_timeout_ms, is_for_built_in_proxy),

@@ -17,8 +17,9 @@ impl TypeState {
         !nonce.is_empty() && last.is_some_and(|last| last != nonce)
     }
 
-    /// Returns the client's ACK or NACK of the pending response, if the request contains it. A request with any other
-    /// nonce is neither.
+    /// Records and returns the client's ACK or NACK of the pending response, if the request contains it. A request with
+    /// any other nonce is neither. After a NACK, the resources that may be valid are retried with the next change;
+    /// immediately if there has already been one, or if the response had several secrets.
     pub(in crate::session) fn take_acknowledgement(
         &mut self,
         of: ResourceType,
@@ -60,6 +61,7 @@ impl TypeState {
 
     /// Records that the client has applied all changes and removals of a response.
     fn ack(&mut self, pending: PendingResponse) {
+        // A reconnected SotW client now has no unknown resources left from its earlier stream.
         self.resumed = false;
         self.unsettled.settle(EARLIER_RESOURCES);
 
@@ -67,7 +69,8 @@ impl TypeState {
             self.deferred.remove(&name);
             self.isolated.remove(&name);
 
-            // A client that has unsubscribed meanwhile does not keep the resource.
+            // A client that has unsubscribed meanwhile does not keep the resource. `resend` sends nothing: it only
+            // marks the resource's changes as unsent.
             let is_subscribed = self.subscription.covers(&name);
             if is_subscribed {
                 self.unsettled.ack(&name)

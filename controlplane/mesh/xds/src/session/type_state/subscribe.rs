@@ -27,7 +27,7 @@ impl TypeState {
 
     /// Changes the client's subscription, and schedules the resources that it requires.
     pub(in crate::session) fn subscribe(&mut self, of: ResourceType, change: Change, offer: Option<&Offer>) {
-        // All streams share the names of their resources.
+        // Reuse the offered resource's name, so that all streams share one allocation.
         let shared = |name: String| {
             let offered = offer.and_then(|offer| offer.set.get(of, &name));
             offered.map_or_else(|| name.into(), |resource| resource.name().clone())
@@ -50,6 +50,7 @@ impl TypeState {
             self.retry_deferred();
         }
 
+        // Until the client acknowledges the requested resources, it may have any earlier version of them, or none.
         self.note_requested_changes(&diff, offer.map_or(0, |offer| offer.index));
         self.parent_sent.clear();
     }

@@ -11,14 +11,16 @@ use crate::session::ordering::{PushOrder, Readiness};
 use crate::set::{Resource, ResourceSet, ResourceType};
 
 impl TypeState {
-    /// What is due before this version of a listener; `None` if it can be sent.
+    /// Lets the client warm the new filter chains of a listener before connections reach them. Returns what is due
+    /// instead of `new`: sending a preliminary listener, or waiting. `None` if `new` needs no such step.
     pub(super) fn warm(&self, new: &Resource, push_order: &PushOrder<'_>) -> Option<Due> {
         if !self.warms_chains {
             return None;
         }
         let Held::Acked(held) = self.copies.get(new.name())? else { return None };
 
-        // Nothing needs warming if the client has all that the new version refers to. If it is already warming, wait.
+        // Nothing needs warming if the client has all that the new version refers to, or has rejected a resource and so
+        // may never get it. Wait if the client holds a preliminary listener (`is_first`) that is still warming.
         let awaited: Vec<_> = new.refs().iter().filter(|pointer| push_order.is_awaited(pointer)).collect();
         if awaited.is_empty() {
             return None;
