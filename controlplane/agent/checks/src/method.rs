@@ -66,8 +66,8 @@ pub(super) struct Request {
 }
 
 impl Method {
-    /// How the agent runs this check; `None` if it does not: maintenance, checks registered in the catalog,
-    /// `serfHealth`.
+    /// Returns how the agent runs this check, or `Refused` for a forbidden script or an unknown type. `None` for checks
+    /// that need no running: maintenance, checks registered directly in the catalog, and `serfHealth`.
     pub(super) fn of(check: &Check, settings: &CheckSettings) -> Option<Self> {
         let definition = &*check.definition;
 

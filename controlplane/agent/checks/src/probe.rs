@@ -41,7 +41,8 @@ pub(super) struct Prober {
 }
 
 impl Prober {
-    /// Repeats a health check's probe until the runner of health checks ends.
+    /// Repeats a health check's probe and sends each result to the runner, until the runner ends. With
+    /// `starts_quickly`, the first few probes follow each other quickly for as long as they are critical.
     pub(super) async fn run(mut self, first_delay: Duration) {
         let mut pause = first_delay;
         let mut quick_probes_left = if self.starts_quickly { FIRST_PROBES } else { 0 };
@@ -52,6 +53,7 @@ impl Prober {
             }
 
             let Ok(_permit) = self.probe_permits.acquire().await else { return };
+            // With `Expose.Checks`, an HTTP or gRPC probe goes through the service's sidecar.
             let result = self.exposure.run(&self.probe, &self.tls).await;
             quick_probes_left =
                 if result.status == CheckStatus::Critical { quick_probes_left.saturating_sub(1) } else { 0 };

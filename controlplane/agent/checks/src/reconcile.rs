@@ -29,13 +29,15 @@ const FIRST_PROBE: Duration = Duration::from_millis(100);
 const RESTART_SPREAD: Duration = Duration::from_secs(30);
 
 impl Runner {
-    /// Starts and stops health checks, and updates those whose result depends only on the state. Returns the topics
-    /// whose changes require another pass.
+    /// Starts, restarts and stops health checks according to the state changes since the last pass, and corrects the
+    /// stored results of alias checks and expired TTL checks. Returns the topics (parts of the state) whose changes
+    /// require another pass.
     pub(super) fn reconcile(&mut self) -> BTreeSet<Topic> {
         let state = self.store.current();
         let previous = std::mem::replace(&mut self.seen, Arc::clone(&state));
         self.passes += 1;
 
+        // These checks are evaluated even if they have not changed, for example after a failed write.
         let mut to_evaluate = std::mem::take(&mut self.unsettled);
         // The instances and nodes whose health may have changed, on any node.
         let mut changed_targets: BTreeSet<AliasTarget> = BTreeSet::new();

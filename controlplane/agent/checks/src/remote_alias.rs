@@ -44,7 +44,8 @@ pub enum RemoteHealthError {
     Unavailable(String),
 }
 
-/// Reports each change of an alias check's target until the runner of health checks ends.
+/// On a client agent, follows the health of an alias check's target with blocking queries to the servers, and sends
+/// each result to the runner until the runner ends. A denied read makes the check critical. `run` identifies this task.
 pub(super) async fn watch(
     remote_health: Arc<dyn RemoteHealth>,
     check: Arc<Check>,

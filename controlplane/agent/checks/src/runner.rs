@@ -215,6 +215,7 @@ impl Runner {
             return;
         };
         let Method::Probe(probe) = method else { return };
+        // Ignore a late result from a probe task that has been replaced.
         if *current_run != run {
             return;
         }
