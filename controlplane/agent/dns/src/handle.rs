@@ -260,19 +260,21 @@ impl Handler {
         self.end(self.begin(request, transport, from)).await
     }
 
-    /// Does what a pending request waits for. Returns the response, or the next thing to wait for: an answer of a
-    /// server may still need a recursor.
+    /// Performs the step that a deferred request needs: catches up with the leader, or asks a server, another
+    /// datacenter or a recursor. Returns the response, or the request with its next step: a server's answer may still
+    /// need a recursor. `Done(None)` means that no response is sent.
     pub(crate) async fn advance(&self, pending: Pending) -> Next {
         let Pending { request, transport, reason, timing } = pending;
 
         let mut next = match reason {
             Reason::StaleState { source, from } if source.freshness.catch_up().await => {
                 let Ok(bytes) = request.to_vec() else { return Next::Done(None) };
-                // This server's state is current now, so only a recursor can delay the answer further.
+                // This server's state is current now, so the request can be answered from it.
                 self.answer(&source, request, &bytes, transport, from, None)
             }
             Reason::StaleState { .. } => Next::Done(self.server_failure(&request, transport)),
 
+            // This is a client agent, which forwards the request to the servers.
             Reason::Relay { relay, bytes, from } => {
                 let settings = Settings::clone(&self.settings.load());
                 let response = relay.ask(bytes.clone(), transport, from, settings).await;
@@ -299,6 +301,7 @@ impl Handler {
                 Next::Done(response.or_else(|| self.server_failure(&request, transport)))
             }
 
+            // The answer ends with a CNAME record, whose target `host` a recursor has to resolve.
             Reason::Alias { mut answer, host } => {
                 let kind = request.queries.first().map_or(RecordType::A, |query| query.query_type);
                 answer.answers.extend(recursor::resolve(&self.settings.load_full(), host, kind).await);
@@ -419,7 +422,8 @@ impl Handler {
         self.unresolved_alias(message).map(|host| Reason::Alias { answer: Box::new(message.clone()), host })
     }
 
-    /// Answers a DNS question from the current state.
+    /// Builds the untruncated answer to a DNS question from the current state, filtered by ACLs. The `basis` of the
+    /// result says what a cached copy depends on, and is `None` if the answer must not be cached.
     fn reply_to(
         &self,
         source: &Source,
@@ -458,7 +462,7 @@ impl Handler {
             limit_to_client_subnet(edns);
         }
 
-        // An answer that depends on a single topic can be cached until that topic changes.
+        // An answer that depends on a single topic (a part of the state) can be cached until that topic changes.
         let basis = reply.source.map(|(topic, is_random)| {
             let changed = state.touched_at(&topic);
             Basis { context, topic, changed, is_random }

@@ -69,8 +69,9 @@ pub(crate) fn parse_name_in(name: &Name, settings: &Settings, datacenter: &str) 
 /// The labels that say what the label before them names.
 const MARKS: [&str; 5] = ["ns", "ap", "dc", "peer", "sg"];
 
-/// Rewrites the other forms of Consul Enterprise after a label such as `service`: `NAMESPACE.DATACENTER`, a namespace alone
-/// if that is preferred to a datacenter, and `PEER.peer` before other marks.
+/// Rewrites Consul Enterprise's alternative suffixes after a label such as `service` into one form.
+/// `NAMESPACE.DATACENTER` becomes `NAMESPACE.ns.DATACENTER`, and `PEER.peer` moves to the end. With `prefer_namespace`,
+/// a single label becomes `LABEL.ns`, except in node lookups.
 fn normalize_suffix(mut labels: Vec<&str>, prefer_namespace: bool) -> Vec<&str> {
     let starts_with_protocol =
         matches!(labels[..], [service, tag, ..] if service.starts_with('_') && tag.starts_with('_'));
@@ -87,6 +88,7 @@ fn normalize_suffix(mut labels: Vec<&str>, prefer_namespace: bool) -> Vec<&str> 
     let is_of_service = !is(labels[at], "node");
     match labels[at + 1..] {
         [_] if prefer_namespace && is_of_service => labels.push("ns"),
+        // Two plain names, as opposed to a name and its marker, such as `dc1.dc`.
         [_, place] if !is_among(place, &MARKS) => labels.insert(at + 2, "ns"),
         _ => {
             // Move `PEER.peer` to the end.
@@ -180,15 +182,17 @@ fn parse_with_peer(labels: &[&str], datacenter: &str) -> ParsedName {
     parse_in_cluster(labels, datacenter)
 }
 
-/// Parses labels of the form `NAME.KIND[.PLACE]`, where `KIND` is one of [`KINDS`] and `PLACE` must mean `datacenter`.
-/// Only addresses and virtual IPs can be looked up for other places.
+/// Parses labels of the form `NAME.KIND[.SUFFIX]`, where `KIND` is a label such as `service` or `node`. The suffix must
+/// refer to the local `datacenter` and the default namespace and partition, except in `addr` and `virtual` lookups.
 fn parse_in_cluster(labels: &[&str], datacenter: &str) -> ParsedName {
+    // The form `_NAME._TAG` of RFC 2782.
     if let Some(asked) = parse_protocol_form(labels, datacenter) {
         return asked;
     }
 
     // Take the last label such as `service` or `node`, because a tag or a service may have the same name.
     let Some(at) = labels.iter().rposition(|label| is_kind(label)) else {
+        // Such a name has no records, but names below it do, so it must not get NXDOMAIN.
         let is_branch = is_here(labels, datacenter) || matches!(labels, [label] if label.starts_with('_'));
         return if is_branch { ParsedName::EmptyNonTerminal } else { ParsedName::Unknown };
     };

@@ -47,7 +47,8 @@ impl SizeLimit {
 }
 
 /// Removes records until the DNS answer fits into the size limit, and encodes it. `None` if it cannot be encoded, or is
-/// too large even without answers.
+/// too large even without answers. With `lists_instances`, each answer record is a service instance, and any limit on
+/// their number applies first. The TC flag is set only if answer records were removed and `enable_truncate` is on.
 pub(crate) fn truncate(
     mut message: Message,
     size_limit: SizeLimit,

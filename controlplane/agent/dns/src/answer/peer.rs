@@ -10,7 +10,8 @@ use crate::settings::Settings;
 use crate::source::Readable;
 
 impl Question<'_> {
-    /// Answers `name` from the services and nodes that were imported from `peer`.
+    /// Answers `name` from the services and nodes that were imported from the cluster peer `peer`. The answer is
+    /// NXDOMAIN if the peer is unknown or the token may not read imported data.
     pub(super) fn of_peer(&self, peer: &str, name: &ParsedName) -> Reply {
         // Such a name contains its address, so it needs neither the peer nor a permission.
         if let ParsedName::Address(address) = name {
@@ -20,8 +21,9 @@ impl Question<'_> {
             return Reply::missing();
         }
 
-        // The permission for imported data was checked above. Aliases are not followed: the address of an imported
-        // instance can be a name in weft's domain, which the token may not be allowed to read.
+        // `Readable(None)` turns ACL filtering off, because the permission was checked above. `aliases: 0` follows no
+        // CNAME record: the address of an imported instance can be a name in weft's domain, which the token may not be
+        // allowed to read.
         let settings = self.settings_of_peer(peer);
         let question = Question { settings: &settings, readable: Readable(None), aliases: 0, ..*self };
         let answer_service = |name: &str, tag| question.instances(tagged(self.imported(peer, name), tag), name);

@@ -9,11 +9,13 @@ use super::{Question, Reply};
 
 impl Question<'_> {
     /// Answers with the result of a prepared query, which selects instances by health and tags, and may define the TTL.
+    /// If it finds no instance that the token may read, its failover applies, if it has one.
     pub(super) fn query(&self, name: &str) -> Reply {
         let Ok(Some(query)) = self.view.resolve_query(name, "") else { return Reply::missing() };
         let selection = &query.value.service;
 
         let mut peer = if selection.peer.is_empty() { None } else { Some(selection.peer.as_str()) };
+        // With `false`, mesh endpoints are selected only if the query itself asks for them.
         let mut instances = self.view.query_instances(selection, false);
         instances.retain(
             |instance| if peer.is_some() { self.readable.imported() } else { self.readable.instance(instance) },
