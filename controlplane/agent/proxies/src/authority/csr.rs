@@ -35,8 +35,9 @@ pub(crate) struct CsrResponse {
 }
 
 impl LocalAuthority {
-    /// Signs a service's leaf certificate for the key in the CSR `request`, unless the leaf in `current` can stay in
-    /// use.
+    /// Signs a service's leaf certificate for the key in the CSR `request`, after waiting for the CA's rate limit.
+    /// Signs nothing if the proxy's existing PEM chain, `current`, can stay in use. `token` is not authorized here: it
+    /// only identifies the leaf's holder, for revocation.
     ///
     /// # Errors
     /// The CSR is invalid, or the CA cannot sign at the moment.
@@ -92,7 +93,9 @@ impl CsrResponse {
     }
 }
 
-/// The first certificate of `chain`, if it has this SPIFFE ID and holder, is valid, and was signed by the active root.
+/// Returns the metadata of the first certificate in `chain`, if it has the SPIFFE ID `uri`, is valid, and was signed by
+/// the active root. If leaves are revocable, `holder` is the accessor ID of the requesting ACL token, and the
+/// certificate's subject must identify that token.
 fn reusable_leaf(chain: &str, uri: &str, holder: Option<uuid::Uuid>, ca: &CaState, now: Timestamp) -> Option<Leaf> {
     let end = chain.find(END)? + END.len();
     let info = CertificateInfo::from_pem(chain.get(..end)?).ok()?;

@@ -118,7 +118,9 @@ impl LocalAuthority {
         true
     }
 
-    /// Asks who trusts the staged root, and waits for the others for at most `max_wait`. `None` if no root is staged.
+    /// Reports which proxies, secondary datacenters and cluster peers trust the staged root: a new CA root that is
+    /// distributed before it signs leaves. Waits at most `max_wait` for this cluster's proxies to acknowledge it.
+    /// `None` if no root is staged.
     pub(super) async fn distribution(&self, max_wait: Duration) -> Result<Option<RootDistribution>, AuthorityError> {
         let ca = current_ca(&self.store)?;
         let Some(root) = rotation::staged(&ca.value) else { return Ok(None) };
@@ -136,12 +138,12 @@ impl LocalAuthority {
             clusters.retain(|cluster| cluster.connected);
         }
 
-        // Absent proxies count until one leaf TTL after the last time that the new root was known to be lacking: at a
-        // connected proxy in two rounds in a row, or in a disconnected cluster.
+        // Disconnected proxies delay the activation until their leaves have expired. That is one leaf TTL after the new
+        // root was last known to be missing: at a connected proxy in two calls in a row, or in a disconnected cluster.
         let mut seen = self.first_seen.0.lock();
         let lacking = proxies.open.iter().filter(|open| is_connected(open.standing));
         let lacking = lacking.map(|open| (open.node.clone(), open.proxy.clone())).collect();
-        // The proxies of a cluster that is away still get leaves of the old root.
+        // The proxies of a disconnected cluster still get leaves of the old root.
         if !seen.lacking.is_disjoint(&lacking) || clusters.iter().any(|cluster| !cluster.connected) {
             seen.lacking_at = now();
         }
@@ -172,6 +174,8 @@ impl LocalAuthority {
         Ok(Some(distribution))
     }
 
+    /// Makes the staged root the active one through Raft, unless the verdict is `Wait`. `Unproven` activates it too,
+    /// but logs an error, because some proxies may not trust it yet.
     async fn activate(&self, distribution: &RootDistribution, verdict: Verdict) -> Result<(), AuthorityError> {
         if verdict == Verdict::Wait {
             return Ok(());

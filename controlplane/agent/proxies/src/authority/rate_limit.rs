@@ -73,9 +73,10 @@ impl Drop for Permit {
 
 impl RateLimiter {
     /// Waits for a permit to sign a leaf. `allowed` returns the current limit, or `None` to give up. `late` is called
-    /// once if the wait exceeds `WAIT_MAX`.
+    /// once, as soon as the wait is known to exceed `WAIT_MAX`; the wait then continues.
     pub(super) async fn acquire(&self, allowed: impl Fn() -> Option<CsrLimit>, late: impl Fn()) -> Option<Permit> {
         let begun = Instant::now();
+        // This caller's place in the queue of the per-second limit, kept across iterations.
         let mut place = None;
         let mut is_late = false;
 

@@ -92,7 +92,10 @@ impl Lease {
         }
     }
 
-    /// Decides about a request. `share` is this server's part of the limit if all servers get equally many requests.
+    /// Decides whether a request passes the rate limit, using tokens that this server has leased from the leader.
+    /// `Decided(true)` allows the request, `Lease` tells the caller to ask the leader for that many tokens, and `Wait`
+    /// to wait for the answer to an earlier lease request. `share` returns this server's part of the limit if all
+    /// servers get equally many requests.
     fn step(&mut self, now: Instant, share: impl FnOnce() -> u32) -> Step {
         if self.tokens > 0 && now < self.tokens_expire {
             self.tokens -= 1;
@@ -117,7 +120,8 @@ impl Lease {
             None => self.requested = Some(now),
         }
         if self.silence.is_none() {
-            // Fix the limit to use in case the leader does not answer.
+            // Set the limit that `estimate` applies if the leader does not answer. After `ESTIMATED` without an answer,
+            // it allows all requests.
             self.silence = Some((now, self.allowed.sum(now).max(share())));
         }
 

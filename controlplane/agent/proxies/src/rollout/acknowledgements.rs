@@ -52,7 +52,8 @@ pub(crate) struct Reported {
     pub(crate) deregistered: Option<ServiceName>,
 }
 
-/// Answers [`PROXY_ACKS`] when each concerned proxy has accepted or refused the change, or the time is over.
+/// Answers `PROXY_ACKS` with the ACK status of a policy change on this server's xDS streams. Waits until each affected
+/// proxy has accepted or rejected the change, or until the question's timeout.
 pub(crate) async fn answer(
     raft: &Weak<Raft>,
     store: &Store,
@@ -60,9 +61,12 @@ pub(crate) async fn answer(
     deregistered: &Deregistered,
     question: Question,
 ) -> Result<Vec<Reported>, String> {
+    // Waits until this server has applied the change, and fails if that takes too long.
     let (change, deadline) = applied(raft, &question).await?;
 
     let state = store.current();
+    // Two predicates: whether the change may have touched a part of the state, and whether a range of log entries may
+    // have written the same objects as the change.
     let touches = concerned::touched_by(&state, change);
     let builds_on = concerned::builds_on(&state, change);
     let change = PolicyChange {

@@ -157,8 +157,9 @@ pub(crate) fn is_policy(topic: &Topic) -> bool {
     )
 }
 
-/// Whether a change concerns a proxy that has no xDS stream. Compiles the proxy's resources, and keeps
-/// them in `last` for the next instance of the service.
+/// Whether a policy change may affect a proxy that has no xDS stream. Unless a cheaper test decides, compiles the
+/// proxy's resources to see whether they read a part of the state that the change has touched. `last` keeps the
+/// compiled resources alive for the next instance of the service.
 pub(crate) fn concerns_absent(
     resources: &Arc<SharedResources>,
     state: &State,

@@ -108,16 +108,18 @@ impl Rollouts {
         rounds.await.unwrap_or_else(|_| lagging(&self.store.current()))
     }
 
-    /// Asks all servers in rounds of growing length, until every concerned proxy has accepted or refused the change,
-    /// `max_wait` has passed, or the server shuts down. Returns the result of the last round.
+    /// Polls all servers for their proxies' ACKs of a policy change, in rounds of growing length, until every affected
+    /// proxy has accepted or rejected it, `max_wait` has passed, or the server shuts down. Returns the result of the
+    /// last round. `Counted::Running` includes proxies that still run after their deregistration.
     async fn rounds(self, change: Change, max_wait: Duration, counted: Counted) -> Enforcement {
         let deadline = Instant::now() + max_wait;
-        // Whether the change concerns each proxy that was absent in a round.
+        // Whether the change affects each absent proxy: a registered one for which no server has reported a stream.
         let mut is_concerned = BTreeMap::new();
         let mut round_length = ROUND_FIRST;
 
         loop {
             let round_end = deadline.min(Instant::now() + round_length);
+            // Narrows the question to the services whose sidecars can be affected; `None` means all.
             let services = concerned::services(&self.store.current(), change);
             let answers = self.ask(change, services.clone(), round_end.saturating_duration_since(Instant::now())).await;
 
@@ -125,6 +127,7 @@ impl Rollouts {
             let state = self.store.current();
             if state.index() < change.index {
                 if Instant::now() >= deadline {
+                    // Reports every registered proxy as unconfirmed.
                     return lagging(&state);
                 }
                 sleep_until(round_end).await;
@@ -255,8 +258,9 @@ struct WorstStream<'a> {
     server: &'a str,
 }
 
-/// Merges the answers of the servers by proxy, and returns the proxies without a stream too. Of two streams of a proxy,
-/// the worse one counts.
+/// Merges the servers' ACK reports for the `registered` proxies: counts those that enforce the change, and lists in
+/// `open` those that have rejected it or not answered. Proxies without a reported stream are returned separately. If a
+/// proxy has several streams, the worst status counts: refused, then pending, then enforcing.
 fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamAck>>) -> (Enforcement, Vec<Registered>) {
     let mut by_proxy = BTreeMap::<_, WorstStream<'_>>::new();
     for (server, streams) in &answers.by_server {

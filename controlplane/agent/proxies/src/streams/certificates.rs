@@ -88,12 +88,15 @@ impl Step {
                     .await;
                 let mut issued = issued.inspect_err(|_| held.note_failure()).map_err(status)?;
 
-                // The leaf of a token that was deleted meanwhile would name no holder.
+                // If the token was deleted meanwhile, the leaf might not identify it, and would escape revocation.
                 if shared.acl.enabled() && shared.acl.bearer(&token, &shared.store.current()).is_err() {
                     return Err(Status::permission_denied("ACL not found"));
                 }
 
+                // Record the leaf's validity and root, so that a proxy with an unusable leaf is not reported as in
+                // sync.
                 held.set([(issued.validity.clone(), issued.root_id.clone())]);
+                // An empty chain tells the proxy to keep its current certificate.
                 let response = IssueResponse { certificate_chain: issued.chain.take().unwrap_or_default() };
                 Ok(Some((response, Self::Wait { shared, issued, _held: held })))
             }

@@ -65,8 +65,9 @@ impl GatewayLeaves {
         compiler.settle_leaves(state, refused)
     }
 
-    /// Makes `watched` match `requests`, keeping the watches that exist. A linked service whose leaf the gateway cannot
-    /// get goes into `refused` instead.
+    /// Starts and stops watches on a gateway's additional leaf certificates, so that `watched` matches `requests`. A
+    /// linked service is one behind a terminating gateway. If the token lacks `service:write` for it, or its watch
+    /// cannot start, it goes into `refused` with the reason.
     fn watch_requested(
         &mut self,
         shared: &Shared,

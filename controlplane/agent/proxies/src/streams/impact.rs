@@ -70,8 +70,9 @@ impl Planner {
     }
 }
 
-/// Sums up by service how a change affects the proxies. Replicas in one group get the same configuration, so most of
-/// them are not compiled. `None` if the deadline has passed.
+/// Sums up by service how the change from `before` to `after` affects the proxies, including notices about ignored
+/// settings. Replicas in one group get the same configuration, so most of them are not compiled, and reuse the last
+/// computed effect. `None` if the deadline has passed.
 fn impact(scope: &Scope, before: &State, after: &State, deadline: Instant) -> Option<Vec<ServiceImpact>> {
     let candidates = Affected::by(before, after).proxies();
     let comparison = Comparison::new(scope, &candidates, [before, after]);
@@ -137,7 +138,8 @@ fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: 
     (impacts, false)
 }
 
-/// One running proxy of each service that may be an Envoy.
+/// Picks at most one proxy for each service: the first that is connected to this server as an Envoy, or that is not
+/// connected to this server and whose health is not critical.
 fn envoys<'a>(
     state: &'a State,
     groups: &'a [Vec<Replica<'a>>],

@@ -109,7 +109,8 @@ struct Shared {
 }
 
 impl Proxies {
-    /// Creates the source of resources for the server on `node`. Taps stay off until [`Self::with_taps`].
+    /// Creates the source of xDS resources for the server on `node`. `probe_sidecars` is called when a proxy of this
+    /// node connects, to run its health check early. Taps stay off until `with_taps` is called.
     pub fn new(
         store: Arc<Store>,
         node: &Node,
@@ -178,19 +179,24 @@ impl ResourceSource for Proxies {
     /// already has a configuration, which must not be replaced with an older one.
     async fn open(&self, opening: Opening) -> Result<ProxyStream, StreamRefused> {
         let shared = Arc::clone(&self.shared);
+        // Asks the leader to confirm that this server's state is current. Without confirmation, a resuming proxy is
+        // refused, unless this server has reached the Raft index of the proxy's configuration.
         let mut is_confirmed = shared.wait_current(&opening).await?;
 
         let forwarding_agent = opening.extensions.get::<OnBehalf>();
         let default_node = forwarding_agent.map_or(&shared.node, |agent| &agent.node);
         let proxy = identify(&opening.node, default_node);
         let token = opening.token.clone().unwrap_or_default();
+        // A resuming proxy that is not in the catalog may wait here, without a timeout, until it is registered.
         let has_waited = shared.wait_registered(&opening, &token, &proxy).await;
         if has_waited {
             // The earlier confirmation is out of date.
             is_confirmed = shared.wait_current(&opening).await?;
         }
+        // Refuses an unregistered proxy, and a token without `service:write` for the proxy's service.
         let service = shared.admit(&shared.store.current(), &token, &proxy)?;
 
+        // While the cluster is being rebuilt, a running proxy may have newer roots and endpoints than the state.
         while opening.resumes && shared.lags_behind_proxies() {
             sleep(REBUILD_CHECK).await;
         }
@@ -209,6 +215,8 @@ impl ResourceSource for Proxies {
         if opening.resumes && !is_confirmed {
             stream.confirm_at = Some(tokio::time::Instant::now() + UNCONFIRMED_MAX);
         }
+        // A proxy that loads destinations on demand names its initial addresses in its node metadata. A resuming Envoy
+        // is assumed to have all destinations from its earlier stream.
         let is_running_envoy = opening.resumes && !is_built_in_proxy;
         Ok(stream.with_asked(weft_xds::ads::first_asked(&opening.node, opening.protocol), is_running_envoy))
     }

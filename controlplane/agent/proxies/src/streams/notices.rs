@@ -65,7 +65,8 @@ impl LoggedNotices {
 }
 
 impl Table {
-    /// Replaces the notices about a proxy's ignored settings, and returns those that no proxy had before.
+    /// Replaces the notices about a proxy's ignored settings, and returns those that no proxy had just before this
+    /// call. `holders` counts the proxies that have each notice.
     fn update(&mut self, proxy: &ProxyId, notices: Vec<Notice>) -> Vec<Notice> {
         let former = self.by_proxy.remove(proxy).unwrap_or_default();
 

@@ -144,7 +144,9 @@ impl ProxyStream {
         self
     }
 
-    /// Compiles the current xDS resource set; `None` if it has not changed. An error ends the stream.
+    /// Compiles the proxy's xDS resources from the current state, and returns the set to send. `None` if no set is
+    /// ready, or if it is unchanged and no on-demand request awaits an answer. An error ends the stream, for example
+    /// when the proxy was deregistered or its token has lost its permission.
     fn compile(&mut self) -> Result<Option<Offer>, StreamRefused> {
         let started = Instant::now();
         self.compile_at = None;
@@ -156,6 +158,7 @@ impl ProxyStream {
         let update = self.compiler.update(&state, &changed_topics);
 
         if self.compiler.readiness() == Readiness::Unregistered {
+            // The proxy may keep running with its old rules, so remember it for reports on policy enforcement.
             self.shared.deregistered.ended(&self.proxy, &self.service, previous_topics);
             self.shared.log_notices(&state, &self.proxy, Vec::new());
             return Err(StreamRefused::UnknownProxy(self.proxy.id.as_str().to_owned()));
@@ -167,8 +170,10 @@ impl ProxyStream {
         let gateway_update = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
         let has_new_tap = self.tap.update(&self.service, self.compiler.compiled());
         let is_new = update.resources || has_new_leaf || gateway_update.resources || has_new_tap;
+        // Throttle the stream: the longer this compilation took, the longer the pause before the next one.
         self.earliest_compile = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
 
+        // The stream also watches its token's roles and policies. Subscribe again if the set of inputs has changed.
         let has_other_permissions = self.update_permissions(&state);
         if has_other_permissions || update.topics || gateway_update.topics {
             self.watch_topics(&state);
@@ -242,7 +247,9 @@ impl ProxyStream {
         }
     }
 
-    /// Passes the current leaf of the proxy's service to the compiler. Returns whether the resources changed.
+    /// Passes the current leaf of the proxy's service to the compiler. Returns whether the resources changed. If the
+    /// proxy is now registered for another service, switches to that service's leaf, or fails if the proxy has its own
+    /// key.
     fn update_leaf(&mut self) -> Result<bool, StreamRefused> {
         let new_service = self.compiler.service().filter(|service| **service != self.service);
 
@@ -257,6 +264,7 @@ impl ProxyStream {
         if let Some(service) = new_service {
             *leaf = watch_leaf(&self.shared, service, &self.token)?;
             self.service = service.clone();
+            // No leaf has index 0, so the next one counts as new.
             self.leaf_index = 0;
         }
 
@@ -307,6 +315,7 @@ impl source::Subscription for ProxyStream {
                 if compile_at > Instant::now() {
                     sleep_until(compile_at).await;
                 }
+                // Limits how many streams compile at a time. The permit is held until this compilation ends.
                 let _turn = self.wait_for_turn().await;
                 if let Some(offer) = self.compile()? {
                     return Ok(offer);

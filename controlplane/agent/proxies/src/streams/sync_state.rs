@@ -33,7 +33,9 @@ pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
     streams.collect()
 }
 
-/// The state of a stream, the time since when it has this state, and the rejection that causes it.
+/// Returns an xDS stream's sync state, when that state began (in milliseconds, if known), and the NACK that causes it,
+/// if any. `Refused` takes precedence. `InStep` means that everything sent was acknowledged, no change is pending, and
+/// the proxy's certificates are usable. Anything else is `Waiting`.
 pub(super) fn sync_state(record: &ProxyRecord) -> (SyncState, Option<u64>, Option<ProxyRefusal>) {
     let types = || record.types.values();
     let nacks = || types().filter_map(|of_type| Some((of_type, of_type.last_nack.as_ref()?)));

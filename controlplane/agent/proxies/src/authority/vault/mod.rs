@@ -23,8 +23,12 @@ use super::{LocalAuthority, current_ca};
 use pki::Purpose;
 
 impl LocalAuthority {
-    /// Applies a configuration whose provider is Vault. A secondary datacenter only stores it.
+    /// Applies a CA configuration whose provider is Vault. If the Vault settings have changed or the CA cannot sign,
+    /// Vault must first sign a CA certificate, which also tests the credentials. A secondary datacenter only stores the
+    /// configuration. `by` is recorded in the change history.
     pub(super) async fn configure_vault(&self, wanted: &CaConfig, by: Authorship) -> Result<(), AuthorityError> {
+        // `open` decrypts the CA's secrets. `resolve` validates the request, and replaces its redacted secrets with the
+        // stored ones.
         let open = seal::state::open(&self.keys, &current_ca(&self.store)?.value);
         let wanted = secrets::resolve(wanted, &open.config, &self.local_config).map_err(|error| refused(&error))?;
         let signed = if !self.store.current().is_secondary() && vault::needs_signature(&open, &wanted) {
@@ -35,6 +39,7 @@ impl LocalAuthority {
 
         let keys = self.keys.clone();
         let store = Arc::clone(&self.store);
+        // A check-and-set write: the closure runs again if the CA has changed meanwhile. `None` writes nothing.
         self.change_as(by, move |ca| {
             let open = seal::state::open(&keys, ca);
             let next = if store.current().is_secondary() {
