@@ -45,8 +45,8 @@ pub fn inspect(dir: &Path) -> Result<StoppedServer, StartError> {
     OfflineDataDir::open(dir).map(|data_dir| data_dir.offline)
 }
 
-/// Replaces the members of a stopped server's cluster. The change is durable when this returns. A missing
-/// entry of the log is skipped.
+/// Replaces the members of a stopped server's cluster by appending directly to its log, without a quorum. The change is
+/// durable when this returns. If the log has lost an entry, the server continues without that entry.
 ///
 /// # Errors
 /// As [`inspect`]; also when the server itself is not among the voters, or when an entry is missing and other members
@@ -68,7 +68,7 @@ pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServ
     let membership = Membership::new(vec![voters], members.clone());
     let membership = membership.map_err(|error| StartError::Config(error.to_string()))?;
 
-    // Two entries follow the log: one retires the removed servers, and one has the new members.
+    // Two entries are appended: one bars the removed servers' ids from reuse, and one has the new members.
     let index = data_dir.last.map_or(0, |last| last.index + 1);
     // A new term, so that no other server can have an entry with the same log id.
     let term = data_dir.term + 1;

@@ -66,6 +66,7 @@ pub struct LeaderContact {
     pub last_contact: Duration,
 }
 
+/// Returns this server's local view of the Raft cluster: its vote, the members, and the end of its log.
 pub(crate) fn read(core: &Core) -> ClusterState {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -83,10 +84,12 @@ pub(crate) fn read(core: &Core) -> ClusterState {
         members: members.nodes().map(|(id, server)| member(core, &metrics, *id, server)).collect(),
         config_index: members.log_id().map_or(0, |log_id| log_id.index),
         leads_for: core.leading_since.lock().map(|(_, since)| since.elapsed()),
+        // A membership change is in joint consensus or not committed yet.
         changing: members.get_joint_config().len() > 1
             || members.log_id() != metrics.committed_membership_config.log_id(),
         last_log_term: last.map_or(0, |last| last.leader_id.term),
         last_log_index: last.map_or(0, |last| last.index),
+        // Where the log ended before it was cut at a lost entry; 0 unless that repair is in progress.
         former_log_end: core.progress.former_log_end().map_or(0, |end| end.index),
         status,
     }

@@ -87,8 +87,8 @@ impl Config {
             max_payload_entries: 512,
 
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_after.max(1)),
-            // Mutant M8 loses raft snapshots; log entries kept below a snapshot would hide the
-            // loss.
+            // The mutant, a bug that tests switch on deliberately, loses raft snapshots. Log entries kept below a
+            // snapshot would hide the loss.
             max_in_snapshot_log_to_keep: if active(Mutant::PurgeBeforeSnapshotSync) { 0 } else { self.log_kept },
             // A follower is sent a raft snapshot only when it lags by more than this number of entries, which
             // is more than the log still holds.

@@ -18,8 +18,10 @@ use crate::types::ServerMetrics;
 
 const MARK_EVERY: Duration = Duration::from_secs(5);
 
-/// Follows openraft's metrics to record changes of the members and the leader, and saves the log's watermark
-/// periodically. Returns when Raft is shut down, and aborts the process if openraft ends for another reason.
+/// Follows openraft's metrics to record changes of the members and the leader. Periodically completes an interrupted
+/// membership change, and saves the watermark: a lower bound for the end of the log, which reveals lost entries at the
+/// next start. Returns when Raft is shut down. Aborts the process if openraft ends for another reason, or if saving the
+/// watermark fails.
 pub(crate) async fn watch(core: Arc<Core>) {
     let mut metrics = core.raft.server_metrics();
     let mut known_members = BTreeMap::new();

@@ -55,7 +55,8 @@ struct ForwardRequest {
 }
 
 impl Forward {
-    /// Sends a batch of writes to the leader. Batches arrive in the order of the calls as long as the stream lives.
+    /// Queues a batch of writes for the leader without waiting, and returns the receiver of its results. If the queue
+    /// is full, the batch fails as `Unreachable`. Batches arrive in the order of the calls as long as the stream lives.
     pub(crate) fn send(
         &self,
         peers: &Arc<Peers>,

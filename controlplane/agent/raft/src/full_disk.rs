@@ -41,6 +41,8 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut handover: Option<AbortOnDropHandle<()>> = None;
 
     loop {
+        // `admit(0)` measures the disk, and is false while it is marked as full. `try_resume` clears that mark if there
+        // is space again.
         if !space.admit(0) {
             try_resume(Arc::clone(space)).await;
         }
@@ -52,6 +54,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
 
         if state == DiskState::Full {
+            // Ask the other servers who leads: openraft cannot follow a new leader without storing a vote.
             observe_leader(&core).await;
             if can_hand_over(&core) && handover.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
                 handover = Some(AbortOnDropHandle::new(weft_tasks::spawn(hand_over(Arc::clone(&core)))));

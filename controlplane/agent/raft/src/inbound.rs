@@ -77,7 +77,8 @@ impl Inbound for PeerHandler {
     }
 
     /// Accepts a stream of log entries, forwarded writes or pieces of a raft snapshot, and returns the stream of
-    /// answers.
+    /// answers. Refuses a server that was removed from the cluster, and refuses replication while this server's disk is
+    /// full.
     fn stream(
         &self,
         from: Caller,

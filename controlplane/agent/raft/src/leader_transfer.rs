@@ -36,7 +36,8 @@ pub(crate) async fn transfer(core: &Core, to: Option<u64>) -> Result<(), ChangeE
 }
 
 /// Chooses the next leader: `to` if it is fit to lead, or without `to` the fit voter with the longest log. Retries for
-/// a moment, because a leader that was just elected has no answers from other servers yet.
+/// a moment, because a leader that was just elected has no answers from other servers yet. Another voter is fit if its
+/// disk is not full and it has answered within the election timeout.
 async fn successor(core: &Core, to: Option<u64>) -> Result<u64, ChangeError> {
     let until = Instant::now() + core.config.election_timeout * 2;
     loop {

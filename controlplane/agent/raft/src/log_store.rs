@@ -77,12 +77,15 @@ impl LogStore {
     pub(crate) fn open(disk: &dyn Disk, progress: Arc<Progress>) -> Result<Self, StartError> {
         let records = disk.records()?;
         let path = records.path().to_owned();
+        // The watermark is a separate file with a lower bound for the end of the log, which reveals lost entries.
         let mut watermark = Watermark::open(disk.metadata())?;
         let recovered = recover::recover(&*records, &watermark)?;
+        // If the log was cut at a lost entry and is still being repaired, its previous end restricts voting.
         progress.set_former_log_end(watermark.former_end());
 
         let durable = disk.is_durable();
         if durable {
+            // Creates the watermark file, which must exist before the first write to the log.
             watermark.begin().map_err(StartError::io(&path))?;
         }
 

@@ -51,8 +51,8 @@ pub(crate) enum ChangeError {
     Unknown(String),
 }
 
-/// Makes the membership change that a call to the leader requests. A change that concerns the leader itself is left to
-/// its successor.
+/// On the leader, performs the membership change or leadership transfer that is encoded in `body`, one at a time. A
+/// leader that is to be removed transfers its leadership, and leaves the removal to its successor.
 pub(crate) async fn serve(core: &Core, body: &[u8]) -> Result<(), ChangeError> {
     let undecodable = |error: std::io::Error| refused(format!("cannot decode the membership change: {error}"));
     let change: Change = wire::decode(body).map_err(undecodable)?;
@@ -60,6 +60,7 @@ pub(crate) async fn serve(core: &Core, body: &[u8]) -> Result<(), ChangeError> {
         return Err(refused("another membership change is in progress; try again when it has finished".to_owned()));
     };
 
+    // Refuse if so many voters have full disks that no quorum can store an entry.
     if let Some(why) = full_disk::full_voters(core)
         && full_disk::is_blocked(core)
     {

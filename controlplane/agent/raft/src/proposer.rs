@@ -46,7 +46,8 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Proposal>) {
 
     loop {
         let can_send = batches.len() < BATCHES && !gathered.is_empty();
-        // An idle server sends a single proposal immediately. Under load, the batches grow.
+        // A batch is ready when it is full or has as many proposals as are in flight. So an idle server sends a single
+        // proposal immediately, and the batches grow under load.
         let has_enough = gathered.len() >= BATCH_MAX.min(unanswered);
         if can_send && (has_enough || Instant::now() >= send_by) {
             unanswered += gathered.len();

@@ -144,6 +144,8 @@ impl Raft {
 
         let watch = spawn_owned(watch(Arc::clone(&core)));
         let is_only_voter = is_only_voter(&core).await?;
+        // These tasks handle a lack of disk space: they watch the disk, keep the state current in memory while it is
+        // full, and purge the log early.
         let disk_tasks = [
             spawn_owned(full_disk::run(Arc::clone(&core))),
             spawn_owned(mirror::run(Arc::clone(&core))),
@@ -162,6 +164,7 @@ impl Raft {
             _disk: disk_tasks,
             _read_rounds: spawn_owned(read_loop.run(Arc::clone(&core))),
             proposer: spawn_owned(proposer::run(Arc::clone(&core), proposals)),
+            // Regularly compares the hashes of all servers' states.
             _verifier: spawn_owned(verify::run(Arc::clone(&core), core.config.verify_every)),
         };
         Ok(Self { core, reads: Arc::new(reads), running: Mutex::new(Some(running)) })
@@ -396,6 +399,7 @@ impl Raft {
             tracing::warn!("some proposals were not answered before the shutdown; their outcome is unknown");
         }
 
+        // Makes writes that are waiting for disk space give up.
         self.core.progress.space.close();
         if let Err(error) = self.core.raft.shutdown().await {
             tracing::error!(%error, "raft did not shut down cleanly");

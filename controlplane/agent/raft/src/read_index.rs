@@ -94,6 +94,7 @@ impl ReadIndexLoop {
     /// Gets one read index for all `readers` from the leader, and retries until `leader_timeout` has passed. Removes
     /// the readers that have given up, and refuses those of other servers if this server does not lead.
     async fn request_index(&mut self, core: &Core, readers: &mut Vec<WaitingRead>) -> Result<u64, ReadError> {
+        // Mutants are deliberate bugs that only tests switch on. Real reads never rely on the lease in `leased_until`.
         if active(Mutant::ReadWithoutQuorum) || (active(Mutant::ReadOnWallClockLease) && self.is_leased(core)) {
             return Ok(core.progress.applied());
         }
@@ -101,7 +102,9 @@ impl ReadIndexLoop {
         let give_up = Instant::now() + core.config.leader_timeout;
         let mut is_retry = false;
         while Instant::now() < give_up {
-            // Servers with full disks answer no heartbeats and give no votes, but they still know their logs.
+            // Servers with full disks answer no heartbeats and give no votes, but they still know their logs. So derive
+            // the index from the logs of a quorum: immediately if no quorum has space, and on a retry if any voter's
+            // disk is full.
             if full_disk::is_blocked(core) || (is_retry && full_disk::full_voters(core).is_some()) {
                 if let Some(index) = quorum_read::read_index(core).await {
                     return Ok(index);

@@ -143,6 +143,8 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((self.applied, (*self.membership).clone()))
     }
 
+    /// Applies committed entries in order. After every `VISIBLE_TOGETHER` entries and at the end, makes the new state
+    /// visible to readers, and only then answers the proposers.
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
@@ -208,7 +210,8 @@ impl RaftStateMachine<Types> for StateMachine {
         self.applied = meta.last_log_id;
         self.membership = Arc::new(meta.last_membership.clone());
         let replaced = self.make_visible(&changes);
-        // On a full disk, the mirror may have published another state meanwhile.
+        // While the disk was full, `full_disk::mirror` may have applied entries in memory and published another state.
+        // Wake the readers of what differs from that state too.
         if !Arc::ptr_eq(&replaced, &baseline) {
             self.make_visible(&self.state.changes_since(&replaced));
         }

@@ -56,6 +56,7 @@ fn open_blocking(
     store: Arc<Store>,
     progress: Arc<Progress>,
 ) -> Result<OpenedStorage, StartError> {
+    // Fails if a marker file records that this server's state has once differed from the leader's.
     refuse_diverged(&*disk.metadata())?;
 
     let log = LogStore::open(disk, Arc::clone(&progress))?;

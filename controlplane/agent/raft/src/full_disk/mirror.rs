@@ -86,7 +86,9 @@ async fn follow(core: &Core, leader: u64) -> bool {
     is_current || has_entries
 }
 
-/// Applies the entries up to a read point, from this server's own log or from any other.
+/// Brings the in-memory state up to `point.last`, the entry that a linearizable read needs while disks are full.
+/// Fetches the entries from this server's log or another member's. `None` if no member supplies them, they cannot be
+/// applied, or they include a membership change that is not known to be committed.
 pub(super) async fn catch_up(core: &Core, point: ReadPoint) -> Option<()> {
     // The sources are tried from the end of the list, so this server's own log comes first.
     let mut sources = core.member_ids();
@@ -116,7 +118,8 @@ pub(super) async fn catch_up(core: &Core, point: ReadPoint) -> Option<()> {
     }
 }
 
-/// Applies committed entries to the published state. Skips those that the state has already.
+/// Applies committed entries to the state that readers see, in memory only and bypassing openraft. Skips those that the
+/// state already has. Logs an error and returns `None` if an entry cannot be applied.
 async fn apply(core: &Core, entries: Vec<Entry>) -> Option<()> {
     if entries.is_empty() {
         return Some(());
@@ -151,7 +154,9 @@ async fn apply(core: &Core, entries: Vec<Entry>) -> Option<()> {
     blocking(applying).await.inspect_err(|error| tracing::error!(%error, "cannot apply committed entries")).ok()
 }
 
-/// Answers another server's mirror with committed entries from this server's log. See [`Wanted`] for the request.
+/// Returns committed entries from this server's log to a server that applies them in memory because of a full disk.
+/// They start at `from` and end at `upto`, by default the commit index, or earlier at the size limit. Fails if this log
+/// lacks them.
 pub(crate) async fn serve(core: &Core, body: &[u8]) -> io::Result<Bytes> {
     let Wanted { from, upto: requested_end } = wire::decode(body)?;
     if requested_end.is_none() {

@@ -66,7 +66,8 @@ fn decode_requests(
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + use<> {
     let append_lock = Arc::clone(&core.append_lock);
     let space = Arc::clone(&core.progress.space);
-    // The stream owns the watch, which notices the end of the stream when it is dropped.
+    // The stream owns the watch. When dropped, the watch checks whether the leader's process has ended, so that an
+    // election can start early.
     let leader_watch = LeaderWatch::new(Arc::clone(core), from);
 
     frames.scan(leader_watch, move |_leader_watch, frame| {
@@ -82,6 +83,7 @@ fn decode_requests(
             let request = wire::decode_append(frame.ok()?);
             let request = request.inspect_err(|error| tracing::error!(%error, "cannot decode log entries")).ok()?;
 
+            // The lock keeps a raft snapshot from being given to openraft until this frame is answered.
             let frame = UnansweredFrame { received_at, _append_lock: append_lock.read_owned().await };
             unanswered.lock().push_back(frame);
             Some(request)

@@ -86,6 +86,7 @@ impl Db {
         }
         let rocks = opened.map_err(|error| open_error(&path, error))?;
 
+        // A killed process may have left unsynced records. RocksDB makes them durable only when opened for writing.
         if access == Access::Read {
             sync_write_ahead_logs(&path).map_err(StartError::io(&path))?;
         }

@@ -37,7 +37,9 @@ impl Gap {
 }
 
 impl LogStore {
-    /// Repairs the log of the server `id` if it has a gap. Must be called before the first write to the log. Blocks.
+    /// Repairs a gap in the log of this server, `id`: a purge by weft 0.2.0 or earlier could delete one entry too many.
+    /// If the raft snapshot covers that entry, it counts as purged. Otherwise the server gets the log from a leader
+    /// again, or fails if there is no other voter. Must be called before the first write to the log. Blocks.
     pub(crate) fn repair(&self, id: u64, snapshot: &SnapshotMeta) -> Result<(), StartError> {
         let Some(gap) = self.inner.cache.lock().gap else { return Ok(()) };
         let path = self.inner.records.path();
@@ -56,6 +58,8 @@ impl LogStore {
             return Err(StartError::MissingEntry { path: path.to_owned(), index });
         }
 
+        // Cuts the log before the gap in memory only, and stores a vote in a new term, so that a leader resends entries
+        // that this server has already acknowledged.
         self.hide_from_gap(id).map_err(StartError::io(path))?;
         tracing::warn!(
             index,

@@ -94,7 +94,8 @@ fn clamp(range: &impl RangeBounds<u64>, (first, next): (u64, u64)) -> (u64, u64)
     (start.max(first), end.min(next))
 }
 
-/// Reads the first log entries of `start..end` from the disk. A gap is an error, never a shorter result.
+/// Reads the log entries `start..end` from the disk, and stops early once their total size has reached `bytes`. A
+/// missing entry is an error, never a shorter result.
 fn stored(records: &dyn Records, start: u64, end: u64, bytes: usize) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     let mut sum = 0_usize;

@@ -26,8 +26,8 @@ pub(crate) struct Recovered {
     pub(crate) gap: Option<Gap>,
 }
 
-/// Reads the whole Raft log once. This verifies every checksum, and finds a gap or a missing end now, not when a
-/// follower asks for the entries. The only gap that is no error is a [`Gap`].
+/// Reads the whole Raft log once. This verifies every checksum, and finds missing entries now, not when a follower asks
+/// for them. Only the first entry after the purged ones may be missing: it is returned as `gap`, for a later repair.
 pub(super) fn recover(records: &dyn Records, watermark: &Watermark) -> Result<Recovered, StartError> {
     let damaged = |error: io::Error| StartError::damaged(records.path(), error.to_string());
     let purged = read_metadata(records, PURGED).map_err(damaged)?;
@@ -50,6 +50,7 @@ pub(super) fn recover(records: &dyn Records, watermark: &Watermark) -> Result<Re
         recovered.gap = Some(Gap { index: end.index, next: None });
     }
 
+    // Fails if the log or the vote is older than the watermark, a lower bound that is saved in a separate file.
     watermark.check(&recovered, records.path())?;
     Ok(recovered)
 }

@@ -53,7 +53,8 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Writes the log until [`Job::Stop`] arrives or the last handle to the log is dropped. Blocks, except in a
-    /// simulation.
+    /// simulation. Queued jobs are written as a group with one sync. A full disk makes the writer wait; any other error
+    /// aborts the process.
     pub(super) async fn run(mut self) {
         // After a start on a full disk, wait until the database can be opened for writing.
         if let Err(error) = self.records.check_writable()
@@ -85,8 +86,10 @@ impl Writer {
         }
     }
 
-    /// Makes a group durable after an error, as soon as there is space. Returns false if the server stops first. A
-    /// failed sync is never just repeated, because the kernel may have dropped the data and would then report success.
+    /// After a write has failed on a full disk, waits for space, reopens the database and writes the whole group again.
+    /// Any other error aborts the process. Returns true once the group is durable, and false if the server stops first.
+    /// A failed sync is never just repeated, because the kernel may have dropped the data and would then report
+    /// success.
     async fn retry_until_durable(&self, group: &WriteGroup, mut error: io::Error) -> bool {
         let space = &self.progress.space;
         let mut stall = None;
@@ -107,7 +110,7 @@ impl Writer {
                 abort_process("write the raft log", &error);
             }
 
-            // Report the stall once. It lasts until this function returns.
+            // Log the stall once, and keep the disk marked as full until this function returns.
             stall.get_or_insert_with(|| space.stall(group.batch.bytes() as u64, &error));
             for _ in 0..pauses {
                 if space.is_closed() || self.jobs.is_closed() {

@@ -82,6 +82,7 @@ where
             // keeps this server from asking a stopped one again and again without a pause.
             first_request = input.next().await;
             match open(peer).await {
+                // A deliberate bug that only tests switch on.
                 Err(_) if active(Mutant::QuorumMinusOne) => {
                     return Ok(acknowledged_anyway(iter(first_request).chain(input)));
                 }

@@ -56,6 +56,8 @@ pub fn serve(
 }
 
 /// Accepts TCP connections until `stop` is cancelled, serves each in a task of its own, and then waits for these tasks.
+/// The ALPN name in the TLS handshake selects the handler: `inbound` serves this cluster's servers, and `others` serves
+/// client agents and servers of other clusters. A connection over its limit is closed.
 async fn accept_all(
     listener: TcpListener,
     tls: Tls,
@@ -108,7 +110,7 @@ async fn accept_all(
             let session = stream.get_ref().1;
             let protocol = session.alpn_protocol().unwrap_or_default();
             let Some((protocol, limit)) = protocol_limits.iter().find(|(name, _)| *name == protocol) else {
-                // The other end is a server of this cluster.
+                // The other end is a server of this cluster. `owner` is the Raft id in its certificate, if it has one.
                 let owner = session.peer_certificates().and_then(|chain| chain.first()).and_then(tls.owner);
                 return serve_connection(stream, Service { context, remote, owner }, &stop).await;
             };
@@ -122,6 +124,7 @@ async fn accept_all(
                 match *protocol {
                     ALPN_CLIENT => others.serve_client(stream, remote, stop).await,
                     ALPN_DATACENTER => others.serve_datacenter(stream, remote, stop).await,
+                    // `ALPN_TOKEN`: a server of another cluster presents a secret instead of a certificate.
                     _ => others.serve_token(stream, remote, stop).await,
                 }
             } else if *protocol == ALPN_CLIENT {

@@ -73,8 +73,9 @@ impl RequestHeaders {
         })
     }
 
-    /// Checks whether the receiver may answer this request. A `Hello` may come from a server of any cluster
-    /// or of none; its handler decides about the cluster.
+    /// Checks whether the receiver may answer this request. A `Hello` may come from a server of any cluster or of none;
+    /// its handler decides about the cluster. `certificate_owner` is the Raft id in the sender's TLS certificate, if it
+    /// has one.
     ///
     /// # Errors
     /// The reason and what to do, for the sender.

@@ -173,7 +173,8 @@ impl PendingWrite {
 }
 
 /// Waits for the leader's results of `count` forwarded writes, and then until this server has applied them too, so that
-/// a caller finds its own write in this server's state.
+/// a caller finds its own write in this server's state. The second wait ends at `deadline`. `NotAppended` means that a
+/// write is certainly not in the log, and `Unknown` that it may still be committed.
 async fn wait_for_forwarded(
     core: &Core,
     leader: &Leader,

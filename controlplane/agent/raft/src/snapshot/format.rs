@@ -63,6 +63,7 @@ impl<W: Write> Write for HashingWriter<'_, W> {
 /// Verifies the checksum and the version of a raft snapshot, and decodes its metadata and its state.
 pub(super) fn decode(bytes: &[u8]) -> Result<(SnapshotMeta, State), ReadError> {
     let damaged = |why: &str| ReadError::Damaged(why.to_owned());
+    // A deliberate bug that only tests switch on.
     if active(Mutant::UnsyncedSnapshot)
         && let Some(read) = decode_unchecked(bytes)
     {

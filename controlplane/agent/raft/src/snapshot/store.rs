@@ -37,7 +37,7 @@ pub(crate) struct SnapshotStore {
 
 impl SnapshotStore {
     /// Opens the store of raft snapshots and reads the newest intact raft snapshot. A damaged one is an error unless an
-    /// older one and the log cover its contents.
+    /// older one and the log cover its contents. In that case it is renamed, so that the next start ignores it.
     pub(crate) fn open(
         files: Arc<dyn Files>,
         log: LogBounds,
@@ -145,6 +145,8 @@ impl SnapshotStore {
         self.current.lock().as_ref().and_then(|(meta, _)| meta.last_log_id)
     }
 
+    /// Syncs a fully written raft snapshot, gives it its final name, and makes it the current one unless a newer one
+    /// exists. Deletes all but the newest `KEPT` snapshots, and returns the new file for reading.
     fn commit(&self, meta: &SnapshotMeta, mut writer: Box<dyn FileWriter>) -> io::Result<SnapshotFile> {
         failpoint::hit("snapshot.written");
         if !active(Mutant::UnsyncedSnapshot) {
