@@ -72,7 +72,8 @@ impl ClusterMember {
         let credentials = spawn_blocking(move || agent_tls::server_tls(&tls_config, raft_id, is_alone)).await??;
         let transport: Arc<dyn Transport> = Arc::new(GrpcTransport::new(credentials.tls(), Arc::clone(&peer_identity)));
 
-        // The port opens before Raft starts. Requests pass through `bootstrap`, which gets Raft later.
+        // The port opens before Raft starts. `bootstrap` filters Raft's messages while the cluster forms, and answers
+        // only hellos until it gets Raft below.
         let bootstrap = Bootstrap::new(&opened.identity);
         let agents = Arc::new(AgentListener::default());
         let peers = server_listener.map(|listener| {
@@ -151,6 +152,8 @@ pub(super) fn servers_port(config: &Config) -> anyhow::Result<(Option<TcpListene
     Ok((listeners.pop(), port))
 }
 
+/// Derives Raft's settings from the agent's configuration. In release builds, `log_kept` cannot be lower than its
+/// default. `is_alone` means that this server expects no other servers and has none to join.
 fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: bool) -> weft_raft::Config {
     let default = weft_raft::Config::default();
     // Development builds, which alone unwind, accept a shorter log, so that tests reach its purges.

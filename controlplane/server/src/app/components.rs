@@ -60,6 +60,8 @@ impl Components {
     ) -> anyhow::Result<Self> {
         let cluster = &member.cluster;
         let LocalCluster { raft, store, node, .. } = cluster.clone();
+        // The ledger has the records of this server's xDS streams. `rollouts` asks all servers which proxies have
+        // acknowledged a change.
         let ledger = Ledger::default();
         let runtime = ProxyRuntime::start()?;
         let acl = Acl::new(config)?;

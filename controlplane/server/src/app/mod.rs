@@ -160,8 +160,8 @@ impl Server {
 
         let Components { common, host, rest, ads, grpc: routes, runner, reloader, runtime, .. } = components;
         let registration = SelfRegistration { common: common.clone(), cluster: member.cluster.clone(), server_port };
-        // A single server registers itself before it serves requests. In a cluster, a background task does that once
-        // there is a leader.
+        // A single server writes its registration, CA root, first tokens and bootstrap entries before it serves
+        // requests. In a cluster, or if the disk is full, background tasks do that later.
         let is_registered = is_alone(config) && try_first_writes(config, &registration).await?;
         let registration = if is_registered { registration.keep().boxed() } else { registration.run().boxed() };
         tasks.start(tasks::after_registration(config, &member, &host, registration, runner, reloader));

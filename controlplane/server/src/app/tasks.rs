@@ -32,7 +32,9 @@ pub(super) fn before_registration(components: &Components, member: &ClusterMembe
     ]
 }
 
-/// Lists the background tasks that start once a single server has registered itself. Some depend on the configuration.
+/// Lists the second group of background tasks, some of which depend on the configuration. A single server normally
+/// starts them after registering itself in the catalog. A server in a cluster starts them without waiting, and the
+/// `registration` task registers it.
 pub(super) fn after_registration(
     config: &Config,
     member: &ClusterMember,

@@ -23,7 +23,9 @@ pub(crate) async fn drive(host: Host) {
     tokio::join!(rounds(&host, Phase::Running), rounds(&host, Phase::Paused), rounds(&host, Phase::Pending));
 }
 
-/// Each phase has its own rounds, so that many waiting canaries do not delay a rollback.
+/// Periodically decides and writes the next step of every canary release in `phase`. Runs forever, but acts only on the
+/// leader of the primary datacenter. Each phase has its own loop, so that many waiting canaries do not delay a
+/// rollback.
 async fn rounds(host: &Host, phase: Phase) {
     let Some(server) = &host.server else { return };
     let mut changes = host.store.subscribe(BTreeSet::from([Topic::ConfigKind(Kind::Canary)]));
@@ -88,8 +90,9 @@ async fn decide(host: &Host, state: &State, canary: &Canary, observed: &Observat
     }
 }
 
-/// Writes a canary's transition as one transaction. Fails only if the cluster refuses the change, with the reason.
-/// Other failures return `Ok`, because the next round decides again.
+/// Writes a canary's transition as one transaction. Returns the reason as an error if the transition is invalid or
+/// refused, for example because it would break a policy invariant. A concurrent change or a Raft failure returns `Ok`,
+/// because the next round decides again.
 async fn commit(
     host: &Host,
     state: &State,
@@ -111,7 +114,8 @@ async fn commit(
     let name = &canary.name;
     let note = change.note(canary);
     let author = Some(Author { accessor: String::new(), name: cut(&format!("canary {name}")) });
-    // Each reader of the service sees the reason, so it must not have the details of an invariant.
+    // Anyone who may read the service sees the reason for a refusal. `allows` therefore grants no permission, which
+    // keeps the details of an invariant out of that reason.
     let write =
         ProvenWrite { command: Command::Txn(ops), author, note: cut(&note), overrides: Vec::new(), allows: &|_| false };
 

@@ -73,7 +73,8 @@ const DUTIES: &[Duty] = &[
     Duty { name: "end a trial of intentions", plan: trial::end },
 ];
 
-/// Performs the leader's periodic duties for as long as the agent runs, but only while this server is the leader.
+/// Performs the leader's periodic duties for as long as the agent runs, but only while this server is the leader. They
+/// include raising the feature level, encrypting stored secrets, and replacing and pruning CA roots.
 pub(crate) async fn run(
     store: Arc<Store>,
     raft: Arc<Raft>,
@@ -95,6 +96,7 @@ pub(crate) async fn run(
         // All duties of a round plan from the same state. A command that has become stale is planned again next time.
         let state = store.current();
         if raft.status().role == Role::Leader {
+            // The highest feature level that all servers are known to support.
             let level = formation.common_level(&raft);
             let context = PlanContext { now: now(), level, default_policy, keys: &keys };
             for duty in DUTIES {
