@@ -199,6 +199,8 @@ impl Catalog {
 
     /// Writes the first slots of the queue in one transaction, and removes them. If the servers refuse some of them, only
     /// those are removed, so the next call repeats the others.
+    ///
+    /// A slot is the node and the ID of one instance. A refusal is recorded for its slot, and does not fail the call.
     async fn write_batch(&mut self, slots: &mut VecDeque<Slot>) -> Result<(), Error> {
         let batch = self.next_batch(slots);
         let operations: Vec<_> = batch.operations.iter().map(String::as_str).collect();
@@ -301,7 +303,8 @@ impl Catalog {
         Some(State { is_ready: wanted.is_ready, ..kept.unwrap_or(wanted).clone() })
     }
 
-    /// The operations that bring one slot up to date.
+    /// The transaction operations that bring one instance up to date, or remove it if it is no longer wanted. If the
+    /// servers have refused its new definition, the stored one stays and only its readiness is updated.
     fn operations(&self, slot: &Slot) -> Vec<String> {
         let (node, id) = slot;
         let stored = self.stored.get(slot);
@@ -361,7 +364,9 @@ impl Catalog {
         self.compare(0).await
     }
 
-    /// Reads the instances of at least `minimum` nodes, and of each node that exists on one side only.
+    /// Refreshes `stored` from the catalog, and writes nothing. Reads each node that only the catalog or only this
+    /// writer knows, and a rotating share of the catalog's nodes. `minimum` is the least size of that share: 0 for a
+    /// periodic audit, and `usize::MAX` to read all nodes.
     async fn compare(&mut self, minimum: usize) -> Result<(), Error> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
@@ -381,6 +386,7 @@ impl Catalog {
         if self.audit_queue.is_empty() || minimum > 0 {
             self.audit_queue = listed.iter().cloned().collect();
         }
+        // The credit carries the remainder of the division over to the next audit.
         self.audit_credit += listed.len();
         let turns = (self.audit_credit / AUDITS_PER_ROUND).max(minimum).min(self.audit_queue.len());
         self.audit_credit %= AUDITS_PER_ROUND;

@@ -52,6 +52,7 @@ pub async fn run(
     replica: Replica,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Error> {
+    // `false`: the port is not shared with another process.
     let listener = crate::http::listen(replica.listen, false);
     let listener = listener.map_err(|error| Error::Invalid(format!("cannot listen on {}: {error}", replica.listen)))?;
     let lease = Lease { kubernetes: kubernetes.clone(), key: settings.own("controller"), holder: replica.name };

@@ -126,6 +126,8 @@ impl Pods {
 
     /// Compares a cluster with the previous one, and records which pods and Services have departed. Returns the pods that
     /// must be registered again, and the pods of which only the readiness has changed.
+    ///
+    /// `gone` collects the pods whose tokens must be deleted, and `departed[0]` what was deleted since the last audit.
     fn affected(&mut self, cluster: &Cluster) -> (BTreeSet<Key>, Vec<(Key, bool)>) {
         let mut keys = BTreeSet::new();
         let mut readiness = Vec::new();
@@ -150,6 +152,7 @@ impl Pods {
             }
         }
 
+        // A change in which namespace owns which service name can affect any pod.
         if cluster.has_other_owners(&self.cluster) {
             keys.extend(cluster.pods.keys().cloned());
         }
@@ -157,6 +160,7 @@ impl Pods {
         if !self.cluster.pods.is_empty() {
             keys.extend(dependent_pods(&self.cluster, cluster));
         }
+        // Pods keep their ports for a changed or deleted Service until its previous version expires.
         for service in std::mem::take(&mut self.expired) {
             keys.extend(selected_pods(cluster, &service));
         }
@@ -176,10 +180,12 @@ impl Pods {
         self.former = ServiceIndex::of(self.departed.iter().flat_map(|departed| departed.services.iter().rev()));
     }
 
-    /// Moves a pod into a group, or out of its group.
+    /// Moves a pod into a group, or with `None` out of its group. A group is the pods of one service that the same
+    /// Services select; it exists from its first pod to its last.
     fn join(&mut self, key: &Key, group: Option<Group>) {
         let former = self.members.remove(key);
         if let Some(group) = group {
+            // New listeners delay the publication of the groups, until the sidecars have opened them.
             if former.as_ref().is_some_and(|former| !group.ports.has_only_listeners_of(&former.ports)) {
                 self.new_ports.add(&group.service);
             }
@@ -242,6 +248,9 @@ fn selected_pods<'a>(cluster: &'a Cluster, service: &'a Service) -> impl Iterato
 
 /// Registers the pods, and publishes their groups once the catalog has them and sidecars listen on their new ports.
 /// Returns when the watches have ended.
+///
+/// A group is the pods of one service that the same Services select. The periodic audit repairs changes that others
+/// have made to the catalog, and closes the ports that only previous versions of Services needed.
 pub(crate) async fn run(
     context: Context,
     mut cluster: watch::Receiver<Cluster>,
@@ -300,7 +309,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Deletes some tokens of pods that are gone. A pod cannot log in again, so its token stays as long as the pod does.
+/// Deletes up to `DELETIONS_MAX` ACL tokens of pods that have ended or were deleted. A token's accessor ID is its pod's
+/// UID. A pod cannot log in again, so its token stays as long as the pod does.
 async fn delete_tokens(context: &Context, pods: &mut Pods, next_sweep: &mut Instant) -> Result<(), Error> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
@@ -310,6 +320,7 @@ async fn delete_tokens(context: &Context, pods: &mut Pods, next_sweep: &mut Inst
         description: String,
     }
 
+    // Without ACLs, there are no tokens.
     if context.settings.bootstrap_token.is_none() {
         pods.gone.clear();
         return Ok(());

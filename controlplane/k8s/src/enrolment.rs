@@ -27,7 +27,8 @@ const SEARCH_PAUSE: Duration = Duration::from_secs(30);
 /// The time in which the callers of a leaving pod change to plain text.
 const LEAVING: Duration = Duration::from_secs(3);
 
-/// Runs the loop. Returns when the watches have ended.
+/// Adds running pods to the mesh and removes them, with proxies that the agents of their nodes run. Idles forever if
+/// node proxies are turned off, and otherwise returns when the watches have ended.
 pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>) {
     if !context.settings.inject.node_proxies {
         return std::future::pending().await;
@@ -118,6 +119,8 @@ fn refusal(outcome: Result<(), Error>) -> Result<Option<String>, Error> {
 
 /// Moves the pods that should lose their node proxy to `Leaving`, and after a grace period to `Left`. `leaving` has the
 /// time at which this process first saw each pod in that state, by UID.
+///
+/// While a pod is `Leaving`, its callers switch to plain text. At `Left`, its node removes the rules and the proxy.
 async fn remove_pods(
     context: &Context,
     cluster: &Cluster,
@@ -144,6 +147,7 @@ async fn remove_pods(
                 match leaves(&context.settings, namespace, pod) {
                     Ok(true) => NodeState::Leaving,
                     Ok(false) => continue,
+                    // The pod should leave, but keeps its proxy because its namespace requires mutual TLS.
                     Err(why) => {
                         report(why);
                         continue;

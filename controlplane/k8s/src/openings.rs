@@ -64,6 +64,8 @@ pub fn default_rule(service: &str) -> String {
 }
 
 /// Adds an intention with the source `*/*` for the services of each namespace that allows by default.
+///
+/// Returns a problem where that fails, and for each invalid annotation about plain text or the default policy.
 pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     // Computed only if a namespace needs it.
@@ -81,7 +83,8 @@ pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             continue;
         }
 
-        // One wildcard covers a mirrored namespace. `default` is shared, so each service there needs its own entry.
+        // One wildcard covers a namespace that has its own mesh namespace. `default` is shared, so each service there
+        // needs its own entry.
         let destinations = match mirror(settings, namespace) {
             DEFAULT => {
                 let by_namespace = services_in_default.get_or_insert_with(|| cluster.owners.run_by_namespace());
@@ -98,7 +101,8 @@ pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
     problems
 }
 
-/// Adds a source that allows all callers to the intentions with this name.
+/// Makes the intentions for the destination `name` allow all local callers for which neither they nor the wildcard
+/// intentions have a rule. Fails if the entry is stored, and the controller may not change it.
 fn allow(namespace: &Object, name: String, entries: &mut Entries<'_>) -> Result<(), String> {
     // The entry takes precedence over those with wider destinations, so it repeats their decisions.
     let mut layers = Vec::new();

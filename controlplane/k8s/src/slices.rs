@@ -132,7 +132,8 @@ impl Slices {
         pods: &BTreeSet<Key>,
         meshed: Meshed<'_>,
     ) {
-        // Only manual slices need this map of all addresses.
+        // The namespace and pod of each address. Only manual slices, which Kubernetes has not derived from a selector,
+        // need this map.
         let owners = std::cell::LazyCell::new(|| owners(cluster));
         for key in self.affected_services(before, cluster, pods) {
             let slices = slices_of(cluster, &key);
@@ -260,13 +261,19 @@ struct Listing<'a> {
 }
 
 impl Listed {
-    /// Adds the endpoints of a slice. `owners` is given for a manual slice, whose references to pods cannot be trusted.
+    /// Adds those endpoints of a slice that callers cannot find in the catalog: the ones reached in plain text, and
+    /// pods with sidecars that the Service's selector does not match. Forbidden addresses are skipped, and set `fault`.
+    ///
+    /// `owners` has the namespace and pod of each address. It is given for a manual slice, one that Kubernetes has not
+    /// derived from a selector, because its references to pods cannot be trusted.
     fn add(&mut self, listing: Listing<'_>, slice: &Slice, owners: Option<&Owners<'_>>) {
         let Listing { settings, cluster, meshed, service, has_ready } = listing;
         let is_manual = owners.is_some();
         let mut count: usize = self.endpoints.values().map(BTreeSet::len).sum();
 
         for endpoint in &slice.endpoints {
+            // Terminating endpoints that still serve get calls only if none is ready. Pods that were just deleted get
+            // none.
             let gets_calls = if has_ready { endpoint.is_ready } else { endpoint.is_serving };
             if !gets_calls || (meshed.has_left)(&endpoint.uid) {
                 continue;
@@ -312,6 +319,7 @@ impl Listed {
                     return;
                 }
 
+                // Kubernetes still lists this pod, although the selector no longer matches it.
                 let is_outdated = group.is_some() && !is_manual;
                 let port = ListedPort { name: name.clone(), target: *target, group: group.cloned(), is_outdated };
                 let node = names::node(&settings.cluster, &endpoint.node);

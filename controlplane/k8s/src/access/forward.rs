@@ -47,8 +47,11 @@ async fn answer(access: Arc<Access>, request: Request<Body>, has_key: bool) -> R
     response.unwrap_or_else(|error| Loopback::error(StatusCode::BAD_GATEWAY, with_causes(&*error)))
 }
 
-/// Sends a request to the servers through the API server's proxy, with the user's token if the client `has_key`. The names
-/// of Services are translated in both directions.
+/// Sends a request to the servers through the API server's proxy. `has_key` means that the client has presented the
+/// forwarder's key; only then is the user's ACL token added.
+///
+/// DNS names of Services (`web.shop.svc`) in the path and query become the names of their resolvers in the mesh. Only
+/// the responses of `/v1/weft/` are translated back.
 async fn forward(access: &Arc<Access>, request: Request<Body>, has_key: bool) -> Result<Response<Body>, BoxError> {
     let (head, body) = request.into_parts();
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());

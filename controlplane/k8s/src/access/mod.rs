@@ -61,6 +61,7 @@ impl Access {
         let mesh_wide = async {
             let installation = Installation::of(kubernetes, namespace).await?;
             if is_chosen {
+                // Fails if the chosen namespace is not in the mesh.
                 of_mesh(kubernetes, &installation.settings, namespace).await?;
             }
             let access = Self::to_all(&installation).await?;

@@ -102,7 +102,8 @@ impl Access {
         Ok(format!("{annotation}={}", values[1]))
     }
 
-    /// Allows callers in the resource with the intentions of a service, which is created if it is missing. Returns its name.
+    /// Adds a source that allows each caller to the ServiceIntentions resource of a service. Creates the resource if it
+    /// is missing, and returns it as `plural/name`.
     ///
     /// # Errors
     /// The API server refuses a request.

@@ -53,8 +53,10 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
     }
 }
 
-/// Revokes the access of the namespaces that should have none, and writes the policies and tokens that are missing or due.
-/// `written` has the time at which each namespace has got its tokens, by its UID.
+/// Gives the installation's namespace, and each one with a mesh namespace of its own, an ACL policy and Secrets with
+/// tokens for its users. Deletes the policies and Secrets of namespaces that no longer qualify.
+///
+/// `written` records when each namespace, by UID, last got tokens. It gets new ones after `RENEWAL`.
 async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<String, Instant>) -> Result<(), Error> {
     let Context { settings, servers, kubernetes, reporter, .. } = context;
     let is_wanted = |namespace: &&std::sync::Arc<Object>| {

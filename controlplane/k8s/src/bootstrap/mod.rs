@@ -109,8 +109,9 @@ fn new_token() -> String {
     uuid::Uuid::new_v4().to_string()
 }
 
-/// Creates the missing Secrets, and reads those that the controller needs.
+/// Creates the missing Secrets, renews the agents' certificates that are due, and returns the controller's context.
 pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Result<Context, Error> {
+    // The release that was first installed, which may be older than the running one.
     let release = defaults::record(kubernetes, settings).await?;
     let settings = &Arc::new(settings.clone().with_release(release));
     let secrets = Secrets { kubernetes, settings };
@@ -173,7 +174,8 @@ async fn create_tokens(context: &Context, bootstrap_token: &SecretKey) -> Result
     Ok(())
 }
 
-/// Fails if another installation uses this cluster name in the datacenter: each would remove what the other has written.
+/// Reserves the cluster name in the KV store. Fails if the servers belong to another datacenter, or if another
+/// installation has the name: each would remove what the other has written.
 async fn claim_name(context: &Context) -> Result<(), Error> {
     let Context { settings, servers, kubernetes, .. } = context;
     let datacenters: Vec<String> = servers.get("/v1/catalog/datacenters").await?;

@@ -52,7 +52,8 @@ async fn check_controller(installation: &Installation<'_>, lines: &mut Lines) ->
     let name = &settings.name;
     let upgrade = "upgrade the installation with the chart of the image's version";
 
-    // If the controller is scaled to zero or has no ready pod, that is the cause of the other failures too.
+    // `pods` has the numbers of ready and of wanted replicas. If either is zero, that explains the other failures too,
+    // so it determines their remedy.
     let pods = installation.read(&DEPLOYMENT, "controller").await.map(|deployment| super::replicas(&deployment));
     let unless_stopped = |remedy: String| match pods {
         Ok((_, 0)) => format!("kubectl -n {namespace} scale deployment {name}-controller --replicas 2"),

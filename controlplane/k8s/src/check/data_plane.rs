@@ -145,9 +145,11 @@ fn with_several(names: BTreeMap<String, BTreeSet<String>>, separator: &str) -> i
 }
 
 impl Findings {
-    /// Records whether a pod's proxy is unready or outdated, or misses older connections.
+    /// Records whether a pod's proxy is unready or outdated, and whether connections that were opened before the pod
+    /// joined the mesh still bypass it.
     fn examine_proxy(&mut self, settings: &Settings, pod: &PodObject) {
         let key = pod.key();
+        // Only a pod whose proxy is run by the node's agent has this state.
         if let Some(state) = NodeState::of(pod) {
             if state == NodeState::OlderConnections {
                 self.with_older_connections.push(key.to_string());

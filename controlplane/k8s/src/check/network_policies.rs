@@ -157,7 +157,8 @@ struct PolicyReview<'a> {
 }
 
 impl PolicyReview<'_> {
-    /// Adds the proxy's port to each rule that allows only the application's port behind it.
+    /// The JSON Patch operations that add the proxy's public port to each rule that allows the application's port
+    /// behind it. A port is skipped if all pods under the policy already have a rule that allows it for the same peers.
     fn proxy_ports(&self, direction: Direction) -> Vec<Value> {
         let subjects: Vec<_> = self.members.iter().filter(|member| member.is_subject(self.policy, direction)).collect();
         let mut operations = Vec::new();

@@ -58,7 +58,8 @@ struct Edge {
     allowed_by: String,
 }
 
-/// Warns about each namespace that is still open, and lists the recent calls that closing it would break.
+/// Warns about each namespace that still accepts plain text or allows calls without an intention, and lists the recent
+/// calls that depend on this. Plain text that breaks an invariant is a failure instead of a warning.
 pub(super) async fn check(installation: &Installation<'_>, namespaces: &[Object], lines: &mut Lines) {
     let Installation { kubernetes, settings } = installation;
     let permissive: Vec<_> = namespaces.iter().filter(|namespace| is_permissive(settings, namespace)).collect();

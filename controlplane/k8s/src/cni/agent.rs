@@ -142,7 +142,8 @@ impl Agent {
             let Some(netns_name) = new.netns.file_name() else { continue };
             let netns = self.netns_dir.join(netns_name);
 
-            // A pod whose proxy runs on the node may start only after the agent confirms that its network is closed.
+            // A pod whose proxy runs on the node may start only after the agent confirms, with one byte, that new TCP
+            // connections are blocked until the proxy runs.
             if let Some(proxies) = &self.proxies
                 && self.required_dir().join(uid).is_file()
             {

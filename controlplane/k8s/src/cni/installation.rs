@@ -65,6 +65,8 @@ impl Agent {
 
     /// Adds the plugin to the configuration of the cluster's network, unless it is there. While the plugin is required, the
     /// runtime gets a copy: the owner of the original may write it again at a boot, before this agent runs.
+    ///
+    /// The plugin is required while some pod of the node has nothing else to keep it from starting unprotected.
     pub(super) fn add_to_config(&self) -> io::Result<()> {
         if !self.is_required() {
             absent(fs::remove_file(self.own_config()))?;

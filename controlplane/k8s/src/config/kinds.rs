@@ -96,8 +96,8 @@ impl CustomKind {
             return Ok(entry);
         }
 
-        // While the namespace moves, a name without a namespace may still mean a service in `default`. Decoding the entry
-        // in a placeholder namespace reveals these names.
+        // While the namespace's services move out of the mesh namespace `default`, an unqualified name may still mean a
+        // service there. Decoding the entry in a placeholder namespace reveals these names.
         let mut fields = self.decode(&document, UNQUALIFIED, name)?.to_json();
         resolve(&mut fields, own, owners);
         fields["Name"] = json!(entry.name());

@@ -115,7 +115,8 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Runs the loop. Returns when the watches have ended.
+/// Keeps the config entries, the virtual IPs and the statuses of resources in line with the cluster. Starts once the
+/// groups of pods have been published, and returns when the watches have ended.
 pub(crate) async fn run(
     context: Context,
     mut cluster: watch::Receiver<Cluster>,
@@ -176,6 +177,7 @@ pub(crate) async fn run(
             true = async { groups.wait_for(has_changed).await.is_ok() } => {}
             () = sleep_until(objects.next_round(next_audit)) => {}
         }
+        // Let further changes accumulate, so that one round handles them together.
         sleep(GATHERING).await;
     }
 }
@@ -217,6 +219,8 @@ async fn round(
     let stored = writer.read().await?;
     let none = BTreeMap::new();
     let mut plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(&stored, &none));
+    // A write returns the refused sources with their reasons. A source is what entries are derived from, usually a
+    // Kubernetes object.
     let first = writer.write(&plan.entries, &stored).await?;
     let mut refused = first.clone();
 
@@ -232,6 +236,7 @@ async fn round(
         refused.extend(dropped.map(|(source, why)| (source.clone(), why.clone())));
     }
 
+    // An error is returned only at the end, so that the statuses are still written.
     let written = virtual_ips.write(&plan.addresses).await;
     let problems = [plan.problems.clone(), objects.write(context, &plan, &refused).await].concat();
     let unreported = unreported_refusals(settings, cluster, &refused, &problems);
@@ -240,7 +245,8 @@ async fn round(
     let count = entries.wanted.len();
     reporter.set("config entries", count, [problems, unreported].concat());
 
-    // The progress of a move also depends on single pods.
+    // A plan is not reused after a refusal, or while services move between mesh namespaces: the progress of a move also
+    // depends on single pods.
     let is_reusable = first.is_empty() && cluster.owners.moving.is_empty();
     let indexes = if is_reusable { writer.settled_indexes(&stored) } else { None };
     let plan = Plan { entries: Entries::none(), addresses, resources, gateway_api, problems: of_plan };

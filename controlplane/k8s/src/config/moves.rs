@@ -62,7 +62,8 @@ fn copy(entries: &mut Entries<'_>, kind: Kind, from: &str, to: &str) {
     }
 }
 
-/// Makes the entries of a plan work for both names of each service that moves.
+/// Makes the entries of a plan work while services move between the mesh namespace `default` and their own. Such a
+/// service has a name in each: both names get its entries, and each fails over to the other.
 pub(super) fn complete(owners: &Owners, entries: &mut Entries<'_>) {
     if owners.moving.is_empty() {
         return;

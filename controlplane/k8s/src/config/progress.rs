@@ -179,7 +179,8 @@ fn references_of_resources(settings: &Settings, cluster: &Cluster) -> Vec<Refere
     references
 }
 
-/// The services that Services without a selector stand for, and the upstreams of pods.
+/// The service names in annotations: those that Services without a selector stand for, and the upstreams of pods. Each
+/// is resolved twice: as during the move out of the mesh namespace `default` (`now`), and as after it (`then`).
 fn references_in_annotations(settings: &Settings, cluster: &Cluster) -> Vec<References> {
     let owners = &cluster.owners;
     let mut all = Vec::new();

@@ -41,14 +41,15 @@ pub(crate) struct Planned {
     canary: Option<Status>,
 }
 
-/// Adds the entries of all resources.
+/// Adds the config entries of all custom resources. If two define the same entry, the older one gets it.
 pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Planned> {
     let mut planned = Vec::new();
     for kind in CUSTOM_KINDS {
         let mut objects: Vec<_> = cluster.resources(kind).collect();
         objects.sort_by_cached_key(|object| object.age());
 
-        // The entries of invalid resources are frozen first, so that no other resource can take them.
+        // The stored entries of invalid resources are frozen, which keeps them unchanged. This comes first, so that no
+        // other resource can take them.
         let mut decoded = Vec::new();
         for object in objects {
             let entry = (!object.is_being_deleted()).then(|| owned_entry(settings, cluster, kind, object));
@@ -69,6 +70,8 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
 }
 
 /// Adds the entry of one resource. `entry` is `None` if the resource is being deleted.
+///
+/// A resource with a fault keeps its stored entries, so that a mistake cannot remove an intention that denies.
 fn plan_resource(
     settings: &Settings,
     cluster: &Cluster,
@@ -95,6 +98,7 @@ fn plan_resource(
             planned.canary = entry.document().map(|canary| entries.canary_status(canary));
 
             let source = source(&kind.resource, object);
+            // While a service moves between mesh namespaces, its name in `default` gets the entry too.
             if let Some(former) = former_name(settings, cluster, object, &entry) {
                 // As before the move, an older resource or somebody else may have this entry.
                 let _ = add(entries, object, &source, &entry, former);

@@ -89,8 +89,9 @@ impl VirtualIps {
         Ok(())
     }
 
-    /// Updates the services whose addresses are not confirmed, and those that still have an unwanted address from `own`.
-    /// An error response for one service does not stop the others.
+    /// Updates the virtual IPs of the services that are not confirmed to have the wanted ones, or still have an
+    /// unwanted one. `own` has the addresses that this cluster has assigned before. An error response for one service
+    /// does not stop the others.
     async fn assign_all(&mut self, wanted: &BTreeMap<String, Addresses>, own: &Assignments) -> Result<(), Error> {
         let none = Addresses::default();
         let all: BTreeSet<_> = wanted.values().flat_map(|addresses| &addresses.ips).collect();
@@ -108,6 +109,7 @@ impl VirtualIps {
                 Ok(true) => {
                     drop(self.confirmed.insert(service.clone(), Addresses { is_new: false, ..addresses.clone() }))
                 }
+                // The service is not in the mesh at the moment. It stays unconfirmed, so a later round tries again.
                 Ok(false) => {}
                 // A name that the servers refuse concerns only its own Services.
                 Err(Error::Status { status, text, .. })

@@ -116,6 +116,8 @@ impl Writer {
 
     /// Writes the changes of as many sources as possible: of all together, of each alone, and of all but one. Returns the
     /// sources that are left, each with the reason for which it was refused alone.
+    ///
+    /// A source is what entries are derived from, usually a Kubernetes object. Its changes are never split up.
     async fn write_most(&mut self, mut left: BTreeMap<&str, Vec<&Change>>) -> Result<BTreeMap<String, String>, Error> {
         let mut reasons = BTreeMap::new();
         loop {
@@ -126,6 +128,7 @@ impl Writer {
                     continue;
                 }
                 match self.transact(&changes).await? {
+                    // `None` means that the transaction was committed.
                     None => left.retain(|source, _| !sources.contains(source)),
                     Some(why) => {
                         if let [source] = sources[..] {
@@ -135,7 +138,7 @@ impl Writer {
                 }
             }
 
-            // The entries of one source can be the condition for those of another.
+            // The entries of one source can depend on those of another, so repeat until a pass makes no progress.
             if left.is_empty() || left.len() == all.len() {
                 reasons.retain(|source, _| left.contains_key(source.as_str()));
                 return Ok(reasons);
@@ -144,6 +147,8 @@ impl Writer {
     }
 
     /// The writes of the wanted entries that may differ from the stored ones, followed by the deletions.
+    ///
+    /// All are check-and-set operations. Frozen entries, whose resource has a fault, are not deleted.
     fn changes(&self, entries: &Entries<'_>, stored: &Stored) -> Vec<Change> {
         let mut changes = Vec::new();
         let operation = |verb: &str, index: u64, entry: Value| {
@@ -200,7 +205,8 @@ impl Writer {
         changes
     }
 
-    /// Writes changes in one transaction. Returns the reason if the servers refuse it.
+    /// Writes changes in one transaction. Returns `None` if it was committed, and the reason if the servers refuse it.
+    /// A check-and-set conflict is an error instead of a refusal.
     async fn transact(&mut self, changes: &[&Change]) -> Result<Option<String>, Error> {
         let sources: BTreeSet<_> = changes.iter().map(|change| change.source.as_str()).collect();
         let note = sources.into_iter().take(4).collect::<Vec<_>>().join(", ");
@@ -271,7 +277,8 @@ fn kinds() -> impl Iterator<Item = Kind> {
     KINDS.iter().map(|row| row.kind).filter(|kind| !matches!(kind, Kind::FileSystemCertificate | Kind::ClusterDefaults))
 }
 
-/// Divides changes into the smallest sets that have no source in common, and between which no entry has a reference.
+/// Divides changes into sets that can be written independently: they share no source, and no entry refers to another
+/// set. The sets are as small as possible, except that lone changes of Kubernetes Services are batched.
 fn related<'a>(changes: &'a [Change], stored: &'a Stored) -> Vec<Vec<&'a Change>> {
     if changes.is_empty() {
         return Vec::new();

@@ -167,6 +167,8 @@ impl Compiler<'_, '_, '_, '_> {
 
     /// The fields of a destination that lead to the backends of a rule, and the percentage of the requests whose backends
     /// are invalid. `None` if no valid backend gets requests.
+    ///
+    /// Adds a splitter if one is needed, and records the first invalid backend in the route's status.
     fn backends(&mut self, position: usize, protocol: &mut Option<String>) -> Option<(Map<String, Value>, f64)> {
         let route = self.route;
         let mut shares = Vec::<Share>::new();
@@ -226,7 +228,8 @@ impl Compiler<'_, '_, '_, '_> {
         self.noted(name)
     }
 
-    /// The name of a backend in the mesh. All backends of a rule need one protocol, which the first one sets if the parent has none.
+    /// Adds the config entries that lead to a backend, and returns its name in the mesh. All backends of a rule need
+    /// one `protocol`, which the first one sets if the parent has none.
     fn backend_name(&mut self, backend: &ObjectRef, protocol: &mut Option<String>) -> Result<String, Fault> {
         let route = self.route;
         let (service, port) = service(self.planner, route, self.parent, backend)?;
@@ -291,6 +294,7 @@ pub(super) fn service<'a>(
     let service = cluster
         .service(key)
         .ok_or_else(|| Fault::new("BackendNotFound", format!("the Service {key} does not exist")))?;
+    // The namespace with the copies of the catalog's services need not be in the mesh.
     if !parent.is_gateway()
         && key.namespace != planner.settings.sync.write_namespace
         && cluster.mesh_namespace(planner.settings, &key.namespace).is_none()
@@ -309,7 +313,8 @@ pub(super) fn service<'a>(
     let missing = || Fault::new("BackendNotFound", format!("the Service {key} has no port {}", json!(backend.port)));
     let port = port.ok_or_else(missing)?;
 
-    // A Gateway lends its identity to the backends of other namespaces, which must not pass its calls on to third ones.
+    // Calls carry the Gateway's identity. So a backend in another namespace needs a grant to redirect them, by
+    // annotation, splitter or resolver, to a service that its namespace does not own.
     if parent.is_gateway() && parent.namespace != key.namespace {
         for name in planner.destinations.foreign_targets(planner.entries, service, port) {
             let (namespace, local) = split(&name);

@@ -10,7 +10,8 @@ use crate::config::conditions::Fault;
 use crate::kubernetes::api::Service;
 use crate::names;
 
-/// The services of a route, and its status. Without a valid backend, the list of services is empty.
+/// Compiles a TCPRoute or TLSRoute into one list of weighted services, and returns it with the route's status. Without
+/// a valid backend, the list is empty.
 pub(super) fn compile(
     planner: &mut Planner<'_, '_, '_>,
     route: &Route,
@@ -34,6 +35,7 @@ pub(super) fn compile(
 
     let mut services = Vec::new();
     for (name, weight) in shares {
+        // An invalid backend keeps its share: a service without instances closes these connections.
         let name = name.unwrap_or_else(|| nowhere(planner, parent.source));
         services.push(json!({"Name": name, "Weight": weight}));
     }

@@ -93,7 +93,7 @@ fn check(
         .ok_or_else(|| invalid(format!("the namespace {} is not in the mesh: label it", gateway.namespace())))?;
     let name = &planner.cluster.service_name(planner.settings, namespace.name(), name);
 
-    // Pods that come later must not end a Gateway that runs.
+    // A Gateway counts as running once its config entry is stored. Pods that take its name later must not stop it.
     let runs = planner.entries.is_written_by(Some(&(Kind::ApiGateway, name.to_owned())), &source(&GATEWAY, gateway));
     if !is_label(gateway.name()) || (planner.destinations.has_pods(name) && !runs) {
         return Err(invalid(format!(
@@ -154,6 +154,9 @@ fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Gateway) -> Vec<String> {
 
 impl PlannedGateway {
     /// Attaches a route to the listeners that it names, if this Gateway is among its parents.
+    ///
+    /// The compiled routes go into `by_listener`, and the status into `route.parents`. A route that would exceed the
+    /// Gateway's size limits is refused.
     fn attach(&mut self, planner: &mut Planner<'_, '_, '_>, route: &mut Route, by_listener: &mut [ListenerRoutes]) {
         // A route can refer to the same Gateway several times, and each reference gets its own status.
         let mut selected = Vec::new();
@@ -327,6 +330,7 @@ impl PlannedGateway {
         let object = &*self.object;
         let stored = object.stored_status();
         let conditions = Conditions::new(object, &stored.conditions, results.now);
+        // A listener loses its certificates if the servers have refused one of them.
         let listeners: Vec<_> = self.listeners.iter().map(|listener| listener.after(results.refused)).collect();
 
         // A Gateway with some invalid listeners is accepted, and the condition names the first problem.
@@ -346,6 +350,7 @@ impl PlannedGateway {
         } else if listeners.iter().all(|listener| listener.fault().is_some()) {
             Some(Fault::new("Invalid", "no listener is valid"))
         } else {
+            // `deployed` has only the faults of failed deployments.
             results.deployed.get(&object.key()).cloned()
         };
         let unaddressed = self
@@ -365,6 +370,7 @@ impl PlannedGateway {
             }
         }
 
+        // The Gateway API allows at most 16 addresses in a status.
         let addresses: Vec<_> = self.addresses.iter().take(16).map(|address| address_status(address)).collect();
         let status = json!({"conditions": [accepted, programmed], "addresses": addresses, "listeners": statuses});
         Update { resource: GATEWAY, object: Arc::new(object.without_spec()), status, finalizers: None, faults }

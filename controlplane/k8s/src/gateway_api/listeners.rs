@@ -75,6 +75,9 @@ pub(crate) fn own_gateways<'a>(settings: &Settings, cluster: &'a Cluster) -> Vec
 }
 
 /// Reads the Secrets and ConfigMaps that Gateways may use. The controller cannot list or watch these kinds.
+///
+/// A missing object is left out of the result. One that is invalid, or that the API server refuses, is listed with the
+/// reason.
 pub(crate) async fn read_certificates(
     kubernetes: &Kubernetes,
     settings: &Settings,

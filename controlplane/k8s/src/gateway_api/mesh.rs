@@ -115,8 +115,10 @@ fn is_named_after_mesh_service(planner: &Planner<'_, '_, '_>, service: &Service)
     names.iter().any(|name| planner.destinations.has_pods(name))
 }
 
-/// The ports of a Service to which a route applies. Without a port in the reference, these are the ones that declare the
-/// route's protocol and the default ones: other ports may not speak HTTP.
+/// The ports of a Service to which a route applies. Without a port in the reference, these are the ones that declare
+/// the route's protocol and the default ones: other ports may not speak HTTP.
+///
+/// Refuses TCPRoutes and TLSRoutes, routes from namespaces outside the mesh, and Services without a cluster IP.
 fn parent_ports(
     planner: &Planner<'_, '_, '_>,
     route: &Route,
@@ -172,6 +174,9 @@ fn implied_ports(planner: &Planner<'_, '_, '_>, route: &Route, service: &Service
 }
 
 /// Adds the router of a Service's port, and returns the status of each of its routes.
+///
+/// Routes in the Service's namespace apply to all callers. Consumer routes, from other namespaces, apply only to the
+/// callers there; `consumers` tracks their sizes across the Service's ports. An error refuses all routes of the port.
 fn add_router(
     planner: &mut Planner<'_, '_, '_>,
     routes: &[Route],
@@ -193,6 +198,8 @@ fn add_router(
     let protocol = planner.destinations.require_http(planner.entries, service, port, default);
     let protocol = protocol.map_err(Fault::with("UnsupportedValue"))?;
 
+    // If possible, the router is that of the mesh service with the same instances. Otherwise it is virtual: it gets a
+    // generated name that only the controller uses.
     let (name, is_virtual) = planner.destinations.router_of(planner.entries, service, port, &protocol);
     planner.entries.check_free(&(Kind::ServiceRouter, name.clone())).map_err(Fault::with("Conflicted"))?;
     let source = source(&SERVICE, service);

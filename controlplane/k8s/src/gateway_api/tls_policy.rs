@@ -56,7 +56,8 @@ pub(super) fn validation(policy: &BackendTlsPolicy) -> Validation<'_> {
     }
 }
 
-/// The name under which a Gateway sends requests of this protocol to a port; `None` if the port has no policy.
+/// Applies the BackendTLSPolicy of a Service's port: adds a TLS backend to the Gateway `source`, and returns its name.
+/// Returns `None` if the port has no policy, and fails if the policy is invalid or the backend exceeds the size limit.
 pub(super) fn backend(
     planner: &mut Planner<'_, '_, '_>,
     service: &Service,

@@ -41,7 +41,8 @@ impl<T: PartialEq> Watch<T> {
         self.run_with_fields("", kubernetes, reporter, publish).await;
     }
 
-    /// Like [`Self::run`], for the objects that a field selector selects.
+    /// Watches the objects that match the field selector `fields`, and never returns. Calls `publish` with the whole
+    /// table after each complete list and after each change.
     pub(crate) async fn run_with_fields(
         self,
         fields: &str,

@@ -44,6 +44,8 @@ impl<K, T> Default for Writes<K, T> {
 
 impl<K: Ord, T: Send + 'static> Writes<K, T> {
     /// Starts the write of each object, unless its last one still runs or has just failed. Forgets all other objects.
+    ///
+    /// Waits for first attempts, for at most `WAIT` in total. Slower writes and retries continue in the background.
     pub(crate) async fn run(&mut self, wanted: Vec<(K, impl Future<Output = Result<T, Error>> + Send + 'static)>) {
         let mut former = std::mem::take(&mut self.objects);
         let mut awaited = Vec::new();

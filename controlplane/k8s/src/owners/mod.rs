@@ -134,7 +134,8 @@ impl Owners {
         if subject.is_enforced(settings) { self.owns(settings, namespace, subject) } else { Ok(()) }
     }
 
-    /// Checks that a namespace owns something.
+    /// Checks that a Kubernetes namespace owns a service name or a mesh-wide setting, whether or not the installation
+    /// enforces ownership. The error says how to resolve the conflict.
     pub(crate) fn owns(&self, settings: &Settings, namespace: &str, subject: &Subject) -> Result<(), String> {
         // The namespace of the installation owns everything.
         if namespace == settings.namespace {
@@ -156,7 +157,8 @@ impl Owners {
             return Err(format!("the name {service:?} is reserved: choose another one"));
         }
 
-        // A namespace that has finished its move has given up its names in `default`.
+        // A namespace that has finished moving its services into its own mesh namespace has given up their names in
+        // `default`.
         let has_left = is_in_default(&name) && self.mirroring(namespace) == Mirroring::Only;
         let owners = self.of(&name);
         if owners.contains(&namespace) && !has_left {
@@ -232,7 +234,11 @@ impl Owners {
         owners
     }
 
-    /// Records uses in their order. `outside` are the names without an owner that have instances outside the cluster.
+    /// Records which Kubernetes namespace has claimed which service name, in the order of `uses` and up to `CLAIMS_MAX`
+    /// per namespace. Then recomputes which namespaces are moving between the mesh namespace `default` and their own.
+    ///
+    /// `outside` are the names without an owner that have instances outside the cluster. Their claims have no
+    /// namespace.
     fn record(&mut self, settings: &Settings, uses: &[Use], outside: BTreeSet<String>) {
         self.claims.extend(outside.into_iter().map(|name| (name, vec![Claim::default()])));
 
@@ -268,6 +274,7 @@ impl Owners {
             }
         }
 
+        // From now on, a namespace with its own mesh namespace can no longer claim names in `default` for older pods.
         self.adopts = false;
         self.find_moves();
     }

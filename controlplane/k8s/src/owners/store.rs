@@ -65,6 +65,8 @@ pub(crate) async fn watch(
 }
 
 /// Passes each version of the watched cluster on to `sender`, after storing its claims. Returns when the watches have ended.
+///
+/// A claim records in the KV store that a namespace has used a service name. While storing fails, nothing is passed on.
 async fn claim_names(context: Context, mut watched: watch::Receiver<Cluster>, sender: watch::Sender<Cluster>) {
     let mut retries = context.retries("claiming of names");
     let mut next_audit = Instant::now();

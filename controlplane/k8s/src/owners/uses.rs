@@ -90,7 +90,8 @@ impl Use {
     }
 }
 
-/// The uses in the order in which they claim names: instances before configuration, and older objects first.
+/// The objects that need to own a service name or a mesh-wide setting, in the order in which they claim names:
+/// instances before configuration, and older objects first. The last argument of `Use::new` is true for an instance.
 pub(super) fn all(settings: &Settings, cluster: &Cluster, owners: &Owners) -> Vec<Use> {
     let mut uses = Vec::new();
     // One pod stands for all pods with the same identity.

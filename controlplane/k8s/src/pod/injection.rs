@@ -73,6 +73,9 @@ pub(crate) fn enrol(pod: Object, around: Surroundings<'_>) -> Result<Injection, 
 }
 
 /// Decides whether a pod can get a proxy, and adds it if so.
+///
+/// An error rejects the pod, while a result without a pod leaves it unchanged. `is_running` means that the pod exists
+/// already, so that its spec cannot change.
 fn add_proxy(mut object: Object, around: Surroundings<'_>, is_running: bool) -> Result<Injection, String> {
     let Surroundings { settings, namespace, .. } = around;
     first_container(&mut object.spec)?;
@@ -250,6 +253,9 @@ impl Injector<'_> {
     }
 
     /// Returns the containers for a sidecar. For a transparent proxy, this also rewrites the application's probes.
+    ///
+    /// Fails if two listeners would share a port, or if a container would bypass a transparent proxy by running as its
+    /// user.
     fn sidecar_containers(
         &mut self,
         containers: &Containers<'_>,
@@ -273,6 +279,8 @@ impl Injector<'_> {
         workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect())?;
         added.extend(containers.sidecars(&probes)?);
 
+        // Envoy does not report its last calls on exit, so its shutdown is delayed. Kubernetes' default grace period is
+        // 30 s.
         if self.is_new_job()
             && let Some(sidecar) = added.last_mut()
         {

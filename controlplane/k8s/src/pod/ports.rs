@@ -25,8 +25,12 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
+    /// Assigns a listener of the sidecar (`public`) to each port of a pod. Spare listeners take the target ports of
+    /// Services that no container declares.
+    ///
     /// The default port is the one that the annotation has chosen, else the first target of the Service with the name
-    /// of the pod's service or of the oldest one, else the first port of the containers. `services` are sorted by age.
+    /// of the pod's service or of the oldest one, else the first port of the containers, else 0. `services` are sorted
+    /// by age.
     pub(crate) fn of(workload: &Workload, name: &str, services: &[&Service]) -> Self {
         let main_service = services.iter().find(|service| service.name() == name).or(services.first());
         let default = main_service.and_then(|service| targets(workload, service).next());

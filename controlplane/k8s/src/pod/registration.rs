@@ -47,6 +47,8 @@ pub(crate) struct Registration {
 
 /// The registration of a pod. It keeps its ports for the `former` versions of Services, which callers may still have.
 ///
+/// The registration is empty if the pod has no address, has left the mesh, or is in a namespace that is not watched.
+///
 /// # Errors
 /// The pod must not be registered. Anybody can give a pod the label of the webhook, so its checks are repeated.
 pub(crate) fn register(
@@ -220,16 +222,19 @@ impl AdmittedPod<'_> {
         if !workload.excluded_ports.is_empty() {
             meta[EXCLUDED_PORTS_META] = json!(listed(workload.excluded_ports.iter().copied()));
         }
+        // The sidecar's listeners stay the same when another port becomes the default one.
         if workload.has_spare_ports && ports.all.len() > 1 {
             meta[STABLE_PORTS_META] = json!("true");
         }
 
+        // An isolated proxy gets the instances and routes of other namespaces only if intentions allow its calls.
         if self.mesh_namespace() != DEFAULT {
             meta[ISOLATED] = json!("true");
         }
         if self.pod.is_terminating {
             meta[TERMINATING] = json!("true");
         }
+        // A pod gets no calls through the mesh if it has no port, or if its node proxy is still starting.
         if ports.default == 0 || self.is_joining() {
             meta[OUTBOUND_ONLY] = json!("true");
         }
@@ -275,6 +280,7 @@ impl AdmittedPod<'_> {
             "Expose": {"Paths": workload.exposed_paths()},
         });
 
+        // While the node proxy is starting, calls to the pod's own address must not be sent to it.
         if self.is_joining() {
             proxy["Config"][DIRECT_CALLS.about.key] = json!(false);
         }

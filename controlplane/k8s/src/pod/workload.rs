@@ -193,6 +193,9 @@ impl Workload {
     }
 
     /// The full name of the pod's service, which is its identity in the mesh. `account` is its service account, if that exists.
+    ///
+    /// Fails if the name is invalid, or if the account or the namespace may not use it. `is_mirrored` means that the
+    /// pod is in the mesh namespace named after its Kubernetes namespace, instead of `default`.
     pub(crate) fn service(
         &self,
         settings: &Settings,
@@ -345,6 +348,8 @@ impl Workload {
 }
 
 impl Gateway {
+    /// Reads a gateway's settings. `label` is the value of the pod's gateway label, and `port` the first port that its
+    /// annotation has chosen.
     fn read(label: &str, port: Option<&u16>, annotations: Annotations<'_>) -> Result<Self, String> {
         let (kind, default_port) = match label {
             "mesh" => (ServiceKind::MeshGateway, GATEWAY_PORT),

@@ -39,6 +39,7 @@ pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Serv
     let sync = &settings.sync;
     let annotations = Annotations(service.annotations());
     let namespace = service.namespace();
+    // Copies from the catalog are never synced back, and weft's own Services only if their annotation asks for it.
     let is_copy = service.label(SYNCED_LABEL).is_some();
     let is_own = namespace == settings.namespace && service.label("app.kubernetes.io/name") == Some("weft");
     if !sync.to_catalog
@@ -61,7 +62,8 @@ pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Serv
     may_use(in_namespace, name).map(|()| Some(cluster.service_name(settings, namespace, name)))
 }
 
-/// The instances of a Service. `slices` are its EndpointSlices.
+/// The catalog instances of a Service, one per address and port; none if it is not synced. `slices` are its
+/// EndpointSlices. Fails if an annotation is invalid, or if the namespace may not use the service's name.
 fn instances(
     settings: &Settings,
     cluster: &Cluster,
@@ -91,7 +93,7 @@ fn instances(
     let is_mirrored = cluster.mirror(settings, namespace) != DEFAULT;
     let weights = json!({"Passing": weight, "Warning": 1});
     let mut instances = Vec::new();
-    // While its namespace moves, a service is registered under its former name too.
+    // While a service moves between mesh namespaces, it is registered under its name in `default` too.
     for name in std::iter::once(name.as_str()).chain(cluster.owners.former_name(&name)) {
         for (&(address, port), &is_ready) in &unique {
             let mut definition = json!({
@@ -289,6 +291,7 @@ pub(crate) async fn run(
     let mut has_new_groups = groups.wait_for(Option::is_some).await.is_ok();
 
     loop {
+        // The Services that select pods with sidecars; `None` if the groups of pods are unchanged.
         let mut meshed = None;
         if has_new_groups {
             has_new_groups = false;

@@ -104,6 +104,8 @@ pub(crate) async fn run(context: Context, cluster: watch::Receiver<Cluster>) {
 }
 
 /// Reads the services of the catalog that run outside this cluster, and brings their copies up to date.
+///
+/// A copy is a Kubernetes Service that stands for such a service. With the sync turned off, all copies are deleted.
 async fn round(
     context: &Context,
     cluster: &watch::Receiver<Cluster>,
@@ -164,6 +166,7 @@ fn wanted_copies(
 
     let mut wanted = BTreeMap::new();
     let mut messages = Vec::new();
+    // Proxies and gateways have a kind, and `consul` is the servers.
     for summary in summaries.iter().filter(|summary| summary.kind.is_empty() && summary.name != "consul") {
         let name = format!("{}{}", settings.sync.kubernetes_prefix, copied_name(&summary.name));
         if !is_label(&name) {

@@ -134,6 +134,8 @@ async fn injection(context: &Context, namespace: &str, mut pod: Object) -> Resul
         && let Ok(workload) = Workload::read(&pod.to_typed())
         && let Ok(service) = workload.service(settings, &namespace, account)
     {
+        // Another namespace's name rejects the pod if ownership is enforced, and is a warning otherwise. The check is
+        // skipped while the servers do not answer.
         injection.warnings.extend(check_owners(context, &namespace, vec![Subject::Service(service)]).await?);
     }
     Ok(injection)

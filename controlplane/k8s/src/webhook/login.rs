@@ -197,6 +197,8 @@ async fn is_registered(context: &Context, node: &str, proxy_id: &str, uid: &str)
 
 /// Returns a pod's own service, followed by the `linked` services that its namespace may use. The inner error says why
 /// the pod gets no identity at all.
+///
+/// `linked` are the services behind a terminating gateway. Those that are not permitted are silently left out.
 async fn permitted_identities(
     context: &Context,
     namespace: &Object,

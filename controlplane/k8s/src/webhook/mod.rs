@@ -91,6 +91,7 @@ pub(crate) async fn serve(context: Context, listener: TcpListener) {
 
             // Ended connections are removed first, so that `tasks` counts the open ones.
             while tasks.try_join_next().is_some() {}
+            // A client with too many connections loses this one. Its others share one budget of request bytes.
             if let Some(budget) = server.admit(client.ip(), tasks.len()) {
                 weft_tasks::spawn_in(&mut tasks, connection(Arc::clone(&server), budget, acceptor.clone(), stream));
             }
@@ -151,6 +152,8 @@ impl Server {
     }
 
     /// Routes a request, and handles it within the client's `budget` of bytes and the limit of concurrent requests.
+    ///
+    /// A request that exceeds either waits for its turn, and is not rejected.
     async fn answer(&self, budget: &Semaphore, request: Request<Incoming>) -> Result<Value, Refusal> {
         let (head, body) = request.into_parts();
         let endpoint = match (head.method, head.uri.path()) {

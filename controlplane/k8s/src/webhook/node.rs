@@ -40,6 +40,9 @@ pub(crate) enum AgentRequest {
 }
 
 /// Answers the request of a node's agent, after checking that this agent runs the pod's proxy.
+///
+/// The agent asks for the proxy's settings or credentials, or reports the pod's state. A report is written into the
+/// pod's metadata, or ignored if it does not fit the current state.
 pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Value, Refusal> {
     let Context { settings, kubernetes, .. } = context;
     // The error of the decoder could quote the token.
@@ -76,6 +79,7 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Value, Refu
         AgentRequest::Reached(NodeState::Left) if state == NodeState::Left => {
             json!({"labels": {INJECTED_LABEL: null}, "annotations": {NODE_STATE: null}})
         }
+        // Unless the pod is leaving or has left, the agent may report `OlderConnections` or `Joined`.
         AgentRequest::Reached(next) if state <= NodeState::Joined && next.gets_calls() => {
             json!({"annotations": {NODE_STATE: next}})
         }

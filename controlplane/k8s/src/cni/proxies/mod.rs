@@ -77,6 +77,9 @@ struct Node<'a> {
 
 impl Proxies {
     /// Runs the proxies of the pods that match the field selector `fields`. Returns only with an error.
+    ///
+    /// `required_dir` has a marker file for each pod that depends on the CNI plugin for its protection. `own_config` is
+    /// the path of weft's copy of the CNI network configuration.
     pub(super) async fn run(
         &self,
         kubernetes: &Kubernetes,

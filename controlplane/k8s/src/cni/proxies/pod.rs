@@ -155,6 +155,7 @@ impl<'a> PodProxy<'a> {
         }
 
         let Some(network) = self.find_network(pod).await? else { return Ok(CHECK_INTERVAL) };
+        // Another inode means that the pod has a new sandbox. The proxies in the previous one are stopped.
         if network.metadata()?.ino() != self.record.network {
             self.reset_for_new_network(pod, &network).await?;
         }
@@ -170,6 +171,7 @@ impl<'a> PodProxy<'a> {
             }
         }
 
+        // The rules are rewritten for each new proxy process, and when the addresses of the kubelet's probes change.
         let probed = self.probed_addresses(pod);
         let are_rules_current = self.has_rules_for == Some(self.record.pid) && probed == self.record.probed;
         if !are_rules_current {
@@ -246,7 +248,8 @@ impl<'a> PodProxy<'a> {
         self.network.as_ref().map(|network| network.namespace.try_clone()).transpose()
     }
 
-    /// Starts a proxy process in the pod's network namespace, and records it for a later agent.
+    /// Starts a proxy process in the pod's network namespace, after getting credentials from the controller if there
+    /// are none. Saves a record of the process, so that the agent knows it after a restart.
     async fn start(&mut self, pod: &Pod, network: File, step: Step) -> io::Result<()> {
         let settings = self.node.settings;
         self.dir.create(self.user)?;

@@ -90,6 +90,8 @@ impl<'a> Member<'a> {
 
 impl<'a> Destinations<'a> {
     /// Indexes the groups of pods by their service, and by the Services that select them.
+    ///
+    /// `represented` maps each Service without a selector to the mesh service that its annotation names.
     pub(crate) fn new(
         settings: &'a Settings,
         cluster: &'a Cluster,
@@ -162,6 +164,8 @@ impl<'a> Destinations<'a> {
         let mut members = Vec::new();
         for (group, selection) in selected {
             let Some((target, tags)) = selection.targets.get(&port) else { continue };
+            // If the Service selects all pods of the service, the backend also includes the instances outside this
+            // cluster: those that lack the `scope_tag`.
             let is_whole = self.selects_all_pods(selected, &group.service);
             let backend = Backend {
                 tags: tags.clone(),
@@ -172,7 +176,8 @@ impl<'a> Destinations<'a> {
             members.push(Member::of(group, *target, is_whole, backend));
         }
 
-        // Until the slices have the pods of a new selector that have no sidecars, the former pods get the calls.
+        // Add the pods with sidecars that the EndpointSlices list, but the selector does not match. Those left from a
+        // previous selector (`is_outdated`) get calls only while the new one matches no pod with a sidecar.
         for (listed, endpoints) in self.listed(service).into_iter().flat_map(|listed| &listed.endpoints) {
             let Some(group) = listed.group.as_deref() else { continue };
             if listed.name != service.port_name(port) || (listed.is_outdated && !selected.is_empty()) {
@@ -196,7 +201,11 @@ impl<'a> Destinations<'a> {
         total == selected.iter().filter(|(group, _)| names.contains(&group.service)).count()
     }
 
-    /// The backends of a port. `start_at` tells which entries of a whole service apply.
+    /// The backends of a Service's port: its pods with sidecars, its endpoints without, or, if it has neither, possibly
+    /// the mesh service with the same name.
+    ///
+    /// If the Service covers all pods of a mesh service (`is_whole`), calls enter that service's discovery chain at
+    /// `start_at`, the router or the splitter. If it selects only some, a subset for them is added to `entries`.
     fn backends(&self, entries: &mut Entries<'_>, service: &Service, port: u16, start_at: &str) -> Vec<Backend> {
         let mut all = Vec::<Backend>::new();
         for Member { is_whole, mut backend, .. } in self.members(service, port) {
@@ -210,7 +219,8 @@ impl<'a> Destinations<'a> {
             merge(&mut all, backend);
         }
 
-        // A service that moves fails over to its other name, where only the selected pods may get the calls too.
+        // A service that is moving between mesh namespaces has two names, which fail over to each other. Under the
+        // other name, too, only the selected pods may get the calls.
         for backend in all.clone().into_iter().filter(|backend| backend.start_at.is_empty()) {
             let mut others = self.cluster.owners.other_names(&backend.service);
             others.retain(|name| self.has_pods(name) && all.iter().all(|known| known.service != *name));

@@ -14,7 +14,8 @@ use crate::kubernetes::resource::SERVICE;
 use crate::report::Problem;
 
 impl Destinations<'_> {
-    /// Adds the resolvers of Services and the protocols. Returns the cluster IPs of each name, and the problems of Services.
+    /// Adds the resolvers of Services and the protocols to `entries`. Returns the cluster IPs that each mesh service
+    /// gets as virtual IPs, and the problems of Services. A Service that is no destination is left to kube-proxy.
     pub(crate) fn addresses(&self, entries: &mut Entries<'_>) -> (BTreeMap<String, Addresses>, Vec<Problem>) {
         // Older Services come first, because a name has room for a limited number of addresses.
         let is_in_mesh = |service: &Service| self.cluster.mesh_namespace(self.settings, service.namespace()).is_some();
@@ -146,7 +147,8 @@ impl Destinations<'_> {
         }
 
         let mut fields = json!({"Ports": ports});
-        // A port that speaks HTTP only because its Service says so must not get HTTP's default timeout.
+        // A port that speaks HTTP only because its Service says so must not get HTTP's default timeout. A negative
+        // value turns it off.
         let mut members = ports.iter().flat_map(|port| self.members(service, port.port)).map(|member| member.port);
         if self.has_standard_app_protocol()
             && ports.iter().any(|port| app_protocol(self.settings, service, port.port).is_some())
@@ -164,8 +166,11 @@ impl Destinations<'_> {
         }
     }
 
-    /// Earlier versions gave the alias a discovery chain and a protocol. Sidecars close the connections of a chain that
-    /// disappears, so the alias keeps one. Returns the `Redirect` and the protocol for it.
+    /// The `Redirect` and the protocol that keep a discovery chain for the alias, the name of the Service's resolver.
+    /// May also add the entries to which the redirect leads.
+    ///
+    /// This applies only if an earlier version of the controller gave the alias a chain: sidecars would close its
+    /// connections if it disappeared.
     fn former_redirect(
         &self,
         entries: &mut Entries<'_>,

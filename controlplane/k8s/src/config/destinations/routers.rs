@@ -11,8 +11,11 @@ use crate::config::protocols::Port;
 use crate::kubernetes::api::Service;
 
 impl Destinations<'_> {
-    /// The protocol of a port to which routes lead. A port without one gets its `appProtocol`, or else `default`; without
-    /// a default, the route may not change the port.
+    /// Determines the HTTP-based protocol of a port to which routes lead: that of the mesh services behind it, else its
+    /// `appProtocol`, else `default`. Fails if there is none, or if one of these services has a different one.
+    ///
+    /// Where permitted, this also sets the protocol of these services. `default` is `None` for a route that may not do
+    /// so.
     pub(crate) fn require_http(
         &mut self,
         entries: &mut Entries<'_>,
@@ -45,6 +48,7 @@ impl Destinations<'_> {
             {
                 return Err(format!("the service {name} has the protocol {other}: set it to {protocol}"));
             }
+            // A shared service is one named `default`, which unrelated applications use.
             if is_for_callers || member.is_shared() || default.is_none() {
                 continue;
             }
