@@ -46,6 +46,9 @@ impl Drain {
 
     /// Blocks SIGTERM for the programs that this thread executes, and starts the child process. Returns the path of the
     /// child's standard input, into which an Envoy with the admin port 0 has to write its address.
+    ///
+    /// The child watches for a pending SIGTERM, drains Envoy through its admin interface, and then stops it with
+    /// SIGINT.
     pub fn start(&self) -> io::Result<String> {
         if self.is_sigterm_pending().is_none() {
             return Err(io::Error::other("/proc does not show pending signals"));

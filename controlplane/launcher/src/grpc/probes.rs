@@ -41,7 +41,8 @@ impl Debounce {
     }
 }
 
-/// Probes the programs forever, and publishes their lasting faults. `dir` is the state directory.
+/// Probes the proxyless gRPC programs forever for two faults: a program without an xDS stream, and a server that does
+/// not present the current certificate. Publishes those that last for `GRACE`. `dir` is the state directory.
 pub(super) async fn run(programs: &Programs, dir: &Path) -> Infallible {
     let mut stream_faults = Debounce::default();
     let mut certificate_faults = Debounce::default();
@@ -86,6 +87,8 @@ struct VerifiedServers {
 impl VerifiedServers {
     /// Checks with a TLS handshake that each server presents the current certificate, and stops at the first one that does
     /// not. A verified server is checked again only when its xDS streams or the certificate have changed.
+    ///
+    /// A server that cannot be reached is skipped, and is no fault.
     async fn check(
         &mut self,
         programs: &Programs,
@@ -99,7 +102,7 @@ impl VerifiedServers {
         }
 
         for &address in addresses {
-            // A server without a stream is a matter for the other probe.
+            // `missing_stream` reports the servers without a stream.
             let streams = programs.server_streams([&address]).await;
             if streams.is_empty() || self.streams.get(&address) == Some(&streams) {
                 continue;

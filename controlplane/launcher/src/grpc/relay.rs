@@ -73,7 +73,8 @@ impl Relay {
         }
     }
 
-    /// Runs one stream: passes the agent's responses on to the programs, and answers each one when they have.
+    /// Runs one delta xDS stream: passes the agent's responses on to the proxyless gRPC programs, and sends the ACK or
+    /// NACK of each one once it has taken effect there.
     ///
     /// xDS cannot take an ACK or NACK back. So this returns `Ok` when one no longer holds, and the next stream corrects it.
     async fn follow(&mut self, control_plane: &ControlPlane, address: &str) -> Result<(), Failure> {
@@ -93,7 +94,9 @@ impl Relay {
                     let previous_summary = Summary::of(&self.cache.set);
                     let subscription_changes = self.apply(resource_type, &response).await?;
 
-                    // The summary is a runtime resource. It may ask to cut running calls, which gRPC cannot do.
+                    // The summary is a runtime resource that lists the service's gRPC servers. It may ask for a cut,
+                    // the closing of established connections, which gRPC cannot do. Summaries get a NACK while the cut
+                    // is pending.
                     let is_summary = resource_type == ResourceType::Runtime;
                     let is_cut_pending = is_summary && self.track_cut(previous_summary).await;
                     pending_answers.push(self.answer(resource_type, response.nonce, is_cut_pending));
@@ -184,6 +187,9 @@ impl Relay {
     }
 
     /// Returns a future that waits until a response has taken effect in the programs, and then yields its ACK or NACK.
+    ///
+    /// It yields a NACK if a program has rejected this resource type, or if `is_cut_pending`: connections that the
+    /// control plane wants closed may still be open.
     fn answer(
         &self,
         resource_type: ResourceType,

@@ -76,6 +76,8 @@ struct Proxies {
 }
 
 /// Runs a proxy process for each sidecar until SIGTERM or SIGINT.
+///
+/// On SIGUSR2, this process executes the installed binary, which finds the running proxies in the variable `FORMER`.
 pub async fn run(sidecars: Sidecars, env: &Env) -> CommandResult {
     let mut stop = pin!(stop_signal()?);
     let mut upgrade_requested = signal(SignalKind::user_defined2()).context("cannot watch for signals")?;
@@ -206,7 +208,8 @@ impl Proxies {
         let mut command = std::process::Command::new(path);
         command.args(&self.program.args).env(FORMER, self.pids_as_json());
 
-        // A transparent machine passes its DNS sockets on. Until then it reads no query, so that none is lost.
+        // In transparent mode, the DNS sockets are passed on through standard input. No query is read in the meantime,
+        // so that none is lost.
         let _dns_paused = if let Sidecars::Machine(machine) = &self.sidecars {
             let (paused, sockets) = machine.hand_over().await;
             // If this fails, the new program opens new sockets.

@@ -89,7 +89,7 @@ async fn follow_sidecars(
     mut reports: watch::Receiver<Report>,
     published: watch::Sender<Option<Registered>>,
 ) {
-    // The first report means that the rules guard the agent's ports.
+    // Wait for the first report, which means that the nftables rules protect the agent's ports.
     let _ = reports.changed().await;
 
     let mut previous_error = None;
@@ -114,6 +114,9 @@ async fn follow_sidecars(
 }
 
 /// Reads and publishes the agent's sidecars, and then corrects the metadata of those that disagree with `report`.
+///
+/// `report` lists the sidecars whose nftables rules are missing or were just restored. If there are fewer sidecars than
+/// before while the cluster waits for a snapshot restore, this fails and publishes nothing.
 async fn sync_sidecars(
     client: &Client,
     previous: &Registered,
@@ -192,6 +195,8 @@ struct EgressQuery<'a> {
 }
 
 /// Publishes the services whose egress is denied, and then waits until the config entries may have changed.
+///
+/// If the `mesh` entry denies egress, the set contains `*`.
 async fn publish_egress_and_wait(
     client: &Client,
     published: &watch::Sender<Option<BTreeSet<String>>>,

@@ -93,7 +93,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Locks the state directory, and loads the saved state and the settings. No rules are written yet.
+    /// Locks the state directory, loads the saved state and the settings, and starts polling the agent in the
+    /// background. No nftables rules are written yet.
     pub fn start(options: Options, client: Client) -> Result<Self, Failure> {
         let lock = StateDir::open(options.state_dir.clone()).context(options.state_dir.display())?;
         let saved = State::read(&options.state_dir).unwrap_or_else(|error| {
@@ -126,6 +127,7 @@ impl Machine {
             logged_faults: BTreeSet::new(),
             follower,
         };
+        // If the rules have disappeared since the last run, the next ones reset the connections that bypass a proxy.
         machine.check_previous_rules();
 
         // A mistake in the file must not leave the machine open, so it is fatal only if there are no saved settings.
@@ -195,6 +197,7 @@ impl Machine {
         let knows_sidecars = has_agent_answered || self.saved.is_some();
 
         let closed_namespaces = self.sync_namespaces(&mut faults);
+        // A sidecar's traffic is redirected once its proxy listens, and stays so even if the proxy stops.
         let are_listening = self.redirect_listening_sidecars(running);
 
         // Until the sidecars are known, the previous process's rules protect more than new ones would.
@@ -278,6 +281,7 @@ impl Machine {
     fn configure_namespaces(&mut self, faults: &mut Vec<String>) -> bool {
         let is_disabled = self.is_disabled();
         let rules_file = self.options.state_dir.join(RULES_FILE);
+        // The systemd slices by which the rules recognize the processes of services.
         let slices = self.sync_slices(faults);
 
         let mut are_all_written = true;
@@ -285,6 +289,7 @@ impl Machine {
             if namespace.detect_lost_rules() {
                 tracing::warn!("somebody has removed or changed the rules of nftables: they are written again");
                 self.rules_lost_at = Some(Instant::now());
+                // The rules written below then reset the connections that bypass a proxy.
                 self.state.close_bypassing_connections();
             }
 

@@ -109,7 +109,8 @@ impl Secrets {
             }
         }
 
-        // The answer to a renewal is meant for the relay. The control plane ignores its nonce.
+        // A renewal is a response that the relay itself has sent after files changed, so Envoy's ACK or NACK is meant
+        // for the relay. It is forwarded without its error, and the control plane ignores its nonce.
         if let Some(name) = request.response_nonce.strip_prefix(RENEWAL)
             && let Some(watched) = self.watched.get_mut(name)
         {
@@ -124,8 +125,8 @@ impl Secrets {
         request
     }
 
-    /// Prepares a response of the control plane for Envoy: secrets that name files get the content of these files. Faults
-    /// are kept until Envoy answers the response.
+    /// Prepares a response of the control plane for Envoy: secrets that name files get the content of these files. If a
+    /// secret is unusable, `rewrite_request` later turns Envoy's ACK of this response into a NACK.
     pub(super) fn rewrite_response(&mut self, mut response: DeltaDiscoveryResponse) -> DeltaDiscoveryResponse {
         if response.type_url != type_url() {
             return response;

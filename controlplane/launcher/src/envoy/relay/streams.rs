@@ -127,6 +127,7 @@ async fn relay(
             }
         }
 
+        // xDS can report a fault only in a NACK, so subscribe again to get a response that can be answered.
         if let Some(request) = secrets.report_changed_faults() {
             let _ = to_agent.send(request).await;
         }

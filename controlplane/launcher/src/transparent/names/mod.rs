@@ -94,7 +94,8 @@ impl DnsCache {
         self.lock().answers.get(query)
     }
 
-    /// Sends the client the agent's answer, or the cached one if the agent fails or is slow.
+    /// Answers a DNS query with the agent's answer, or the cached one if the agent fails or is slow. Without either,
+    /// the answer is SERVFAIL, or empty if the name is cached for the other address family.
     async fn answer(
         self,
         query: Message,

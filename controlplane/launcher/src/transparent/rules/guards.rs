@@ -47,7 +47,7 @@ impl Rules<'_> {
             chain.add(answers.user(none_of(&[ROOT, self.agent.user])).then(Drop));
         }
 
-        // Only a sidecar's owners may use its upstreams.
+        // Only a sidecar's owners may use its upstreams, because every connection to one gets the sidecar's identity.
         for listener in self.upstream_listeners() {
             chain.add(to_socket(listener.address).then(Goto(UPSTREAMS_CHAIN.into())));
         }
