@@ -68,8 +68,9 @@ impl LocalApp {
         }
     }
 
-    /// Completes the application with the source address that the sidecar's settings ask for, as far as its proxy can
-    /// use it. `is_listener_ours` is false for a user-defined listener, which does not tell Envoy the caller's address.
+    /// Chooses the source address of the sidecar's connections to the application (the caller's, a dedicated proxy
+    /// address, or localhost), and whether they begin with a PROXY protocol header. `is_listener_ours` is false for a
+    /// user-defined listener, which does not tell Envoy the caller's address.
     pub(super) fn of_sidecar(
         self,
         view: &StateView<'_>,
@@ -82,7 +83,8 @@ impl LocalApp {
         let is_for_built_in_proxy = form == ListenerForm::BuiltInProxy;
 
         let wanted = match view.resolve_for(&CALLER_ADDRESS, &proxy.config).value {
-            // Envoy cannot try another way if the rules are missing, or if the application listens on 127.0.0.1 only.
+            // `Auto` keeps the caller's address only with the built-in proxy. Envoy has no fallback if the nftables
+            // rules are missing, or if the application listens on 127.0.0.1 only.
             CallerAddress::Auto if proxy.is_transparent() && is_for_built_in_proxy => Source::Caller,
             CallerAddress::Original => Source::Caller,
             CallerAddress::Auto | CallerAddress::Proxy => Source::Proxy,

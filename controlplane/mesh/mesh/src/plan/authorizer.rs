@@ -89,7 +89,8 @@ impl LocalAuthorizer {
 }
 
 impl AuthorizationService {
-    /// The service of `ExtAuthz`. Adds its cluster to the plan of `proxy`.
+    /// The external authorization service that `ExtAuthz` in `service-defaults` names. Adds its cluster to the plan of
+    /// `proxy`. If that fails, the plan gets a notice and every check fails, so `fail_open` decides about requests.
     pub(super) fn of_defaults(
         plan: &mut Plan,
         mesh: &Mesh,

@@ -60,7 +60,8 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, request: &
     }
 }
 
-/// Adds the clusters of the called service, and a notice if neither it nor a failover target has a healthy instance.
+/// Adds the clusters of a service that the proxy itself calls, such as an authorization service or a log collector.
+/// Adds a notice if neither it nor a failover target has a healthy instance.
 fn add_cluster(
     plan: &mut Plan,
     mesh: &Mesh,
@@ -75,13 +76,16 @@ fn add_cluster(
     } else if !policy.protocol.is_http() {
         policy.protocol = Protocol::Http;
     }
-    // These gateways use the plain cluster names for the calls that they forward.
+    // These gateways use the ordinary cluster names for the calls that they forward, so force a digest prefix.
     policy.is_customized = matches!(proxy.kind, ServiceKind::TerminatingGateway | ServiceKind::MeshGateway);
 
     // A filter names one cluster, so the service's resolver applies, but not its router or splitter.
     let chain = mesh.chain(view, &upstream.destination_name);
     let routing = chain.value.connections.clone()?;
     let routing = outbound::check_remote_targets(routing, mesh, view, about, &mut plan.notices)?;
+
+    // Follow the redirects of peers, then apply namespace isolation, which removes the endpoints of denied targets. In
+    // both calls, `false` is `is_http`.
     let routing = peers::routed(mesh, view, (routing, false), about, &mut Vec::new());
     let (routing, _) = isolation::visible(plan, mesh, view, about, routing, false);
 

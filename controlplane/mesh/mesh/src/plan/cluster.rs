@@ -158,7 +158,8 @@ impl ClusterId {
         Self { near: None, source: None, gateway: GatewayMode::None, ..self.clone() }
     }
 
-    /// The name of the cluster in proxies.
+    /// The xDS name of the cluster: that of its target, with prefixes for a member of an aggregate cluster, for a
+    /// digest that distinguishes clusters of the same target, and for a named port.
     #[must_use]
     pub fn name(&self, trust_domain: &str) -> String {
         let mut name = self.target.cluster_name(trust_domain);
@@ -238,6 +239,7 @@ impl UpstreamPolicy {
         }
 
         for PlannedCluster { mut cluster, has_failover } in clusters.by_name.into_values() {
+            // Clusters of remote targets get keepalive pings, and a default health check if they can fail over.
             if self.remote.contains_key(&cluster.id.target) {
                 remote_targets::detect_failures(&mut cluster, has_failover);
             }
@@ -322,7 +324,8 @@ impl ClusterSet<'_> {
         let panic_percent =
             if has_failover { PANIC_PERCENT_WITH_FAILOVER } else { policy.panic_percent.unwrap_or(PANIC_PERCENT) };
 
-        // Several targets can share a failover target. It gets the highest of their panic thresholds.
+        // Several targets can share a failover target. It gets the highest of their panic thresholds. The key has only
+        // those fields of the ID that appear in the cluster's name.
         let name = id.without_place();
         if let Some(known) = self.by_name.get_mut(&name) {
             known.cluster.panic_percent = known.cluster.panic_percent.max(panic_percent);

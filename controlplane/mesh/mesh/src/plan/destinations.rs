@@ -63,7 +63,8 @@ struct Socket {
 /// For each port, the filter chain and route table that its HTTP hosts share; `None` if all of them are refused.
 type HttpPorts = BTreeMap<u16, Option<(Outbound, RouteTable)>>;
 
-/// Adds the filter chains of all destinations. The addresses of the mesh's services keep their chains.
+/// Adds the filter chains for external addresses, those in the `Destination` of `service-defaults` entries, to a
+/// transparent listener. An address that also belongs to a mesh service keeps that service's chain.
 pub(super) fn add(listener: &mut TransparentListener, plan: &mut Plan, context: SidecarContext<'_>) {
     let Sockets { intercepted, direct } = sockets(context.mesh, context.view, &plan.service);
     let mut http_ports = HttpPorts::new();
@@ -102,6 +103,8 @@ pub(super) fn add(listener: &mut TransparentListener, plan: &mut Plan, context: 
 }
 
 /// Sends the calls for one address and port to a terminating gateway, or closes them if that is impossible.
+///
+/// If another service already has the IP address and port, this only adds a notice.
 fn add_intercepted(
     listener: &mut TransparentListener,
     plan: &mut Plan,
@@ -148,6 +151,9 @@ fn add_intercepted(
         return;
     }
     let hosts = listener.hosts.entry(port).or_default();
+
+    // The built-in proxy also recognizes connections without a server name, by the addresses that the host resolves to.
+    // `via` is `None`, and the rule denies, if intentions or outbound extensions rule out such a connection.
     if listener.form == ListenerForm::BuiltInProxy && !hosts.by_server_name.contains_key(&host) {
         let via = outbound.and_then(|outbound| gateway_cluster(plan, mesh, view, &service, outbound));
         // The proxy would reject the whole listener for a name that it cannot parse.
@@ -202,7 +208,8 @@ fn sockets(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName) -> Sockets {
     sockets
 }
 
-/// Adds the routes of a host to the listener that all HTTP hosts of its port share.
+/// Adds the routes of a host to the filter chain and route table that all HTTP hosts of its port share, and its other
+/// parts to the plan. Does nothing if `prepared` is `None`, which means that calls to the host are refused.
 fn add_host(
     shared: &mut Option<(Outbound, RouteTable)>,
     plan: &mut Plan,
@@ -243,8 +250,9 @@ impl TransparentListener {
         TransparentChain::Outside { is_allowed: !self.outside.denies_others }
     }
 
-    /// The rules that Envoy applies to all other addresses, in their order, each with the name of its chain. It cannot enforce
-    /// a rule about a name, so a denied name closes its port.
+    /// The egress rules as Envoy filter chains, most specific first; empty for the built-in proxy. Envoy cannot enforce
+    /// rules for host names: it ignores those that allow, and one that denies applies to all remaining addresses on its
+    /// port (`network` is `None`).
     #[must_use]
     pub fn networks(&self) -> Vec<NetworkChain> {
         if self.form == ListenerForm::BuiltInProxy {

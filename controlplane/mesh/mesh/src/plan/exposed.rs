@@ -72,6 +72,8 @@ impl ExposedPort {
 }
 
 /// Adds the listeners of the exposed paths to the plan of a proxy. `proxy` is the effective configuration.
+///
+/// Adds nothing if the plan has no public listener.
 pub(super) fn add(
     plan: &mut Plan,
     mesh: &Mesh,

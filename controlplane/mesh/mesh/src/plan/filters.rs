@@ -184,10 +184,13 @@ impl Planner<'_> {
     }
 
     /// Adds `RateLimits` and `ExtAuthz` of the service's `service-defaults`, and returns the entry.
+    ///
+    /// All these filters are inbound and required, which is what the `false` and `true` arguments below mean.
     fn add_defaults(&mut self) -> ServiceDefaults {
         let defaults = self.view.service_defaults(self.service.as_str()).unwrap_or_default();
 
-        // TCP listeners limit new connections. A gateway also needs an HTTP filter, which a sidecar has anyway.
+        // TCP listeners limit the rate of new connections, and are closed if they cannot enforce the limits. A gateway
+        // also needs an HTTP filter, which a sidecar has anyway.
         if let Some(limits) = &defaults.rate_limits {
             match restrictions::connection_rate(limits) {
                 Ok(rate) => {
@@ -270,7 +273,7 @@ impl Planner<'_> {
             config_entry::ExtensionSettings::AccessLog(log) => {
                 let direction = if is_outbound { "outbound" } else { "inbound" };
                 let log = telemetry::add_log(self.plan, self.mesh, self.view, self.proxy, *log, direction);
-                // A log decides about no call, so its absence closes no listener.
+                // An access log does not authorize calls, so a missing collector closes no listener.
                 self.filters(is_outbound).logs.extend(log);
                 return Ok(());
             }

@@ -113,7 +113,9 @@ pub(super) fn add(plan: &mut Plan, view: &StateView<'_>, service: &Service, prox
     }
 }
 
-/// Adds the public listener of a port. If its configuration is invalid, the proxy accepts no connections to this port.
+/// Adds the public listener of a port and the cluster of the application behind it. An empty `port` is the default
+/// port. If an address or a limit is invalid, or a mandatory filter cannot run, this adds only a notice, and the proxy
+/// accepts no connections to this port.
 fn add_listener(
     plan: &mut Plan,
     view: &StateView<'_>,
@@ -154,6 +156,7 @@ fn add_listener(
         connection_filters: filters.of_connections(inbound.protocol),
         logs: filters.logs.clone(),
         tracing: listeners.tracing.clone(),
+        // The Raft index of the last event that must close the service's open connections.
         cut: last_cut(view, &inbound.service, listeners.form),
         ..with_defaults(inbound, Defaults::of(view))
     };
@@ -166,7 +169,8 @@ fn add_listener(
 
     let app = app.of_sidecar(view, service, proxy, inbound.form, custom_listener.is_none());
     inbound.passes_caller = app.source == Source::Caller && !app.is_for_built_in_proxy;
-    // The name of a user-defined filter chain would not change with a revocation.
+    // With `has_separate_callers`, the allowed callers of a TCP service may be xDS resources of their own. That needs
+    // an unmodified listener: the name of a user-defined filter chain would not change with a revocation.
     let is_unmodified = custom_listener.is_none() && listeners.extensions.patches.is_empty();
     inbound.has_separate_callers = is_unmodified && inbound.form.separates_callers(inbound.protocol);
 
@@ -203,6 +207,7 @@ fn read_port(
     let port_protocol = defaults.port_protocol(if port.is_empty() { default_port } else { port });
     let protocol = port_protocol.map_or(inbound.protocol, Protocol::parse);
 
+    // From here on, `port` is the label in the cluster's name, which can differ from the port's name.
     let port = cluster_port(service, port, default_port);
     Ok((Inbound { port: port.to_owned(), protocol, ..inbound }, LocalApp { port: port.to_owned(), protocol, ..app }))
 }
@@ -287,15 +292,17 @@ fn with_filters(
             plan.notice(about, format!("{field} has no effect: it needs an HTTP protocol"));
         }
 
-        // Services and routes change the protocol of a pod. Without these settings, Envoy would answer the last requests
-        // of its draining HTTP connections with status 500.
+        // Services and routes can change the protocol of a pod from HTTP to TCP. The recursive call only keeps the HTTP
+        // filters' settings in the plan. Without them, Envoy would answer the last requests of its draining HTTP
+        // connections with status 500.
         if inbound.form.is_uniform() && plan.registration.meta.contains_key(REDIRECTED_PORTS_META) {
             with_filters(plan, view, about, extensions, Inbound { protocol: Protocol::Http, ..inbound.clone() });
         }
         return Inbound { is_permissive, extensions: Vec::new(), ..inbound };
     }
 
-    // Filters with separate settings may be in the listener before they have anything to do.
+    // A uniform listener always has these filters, even with empty settings. The settings are separate xDS resources,
+    // so turning a feature on closes no connection.
     let has_all_filters = inbound.form.is_uniform();
     let has_rate_limits = has_all_filters || defaults.rate_limits.is_some();
     if has_rate_limits {
@@ -369,6 +376,8 @@ pub fn is_written_permissive(view: &StateView<'_>, service: &ServiceName, notice
     is_allowed.then_some(true)
 }
 
+/// Builds a public listener without filters at `bind`, and the cluster of the application at `local`, from a sidecar's
+/// `Config` map. Invalid values are reported in `notices`.
 fn parts(
     service: ServiceName,
     keeps_header_case: bool,

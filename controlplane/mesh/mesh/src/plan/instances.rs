@@ -123,7 +123,8 @@ fn is_own_instance(plan: &Plan, view: &StateView<'_>, service: &ServiceName, ins
 }
 
 impl TransparentListener {
-    /// Adds the addresses of the instances that can be called directly.
+    /// Adds the filter chains that forward or refuse calls to the IP addresses of single instances, as opposed to
+    /// virtual IPs.
     ///
     /// A registration can claim any address. So an instance never takes over a virtual IP, and it neither closes nor
     /// opens a port of an allowed instance or of a `Destination`. The first chain of a port wins, so the order matters.
@@ -141,6 +142,7 @@ impl TransparentListener {
         let (own_instances, mut others): (Vec<_>, Vec<_>) =
             instances.into_iter().partition(|(service, instance)| is_own_instance(plan, view, service, instance));
 
+        // The application's calls to its own address pass through without TLS.
         let destination_ips = destinations::ips(mesh, view);
         for (_, instance) in &own_instances {
             if !destination_ips.contains(&instance.address) {
@@ -148,6 +150,8 @@ impl TransparentListener {
             }
         }
 
+        // Allowed services are called with mutual TLS. `add_direct` handles instances outside pods that have direct
+        // calls enabled, and applies the upstream's HTTP filters. `add_allowed` only passes connections through.
         let mut upstreams = BTreeMap::new();
         for (service, instance) in others.iter().filter(|(service, _)| access.reaches(service)) {
             if has_direct_calls(view, instance) {
@@ -157,6 +161,8 @@ impl TransparentListener {
             }
         }
 
+        // Refuse the calls that the instance's sidecar would refuse. Ports that bypass that sidecar follow the egress
+        // rules.
         others.retain(|(_, instance)| !destination_ips.contains(&instance.address));
         for (service, instance) in &others {
             self.close_ports(access, service, instance);

@@ -89,9 +89,9 @@ pub fn closed_service<'r>(routing: &'r Routing, is_hidden: &dyn Fn(&Target) -> b
     routing.targets.keys().all(is_hidden).then_some(&first.service)
 }
 
-/// Hides from an isolated proxy the targets in other namespaces that it may not call: they lose their endpoints, and
-/// their HTTP routes refuse requests. If all targets are hidden, also returns the name of the rule that denies the
-/// calls.
+/// Applies namespace isolation, if it is on for this proxy. A target is hidden if it is outside the caller's namespace
+/// and `default`, and intentions deny calls to it. The proxy gets no endpoints for it, and HTTP routes that lead only
+/// to hidden targets refuse their requests. If all targets are hidden, also returns the name of the denying rule.
 pub(super) fn visible(
     plan: &mut Plan,
     mesh: &Mesh,
@@ -133,8 +133,9 @@ pub(super) fn visible(
     (Arc::new(routing), closed.and_then(|to| denying_rule(mesh, view, &caller, &to)))
 }
 
-/// Lets the routes that lead only to `hidden` targets refuse their requests, and drops the routes that the proxy does not
-/// need. With `closed`, all routes count as leading to that service.
+/// Makes the routes that lead only to `hidden` targets, which an isolated proxy may not call, refuse their requests,
+/// and drops the routes that the proxy does not need. `closed` names a service if all targets are hidden; redirects and
+/// direct responses are then refused too.
 fn refuse_requests(
     routes: &mut Vec<Route>,
     hidden: &BTreeSet<Target>,
@@ -148,7 +149,8 @@ fn refuse_requests(
         Action::Forward(_) | Action::Redirect(_) | Action::Respond(_) => closed.cloned(),
     };
 
-    // The routes for one caller can end with one for all requests, before the routes of the service's owner.
+    // The last route is the catch-all. A route for this caller can be an earlier catch-all, which makes all routes
+    // after it unreachable.
     let takes_all = |route: &Route| routes.last().is_some_and(|last| last.criteria == route.criteria);
     let Some(last) = routes.iter().position(takes_all) else { return };
     routes.truncate(last + 1);

@@ -86,6 +86,7 @@ pub(super) fn services_at(mesh: &Mesh, view: &StateView<'_>, addresses: &Asked) 
     let mut services = Services::default();
     let mut local = BTreeSet::new();
     for address in addresses {
+        // Record the dependency, so that the plan is recomputed when the address changes its owner.
         view.note(Topic::Transparent(TransparentTopic::Address(*address)));
         services.instances.extend(view.sidecars_at(*address));
         for (origin, name) in mesh.owners(view.state()).value.get(address).into_iter().flatten() {

@@ -151,7 +151,8 @@ pub(super) fn add(
     Ok(parts)
 }
 
-/// The listener of an upstream, and the other parts that it needs.
+/// Finds the discovery chain of an upstream, and returns its listener with the clusters and routes that it needs. Only
+/// notices are added to the plan.
 ///
 /// # Errors
 /// The upstream cannot be called. The message is shown to users.
@@ -255,17 +256,20 @@ pub(super) fn prepare_chain(
     let has_routes = is_http && policy.cluster_json.is_none();
     let routing = peers::routed(mesh, view, (routing?, has_routes), about, &mut plan.notices);
 
-    // Refuse the upstream if the proxy cannot enforce a restriction, and hide what an isolated proxy may not call.
+    // Refuse the upstream if a limit is invalid or a mandatory filter cannot run. Namespace isolation then removes the
+    // endpoints of denied targets. If all are denied, `denial` names the rule, for sidecars that report refused calls.
     let filters = &listeners.extensions.outbound;
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
     filters.check(policy.protocol)?;
     let (mut routing, denial) = isolation::visible(plan, mesh, view, about, routing, is_http);
     let denial = if listeners.is_sidecar && listeners.form.reports() { denial } else { None };
 
-    // The only client of a sidecar is its application, so a hash of the client's address uses the sidecar's address.
+    // Narrow resolver backends for this sidecar: by node, by client affinity, and by `MeshDestinationsOnly`.
     if listeners.is_sidecar {
         routing = for_sidecar(routing, view, &plan.proxy);
     }
+
+    // The only client of a sidecar is its application, so a hash of the client's address uses the sidecar's address.
     let has_source_ip = routing.has_source_ip();
     if has_source_ip && listeners.is_sidecar {
         let address = own_address(view, &plan.proxy);

@@ -111,7 +111,8 @@ pub(crate) fn check_tracing(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     settings(config, notices);
 }
 
-/// Reads `envoy_listener_tracing_json`, and the collector and the sampled share of `tracing`.
+/// Returns `envoy_listener_tracing_json`, and the collector of the `tracing` block with its sampling rate in
+/// millionths. Both are returned even if the JSON overrides the block.
 fn settings<'a>(config: &Opaque<'a>, notices: &mut Vec<Notice>) -> (Option<&'a str>, Option<(Collector, u32)>) {
     let custom = config.text("envoy_listener_tracing_json", notices);
     config.check_blocks(&["tracing"], notices);

@@ -134,8 +134,10 @@ pub(super) struct SidecarContext<'a> {
     pub(super) listeners: &'a Listeners,
 }
 
-/// Adds the listener of a transparent proxy to its plan, with a filter chain for each service that it may call. `asked`
-/// has the addresses that the proxy has asked for, and is `None` for a proxy that cannot ask.
+/// Adds the outbound listener of a transparent proxy to its plan, with filter chains for mesh services and for egress.
+///
+/// A proxy that loads destinations on demand gets only the services at `asked`, the addresses that it has requested. It
+/// gets all services if `asked` is `None` or too large, or if its settings say so.
 pub(super) fn add(plan: &mut Plan, context: SidecarContext<'_>, asked: Option<&Asked>) {
     let SidecarContext { mesh, view, sidecar, proxy, listeners } = context;
     let settings = proxy.transparent_proxy.clone().unwrap_or_default();
@@ -381,6 +383,7 @@ impl TransparentListener {
             has_all_chains: Cell::default(),
         };
 
+        // Plan the targets of redirects first, so that cluster names do not depend on which addresses were requested.
         if !services.are_all {
             self.add_redirect_targets(plan, context, &access, &services.local);
         }
@@ -437,8 +440,8 @@ impl TransparentListener {
         }
     }
 
-    /// Forwards or denies the calls to the virtual IPs of a service in this cluster. Returns whether the application
-    /// may call the service itself.
+    /// Forwards or denies the calls to the virtual IPs of a service in this cluster. Returns false if intentions allow
+    /// neither the service nor a target of its chain, or if the name only stands for the `Ports` of a resolver.
     fn add_local_service(
         &mut self,
         plan: &mut Plan,
@@ -448,7 +451,8 @@ impl TransparentListener {
     ) -> bool {
         let name = &destination.name;
 
-        // The `Ports` of a resolver take over the assigned addresses, which leaves only the automatic virtual IP.
+        // The `Ports` of a resolver take over the manually assigned virtual IPs (`chosen_ips`), which leaves only the
+        // automatic one.
         let mut destination = Cow::Borrowed(destination);
         if let Some(resolver) = access.resolver_with_ports(&destination) {
             self.add_ports(plan, context, access, &destination, resolver);
@@ -521,6 +525,8 @@ impl TransparentListener {
             match outbound::prepare(plan, mesh, view, &about, listeners, &upstream, self.bind.clone()) {
                 Ok(prepared) => prepared,
                 Err(reason) => {
+                    // Close the manually assigned virtual IPs, which could otherwise lead to the service without mutual
+                    // TLS.
                     if port.is_none() {
                         self.refuse(destination);
                     }

@@ -15,7 +15,8 @@ use super::{Plan, TransparentChain, TransparentListener, detection, outbound};
 use crate::effective::protocol_in;
 
 impl TransparentListener {
-    /// Adds the ports at the assigned addresses of a destination, and closes its other ports.
+    /// Adds a filter chain for each of a resolver's `Ports` at the destination's manually assigned virtual IPs
+    /// (`chosen_ips`), such as the cluster IP of a Kubernetes Service. Closes all other ports of these addresses.
     pub(super) fn add_ports(
         &mut self,
         plan: &mut Plan,
@@ -37,6 +38,7 @@ impl TransparentListener {
             return;
         }
 
+        // Close the addresses by default. The chains of single ports take precedence.
         self.refuse(destination);
         if !destination.chosen_ips.is_empty() {
             for port in &resolver.ports {
@@ -61,7 +63,8 @@ impl TransparentListener {
         let protocol = protocol_in(&upstream.config);
         let chain = mesh.port_chain(view, &destination.name, port.port, protocol);
 
-        // A Service without ready endpoints keeps its chain, and so its open connections.
+        // This mesh's intentions do not apply to endpoints without a sidecar (`is_plain`) or to peers. A Kubernetes
+        // Service without ready endpoints (`is_absent`) keeps its chain, and so its open connections.
         let is_open =
             |to: &Target| to.is_plain() || !to.peer.is_empty() || access.is_allowed(&to.service) || is_absent(view, to);
         if let Ok(routing) = &chain.value.requests

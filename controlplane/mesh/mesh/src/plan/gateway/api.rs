@@ -34,6 +34,8 @@ type ByServerName<'a> = BTreeMap<&'a str, Vec<BoundListener<'a>>>;
 /// Plans the gateway. `routes` is the cached index of its HTTP routes, which this function brings up to date.
 fn add_with(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>, routes: &mut HttpRoutes) {
     let entry = gateway.entry::<ApiGateway>(plan, mesh, view);
+
+    // Group all listeners by port and server name. `bind_tcp` attaches only TCP routes; HTTP routes come from `routes`.
     let mut by_port = BTreeMap::<u16, ByServerName<'_>>::new();
     for bound in gateway::bind_tcp(mesh, view, &entry) {
         let (port, server_name) = bound.listener.connections();
@@ -41,6 +43,8 @@ fn add_with(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gatewa
     }
 
     let mut edge = Edge::new(plan, mesh, view, gateway);
+
+    // `choices` collects the sets of JWT providers that routes name.
     let mut choices = Choices::new();
     edge.tls_backends = &entry.tls_backends;
     routes.update(&edge, &entry);
@@ -102,6 +106,9 @@ fn add_port(
 
 /// Plans the TLS and the traffic of the filter chain that listeners with the same port and server name share. `table`
 /// is the name of its route table.
+///
+/// Fails instead of serving plain text if none of the listeners' certificates is usable, or if they set TLS versions or
+/// cipher suites without any certificate.
 fn chain(
     edge: &mut Edge<'_>,
     about: &str,

@@ -37,6 +37,8 @@ pub(super) fn plan<'r>(
     for (listener, route) in routes {
         for (position, rule) in route.rules.iter().enumerate() {
             for matcher in rule.effective_matches() {
+                // If the route opts in, the `service-router` of the rule's only service replaces the rule's matches and
+                // filters.
                 let of_router = if route.uses_service_routers() { router_group(edge, listener, rule) } else { None };
                 let group = of_router
                     .unwrap_or_else(|| group(edge, listener, &route.name, position, rule, matcher, &mut notices));

@@ -63,6 +63,8 @@ impl<'a> Edge<'a> {
     /// Begins the plan of a gateway by reading the settings that all its listeners share.
     pub(super) fn new(plan: &'a mut Plan, mesh: &'a Mesh, view: &'a StateView<'a>, gateway: &'a Gateway<'a>) -> Self {
         let config = Opaque::new(&gateway.about, [&gateway.config]);
+
+        // The default is one trusted hop with `ConsulDefaults`, and otherwise none.
         let trusted_hops = config
             .small("xff_num_trusted_hops", &mut plan.notices)
             .unwrap_or_else(|| Defaults::of(view).are_consuls().into());
@@ -260,12 +262,13 @@ impl<'a> Edge<'a> {
         SecretRef { name: LeafRequest::Hosts(BTreeSet::new()).secret(), server: None }
     }
 
-    /// Completes the plan. The gateway's health check connects to its registered port: if that is none of `ports`, those
-    /// of the config entry, a listener there answers `/ready`.
+    /// Completes the plan with the route tables, the request for a certificate from the mesh's CA, and readiness
+    /// listeners. The gateway's health check connects to its registered port, so a listener there answers `/ready`,
+    /// unless the config entry (`ports`) or `envoy_ready_bind_addr` already uses that port.
     pub(super) fn finish(mut self, ports: &BTreeSet<u16>) {
         self.plan.leaves.extend(self.certified.take().map(LeafRequest::Hosts));
 
-        // The health checks of a load balancer have its header, and those of agents and kubelets have none.
+        // The health checks of a load balancer have a PROXY protocol header; those of agents and kubelets have none.
         let is_optional = self.proxy_header == ProxyHeader::Required && self.listeners.form.has_optional_proxy_header();
         self.proxy_header = if is_optional { ProxyHeader::Optional } else { ProxyHeader::Absent };
         // A health check calls no service.

@@ -100,7 +100,8 @@ impl PartialEq for CachedRoutes {
 }
 
 impl HttpRoutes {
-    /// Takes the entries of the plan's state, which may be older than that of the last plan.
+    /// Synchronizes this cached index with the `http-route` entries of the state being planned, which may be older than
+    /// that of the last plan. A change of the listeners or of the settings that all hosts share rebuilds the index.
     pub(super) fn update(&mut self, edge: &Edge<'_>, gateway: &ApiGateway) {
         let settings =
             Some((gateway.listeners.clone(), Defaults::of(edge.view), edge.complete(VirtualHost::default())));
@@ -155,6 +156,8 @@ impl HttpRoutes {
     ) -> (Vec<String>, EdgeTraffic) {
         let listeners = self.settings.as_ref().map_or(&[][..], |(listeners, ..)| listeners);
         let table = table(&mut self.tables, listener);
+
+        // This also decides which routes are bound, and drops the cached plans of hosts whose services have changed.
         table.add_backends(edge);
 
         // Plan only the hosts without a cached plan. Their routes count only if they are bound.
@@ -174,6 +177,8 @@ impl HttpRoutes {
         let tables = backends.flat_map(|backend| backend.table.iter().flatten());
         let keeps_header_case = edge.keeps_header_case(tables.flat_map(|table| table.routing.targets.keys()));
         let names = hosts.iter().map(|host| host.name.clone()).collect();
+
+        // `true` is `has_tokens`: the filter chain always has the JWT filter.
         (names, edge.add_table(EdgeRoutes { name, hosts }, true, keeps_header_case))
     }
 }

@@ -82,6 +82,7 @@ impl Listener<'_> {
         let mut chains = Vec::new();
         let mut hosts = Vec::new();
         for name in edge.view.ingress_services(spec).into_keys() {
+            // Skip services without an HTTP protocol. The notices about the config entry report them.
             if !has_protocol(edge, &name, true) {
                 continue;
             }
@@ -116,6 +117,8 @@ impl Listener<'_> {
     }
 
     /// The virtual host of a service. `service` is its item in the listener, which may be the wildcard.
+    ///
+    /// Also adds the service's clusters to the plan, and reserves its domains on this listener.
     fn host(
         &mut self,
         edge: &mut Edge<'_>,
@@ -150,8 +153,8 @@ impl Listener<'_> {
         }
 
         let mut groups = vec![edge.upstream(name, true, self.limits(name.as_str(), service))?.routes()];
-        // Requests whose host names another namespace get status 404. An upgraded cluster keeps its hosts until it uses
-        // namespaces.
+        // Requests whose host names another namespace get status 404. In a cluster upgraded from a version without
+        // namespaces, `any_caller` is not `ALL` until one is used, so its routes stay the same.
         if written.is_empty() && name.is_in_default() && edge.view.any_caller() == ALL {
             let unknown = Route { criteria: self.names.outside_default(), ..self.not_found() };
             groups.insert(0, RouteGroup::without_clusters(vec![unknown]));

@@ -106,6 +106,8 @@ struct Forwarding {
 }
 
 /// Adds the listeners and clusters of a mesh gateway to its plan.
+///
+/// Each `Hop` is a cluster. Adds nothing while the mesh has no trust domain.
 pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>) {
     let trust = mesh.trust(view);
     let Some(trust) = trust.value.as_ref() else { return };
@@ -128,7 +130,7 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     let dns = gateway.dns_discovery(plan, view);
     plan.parts.extend(hops.into_iter().map(|(name, to)| Part::Hop(Arc::new(Hop { name, to, dns }))));
 
-    // Each address gets a listener with the same filter chains.
+    // Each address gets a listener with the same filter chains, unless a mandatory filter cannot run on TCP.
     for address in &gateway.addresses {
         match gateway.filters.check(Protocol::Tcp).and_then(|()| Ok(address.bind()?)) {
             Ok(bind) => {

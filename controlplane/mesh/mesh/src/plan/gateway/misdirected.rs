@@ -100,7 +100,9 @@ fn sites<'a>(chains: &'a [EdgeChain], tables: &'a Tables) -> BTreeMap<Option<&'a
 }
 
 impl<'a> Site<'a> {
-    /// The virtual hosts that the table needs for the hosts of these sites.
+    /// The virtual hosts to add to this site's route table: one that answers the hosts of other filter chains with
+    /// status 421, and copies of this table's hosts that its wildcards would shadow. `claims` pairs each host with the
+    /// site that owns it, and lists a wildcard before the hosts that it covers.
     fn added(&self, claims: &[(&'a str, &Self)]) -> Vec<VirtualHost> {
         // For each domain of the table, whether it gets status 421.
         let mut domains: BTreeMap<&str, bool> = self.domains.keys().map(|domain| (*domain, false)).collect();
@@ -108,6 +110,8 @@ impl<'a> Site<'a> {
         let mut copies = BTreeMap::new();
         for &(host, owner) in claims {
             let is_foreign = !std::ptr::eq(owner, self) && !self.serves(host, owner);
+
+            // Skip the host if the most specific pattern that covers it already gives the right answer.
             if is_foreign == (best(&domains, host) == Some(&true)) {
                 continue;
             }

@@ -57,7 +57,8 @@ pub struct Gateway<'a> {
     filters: Filters,
 }
 
-/// Adds the parts of a gateway to its plan.
+/// Adds the listeners, routes and clusters of any kind of gateway to its plan. `withheld` names the linked services
+/// whose leaf certificates a terminating gateway does not get, and which it therefore does not serve.
 pub(super) fn add(
     plan: &mut Plan,
     mesh: &Mesh,

@@ -42,7 +42,8 @@ struct Planner<'a> {
     dns: DnsDiscovery,
 }
 
-/// Adds the listeners and clusters of a terminating gateway to its plan, except those of the services in `withheld`.
+/// Adds the listeners and clusters of a terminating gateway to its plan. `withheld` names the linked services whose
+/// leaf certificates the gateway does not get; they have no filter chains or clusters.
 pub(super) fn add(
     plan: &mut Plan,
     mesh: &Mesh,
@@ -141,6 +142,7 @@ impl Planner<'_> {
             self.view.service_defaults(service.as_str()).and_then(|defaults| defaults.max_request_headers_kb);
         let inbound = Inbound {
             form: self.gateway.form,
+            // The Raft index of the last event that must close the service's open connections.
             cut: inbound::last_cut(self.view, service, self.gateway.form),
             tracing: self.tracing.clone(),
             has_tokens,
@@ -173,6 +175,8 @@ impl Planner<'_> {
                 continue;
             }
 
+            // The pseudo-subset `RANGES` stands for the wildcards and networks of a `Destination`. Without rules in
+            // `outside`, its connections are closed.
             let has_ranges = target.subset == destinations::RANGES;
             let outside = if has_ranges { self.ranges(service, linked, inbound.protocol) } else { None };
             let id = ClusterId::plain(target);
@@ -186,6 +190,8 @@ impl Planner<'_> {
                 outside,
             };
             let chain = Arc::new(Inbound { linked: Some(linked), ..inbound.clone() });
+
+            // Repeat the chain for each server name by which a cluster peer calls the target.
             self.add_peers(&id.target, &chain);
             if chain.protocol.is_http() {
                 self.plan.add_gateway_part(GatewayPart::LinkedRoutes(Arc::clone(&chain)));

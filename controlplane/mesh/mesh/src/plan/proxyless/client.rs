@@ -28,8 +28,8 @@ const GRPC_CONNECT_TIMEOUT_MS: u64 = 20_000;
 /// more endpoints, and while less than this percentage is ejected. So at least 40 % are left.
 const EJECTION_PERCENT_MAX: u32 = 50;
 
-/// The parts of an upstream. If it cannot be called, its only route refuses all calls: without a listener, a new client
-/// would wait for 15 seconds.
+/// Returns the route table, clusters and endpoints of an upstream for a proxyless gRPC client. If the upstream cannot
+/// be called, its only route refuses all calls: without a listener, a new client would wait for 15 seconds.
 pub(super) fn plan(
     plan: &mut Plan,
     mesh: &Mesh,
@@ -136,6 +136,8 @@ fn connect_timeout(config: &Opaque<'_>, parts: &[Part]) -> Setting {
 }
 
 /// Converts a sidecar's cluster into the cluster and the endpoints of a gRPC client, and reports unsupported settings.
+///
+/// A target at a cluster peer gets no endpoints, so its calls fail.
 fn cluster(spec: &Arc<Cluster>, about: &str, notices: &mut Vec<Notice>) -> [ProxylessPart; 2] {
     // The bootstrap file would have to name the roots of each peer before the program starts.
     let is_at_peer = !spec.id.target.peer.is_empty();
@@ -147,7 +149,7 @@ fn cluster(spec: &Arc<Cluster>, about: &str, notices: &mut Vec<Notice>) -> [Prox
         ("RetryBudget", spec.retry_budget != RetryBudget::default()),
         ("Pool", spec.pool != ConnectionPool::default()),
     ];
-    // For targets in other datacenters, weft sets these itself.
+    // Only remote targets have `pings`. weft adds failure detection to their clusters itself, so they get no notice.
     if spec.pings.is_none() {
         notices.extend(without_effect(about, ignored));
     }
@@ -156,6 +158,7 @@ fn cluster(spec: &Arc<Cluster>, about: &str, notices: &mut Vec<Notice>) -> [Prox
     let is_ring = matches!(spec.balance, Balance::RingHash { .. } | Balance::Maglev);
     let endpoints = if is_at_peer { ProxylessPart::NoEndpoints(id) } else { ProxylessPart::Endpoints { id, is_ring } };
 
+    // gRPC has no panic threshold, so it may eject all endpoints only if a failover target can take over.
     let most = if spec.has_failover() { 100 } else { EJECTION_PERCENT_MAX };
     let max_ejection_percent = Some(spec.outliers.max_ejection_percent.unwrap_or(most).min(most));
     let outliers = OutlierDetection { max_ejection_percent, ..spec.outliers };

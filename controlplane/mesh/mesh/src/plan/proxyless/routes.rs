@@ -68,8 +68,9 @@ fn route(spec: &Route, table: &RouteTable, about: &str, notices: &mut Vec<Notice
     Some(Route { criteria, action: Action::Forward(Box::new(forward)), ..spec.clone() })
 }
 
-/// The criteria for calls to `authority`, and whether they lack a condition that gRPC cannot evaluate. `None` if no call
-/// meets them.
+/// Converts a route's match for a proxyless gRPC client that calls `authority`. The flag is true if a condition that
+/// gRPC cannot evaluate was dropped, so that the result matches more calls than `spec`. `None` if no gRPC call can
+/// match.
 fn criteria(spec: &Criteria, authority: &str) -> Option<(Criteria, bool)> {
     // gRPC calls are POST requests without a query.
     if !spec.query.is_empty() || !(spec.methods.is_empty() || spec.methods.iter().any(|method| method == POST)) {
@@ -135,7 +136,9 @@ fn forward(spec: &Forward, protocol: Protocol) -> Forward {
     }
 }
 
-/// gRPC retries by status code. It needs no policy for calls that have not reached a server.
+/// Translates Envoy's retry conditions into the status codes by which gRPC retries. Returns `None` if no condition
+/// translates, or if the policy does not cover gRPC calls. gRPC needs no policy for calls that have not reached a
+/// server.
 fn retries(spec: &Retries, protocol: Protocol) -> Option<Retries> {
     let grpc_status = |condition: &String| match condition.as_str() {
         "cancelled" | "deadline-exceeded" | "internal" | "resource-exhausted" => Some(condition.clone()),

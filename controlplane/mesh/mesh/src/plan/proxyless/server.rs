@@ -60,6 +60,8 @@ pub(super) fn plan(
     ProxylessPart::Servers { servers, cut: view.last_cut(&plan.service) }
 }
 
+/// Converts a sidecar's public listener into the settings of a proxyless gRPC server. Returns `None`, with a notice,
+/// for a Unix socket.
 fn server(
     plan: &mut Plan,
     mesh: &Mesh,
@@ -72,6 +74,8 @@ fn server(
         plan.notices.extend(refusal(&about, [("SocketPath", true)]));
         return None;
     };
+
+    // gRPC cannot enforce these restrictions, so any of them makes the server refuse all calls.
     let config = Opaque::new(&about, [&proxy.config]);
     let has_text = |key| (key, config.text(key, &mut Vec::new()).is_some());
     let is_limit = |value: Option<u64>| value.is_some_and(|value| value > 0);
@@ -93,11 +97,12 @@ fn server(
     ];
     let refused = refusal(&about, unsupported);
     let refuses_all = refused.is_some();
-    // xDS has no field for this in gRPC.
+    // These settings only cause a notice. gRPC's xDS support has no field for the connection age.
     let age = "MaxConnectionAge (set the maximum connection age in the options of the gRPC server)";
     let ignored = [("MutualTLSMode", inbound.is_permissive), (age, inbound.max_age_ms.is_some())];
     plan.notices.extend(refused.into_iter().chain(without_effect(&about, ignored)));
 
+    // gRPC needs a listener resource with its exact address, so list every address that the server may bind.
     let mut ips = BTreeSet::from([ip]);
     if ip.is_unspecified() || config.find("bind_address").is_none() {
         ips.extend([IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)]);
