@@ -84,7 +84,8 @@ struct Replacement {
     settings: Option<Forward>,
 }
 
-/// Substitutes targets wherever a routing names them: in legs, in mirrors, and as failover targets.
+/// Substitutes targets wherever a routing names them: in legs (the weighted targets of a route), in mirrors, and as
+/// failover targets.
 fn replaced(mut routing: Routing, replacements: &BTreeMap<Target, Replacement>) -> Routing {
     if replacements.is_empty() {
         return routing;
@@ -211,7 +212,8 @@ impl Pool<'_> {
         Replacement { legs: legs.collect(), targets, settings: None }
     }
 
-    /// The routing of one backend. `subset` replaces the default subset of a service that has it.
+    /// Compiles the discovery chain of one item of a resolver's `Backends`. `subset` replaces the service's default
+    /// subset if the service defines it, unless the backend names a defined subset itself.
     fn compile(&self, backend: &Backend, subset: &str, is_http: bool) -> Result<Routing, ChainError> {
         let service = self.service(backend);
 

@@ -88,10 +88,12 @@ pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacente
     };
     let requests = compiled.as_ref().map_err(Clone::clone).map(|chain| routing(chain, true, &mut notices));
 
+    // A target has a `selection` if it comes from the `Backends` of a resolver.
     let has_backends =
         requests.iter().flat_map(|routing| routing.targets.keys()).any(|target| target.selection.is_some());
     let connections = match &compiled {
-        // The chain has a router or splitter. With protocol `tcp` it has neither.
+        // Routers and splitters, including those of backends, do not apply to connections. Compiling again with the
+        // protocol `tcp` leaves them out.
         Ok(chain) if chain.start_target().is_none() || has_backends => {
             let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
             let compiled = self::compiled(view, service, datacenter, tcp).map_err(RoutingError::Chain);

@@ -38,7 +38,8 @@ pub enum Cause {
     CloserAddress(ServiceName),
 }
 
-/// The gaps through which a caller can pass although the intentions of `service` refuse it.
+/// The ways in which a caller can reach the external addresses in the `Destination` of `service` even if the intentions
+/// of `service` deny it. This function does not check whether they do.
 #[must_use]
 pub fn open_to(view: &StateView<'_>, default: DefaultPolicy, caller: &ServiceName, service: &ServiceName) -> Vec<Gap> {
     let Some(destination) = destination(view, service) else { return Vec::new() };
@@ -46,15 +47,20 @@ pub fn open_to(view: &StateView<'_>, default: DefaultPolicy, caller: &ServiceNam
     let rules = outside::rules(&all, view, default, caller);
     let has_network = |port: u16| rules.at(port).any(|rule| rule.is_allowed && !rule.pattern.is_name());
 
+    // A connection whose host name the proxy cannot recognize passes only if egress is allowed by default, or if a
+    // network is allowed on its port.
     let mut gaps = of_names(view, service);
     gaps.retain(|gap| !rules.denies_others || has_network(gap.port));
 
+    // A proxy that resolves no names cannot tell whether a denied name has an address in an allowed network.
     for (pattern, port) in patterns(destination) {
         if pattern.is_name() && (destination.direct || pattern.is_range()) && has_network(port) {
             gaps.push(Gap { pattern, port, cause: Cause::AllowedNetwork });
         }
     }
 
+    // Another destination that the caller may call gets the connections if its address is more specific, or if it is
+    // equal and has precedence.
     for (other, theirs) in &all {
         if other == service || !authz::may_call(view, default, caller, other) {
             continue;

@@ -44,8 +44,9 @@ impl DestinationSample {
         }
     }
 
-    /// Adds each destination for the callers that its rules name. Of the other destinations, each caller gets one of every
-    /// kind.
+    /// Chooses the destinations with which notices, lint and dry runs plan the sidecars of `callers`. Up to
+    /// `COMPLETE_MAX` destinations, all are chosen. Beyond that, a caller gets its configured upstreams, the
+    /// destinations whose rules name it, and one more from each group of similar destinations (see `kind`).
     pub fn add(&mut self, view: &StateView<'_>, destinations: &[MeshDestination], callers: &[Replica<'_>]) {
         for caller in callers.iter() {
             self.add_configured(view, *caller);

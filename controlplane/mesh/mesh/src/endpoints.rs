@@ -207,10 +207,13 @@ fn is_terminating_gateway(instance: &Instance) -> bool {
 /// not arrive, so that proxies use the next failover target.
 pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode: GatewayMode) -> Endpoints {
     let local = &mesh.scope().datacenter;
+
+    // A backend without sidecars lists its addresses in the resolver, so the catalog is not read.
     if let Some(endpoints) = plain(local, target) {
         return endpoints;
     }
 
+    // `origin` is `None` for the local datacenter. An instance without a weight must not be called.
     let origin = origin(target, local);
     let mut instances = instances(view, origin.as_ref(), target);
     if target.selection.is_some() && instances.iter().all(|(_, weight)| weight.is_none()) && !has_failover(view, target)
@@ -353,8 +356,9 @@ fn is_near(selection: &Selection, node: &str) -> bool {
     !selection.backend.node_local || selection.client.as_ref().is_none_or(|client| client.node.as_str() == node)
 }
 
-/// Whether an instance belongs to a backend. If so, its port with the name `port` becomes that of the backend: instances
-/// may have different names for one number.
+/// Whether an instance belongs to a resolver's backend. May also change `instance`: its port named `port` becomes the
+/// public listener for the backend's port number, because instances may have different names for one number. Its checks
+/// are removed if the backend includes unhealthy instances.
 fn admit(
     view: &StateView<'_>,
     selection @ Selection { backend, .. }: &Selection,
@@ -364,6 +368,8 @@ fn admit(
 ) -> bool {
     let service = &instance.service.value;
     let node = &instance.node.value;
+
+    // A node-local backend has only the instances on the caller's node.
     if !is_near(selection, node.name.as_str()) {
         return false;
     }
@@ -395,6 +401,9 @@ fn admit(
 }
 
 /// Keeps the instances that have the target's port and pass its prepared query and its subset, and adds their weights.
+///
+/// An unhealthy instance stays in the list, without a weight. Only a subset can set `only_passing`, the second argument
+/// of `weighted`. An unknown query or an invalid filter selects no instances.
 fn select(view: &StateView<'_>, target: &Target, mut instances: Vec<Instance>) -> Vec<(Instance, Option<u32>)> {
     if !target.port.is_empty() {
         instances.retain(|instance| instance.service.value.port_named(&target.port).is_some());

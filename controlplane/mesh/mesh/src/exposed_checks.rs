@@ -23,8 +23,9 @@ pub struct ExposedCheck {
     pub path: Result<ExposePath, &'static str>,
 }
 
-/// The exposed checks of a node. The ID of a check chooses its port, so that other checks can come and go. Of two checks with
-/// the same choice, the older one gets the port.
+/// Assigns listener ports to the HTTP and gRPC checks of a node whose sidecars set `Expose.Checks`. A hash of the
+/// check's ID chooses the port, so that it stays the same when other checks come and go. On a collision, the older
+/// check gets the port and the newer one the next free port.
 #[must_use]
 pub fn of_node(view: &StateView<'_>, node: &NodeName) -> Vec<ExposedCheck> {
     // Find the ports that are in use, and the sidecars that expose the checks of their application.

@@ -97,7 +97,10 @@ pub(crate) fn patterns(destination: &Destination) -> impl Iterator<Item = (Patte
     destination.sockets().filter_map(|(address, port)| Some((address.parse().ok()?, port)))
 }
 
-/// The rules for a caller's connections to destinations outside the mesh that are direct or have address ranges.
+/// The egress rules that a caller's sidecar enforces. They cover all addresses of destinations with `Direct`, which
+/// sidecars call without a gateway, and the wildcards and networks of other destinations.
+///
+/// If egress is denied by default (`denies_others`), a deny rule is kept only as an exception from an allow rule.
 pub(crate) fn rules(
     destinations: &[(ServiceName, Destination)],
     view: &StateView<'_>,
@@ -110,9 +113,13 @@ pub(crate) fn rules(
     for (name, destination) in
         destinations.iter().filter(|(_, destination)| destination.direct || destination.has_ranges())
     {
+        // A destination linked to a terminating gateway needs a name that is valid in a TLS server name. Any other
+        // needs `Direct`, or egress that is allowed by default.
         let is_linked = view.is_linked(name);
         let is_reachable = if is_linked { hosts::is_name(name.local()) } else { destination.direct || !denies_others };
         let is_allowed = is_reachable && authz::check(view, caller, name, default);
+
+        // If only temporary grants allow the calls, the rule expires with the last of them.
         let until = if is_allowed { end_of_grants(view, default, caller, name) } else { None };
         let via = (is_allowed && is_linked).then(|| name.to_string());
 

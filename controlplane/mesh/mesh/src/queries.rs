@@ -37,6 +37,8 @@ pub(crate) fn targets(
         Origin::Peer(peer) => Target { peer, ..local_target.clone() },
     });
 
+    // A peer's mesh gateway chooses among all instances, so a query that filters by tags or metadata cannot go to a
+    // peer. That is an error for the first target; failover skips such targets.
     let first = Target { peer: query.peer.clone(), ..local_target.clone() }.named_in(view);
     if !first.peer.is_empty() && is_filtered(view, &first) {
         return Err(RoutingError::FilteredQueryAtPeer);

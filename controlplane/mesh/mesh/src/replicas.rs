@@ -59,7 +59,9 @@ impl<'a> Replica<'a> {
         Locality::read(&self.registration.meta).or_else(|| Locality::read(&view.node(self.node)?.value.meta))
     }
 
-    /// `None` if the plan depends on the checks, the address or the port numbers of this very proxy.
+    /// The inputs of a sidecar's plan outside its `Proxy` block, which must be equal within a group of replicas. `None`
+    /// if the proxy cannot be grouped: it is a gateway, exposes checks, or has a port or address that may collide with
+    /// another of its listeners. `central` has the listeners that config entries add.
     fn surroundings(&self, view: &StateView<'_>, central: &CentralListeners) -> Option<Surroundings<'a>> {
         let registration = self.registration;
         let proxy = self.sidecar()?;
@@ -118,8 +120,9 @@ fn bind_port(config: &serde_json::Map<String, serde_json::Value>) -> Option<u16>
     ConfigKey::BindPort.port(config)
 }
 
-/// Groups proxies, sorted by service. The views have the same catalog, and may have different config entries. Each gateway
-/// is a group of its own.
+/// Groups the sidecars that differ only in IDs, addresses and ports, so that planning one of each group is enough. The
+/// groups are sorted by service, and each gateway is a group of its own. `views` must not be empty; they have the same
+/// catalog, and may have different config entries.
 pub fn groups<'a>(views: &[&StateView<'_>], proxies: impl Iterator<Item = Replica<'a>>) -> Vec<Vec<Replica<'a>>> {
     let mut by_service = BTreeMap::<_, Vec<Replica<'a>>>::new();
     for proxy in proxies {

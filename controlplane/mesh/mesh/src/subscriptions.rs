@@ -82,7 +82,7 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
         by_namespace.entry(caller.namespace()).or_default().push(*caller);
     }
     let default = mesh.default_policy(view);
-    // The list of the entries below stands for the topics of all their intentions.
+    // Read without recording dependencies: listing the config entries below already depends on all intentions.
     let untracked = StateView::untracked(view.state());
     let is_called = |to: &ServiceName| {
         let intentions = untracked.enforced_intentions_to(to);

@@ -60,8 +60,8 @@ pub fn review(
     notices
 }
 
-/// Like [`review`], for the state of a client agent. That has no datacenters, peers and prepared queries, so it cannot tell
-/// whether an upstream to one of them can be called.
+/// The notices about a write, as from `review`, on a client agent. Its state has no other datacenters, peers or
+/// prepared queries, so it cannot tell whether an upstream to one of them can be called.
 #[must_use]
 pub fn review_on_client(
     mesh: &Mesh,

@@ -26,6 +26,9 @@ pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Au
 
 /// Compiles the intentions of one destination, sorted by precedence. The default policy applies to the callers that the
 /// wildcard `any` covers, which may include other namespaces than `default`.
+///
+/// The result has the RBAC rules, the named denials that explain a refusal, and the callers that may connect at all
+/// (`admitted`). Grants, which allow calls for a limited time, override all other rules.
 pub(super) fn compile_for(
     any: &ServiceName,
     intentions: &[Intention],
@@ -65,6 +68,9 @@ pub(super) fn compile_for(
     let mut wildcards = Vec::<&ServiceName>::new();
     for intention in intentions {
         let source = &intention.source;
+
+        // Grants are added at the end. An implied intention is a generated deny rule that extends a restricting `*`
+        // intention to other namespaces; skip it if `any` does not cover its source.
         if intention.grant.is_some() || (intention.is_implied() && !any.covers(source)) {
             continue;
         }

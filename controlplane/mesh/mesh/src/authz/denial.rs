@@ -34,7 +34,8 @@ pub fn split_revision(name: &str) -> (&str, Option<u64>) {
     name.rsplit_once('@').map_or((name, None), |(rule, revision)| (rule, revision.parse().ok()))
 }
 
-/// The denials of an intention that decides about the callers in `principal`.
+/// The named deny rules of an intention for the callers in `principal`. The name of a rule identifies the intention,
+/// and the permission if there is one, that has denied a call.
 pub(super) fn of(intention: &Intention, principal: &Principal, terms: Terms) -> Vec<Denial> {
     let denial =
         |permission, condition| Denial { name: name(intention, permission), principal: principal.clone(), condition };
@@ -57,6 +58,8 @@ pub(super) fn of(intention: &Intention, principal: &Principal, terms: Terms) -> 
             let conditions = conditions.map(|(position, condition)| denial(Some(position), condition));
             conditions.chain([denial(None, Expr::all(vec![without_token, is_allowed]))]).collect()
         }
+
+        // A deny intention, or one with permissions or a JWT on a TCP service, denies all calls.
         Rule::Action(_) | Rule::Permissions(_) => vec![denial(None, Expr::Always(true))],
     };
 

@@ -137,6 +137,9 @@ pub struct Layer7 {
 }
 
 /// Compiles the intentions that apply to requests to the service `destination`.
+///
+/// The result covers grants, callers at the peers that import the service, and revoked certificates. For an HTTP
+/// service, `audit` may hold a second set of rules that proxies evaluate but do not enforce.
 #[must_use]
 pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trust_domain: &str) -> Authorization {
     let grants = view.grants_to(destination);
@@ -149,6 +152,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     compiled.revoked = trust::revoked_callers(view, destination, trust_domain);
     compiled.refuse_underscores |= has_own_headers(view, destination, &enforced);
 
+    // If the service also has HTTP ports, the notices about intentions that need HTTP become advisory.
     let has_http_port = || Ports::of(view, destination, Basis::Entries).has_http();
     if !terms.protocol.is_http() && !compiled.notices.is_empty() && has_http_port() {
         soften_http_notices(&mut compiled.notices, &enforced);
@@ -165,7 +169,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
         }
     }
 
-    // While a trial runs, its candidate takes the place of these rules.
+    // While a trial of proposed intentions runs, they replace the audit rules. The enforced rules stay the same.
     if let Some(trial) = view.trial_of(destination)
         && terms.protocol.is_http()
         && let Some(tried) = trial.value.services.get(destination)
@@ -200,8 +204,9 @@ fn selected(intentions: &[Intention], keeps: fn(&Intention) -> bool) -> Cow<'_, 
     }
 }
 
-/// Whether proxies set headers with data of the user that callers must not set. Many applications read `x_user` as
-/// `x-user`, so a caller could set the header by the other name.
+/// Whether proxies should reject header names with underscores to protect the headers that they set from an
+/// authorization service or a JWT. Many applications read `x_user` as `x-user`, so a caller could forge such a header.
+/// False if there are no such headers, or if one of them or a header in a permission has an underscore itself.
 fn has_own_headers(view: &StateView<'_>, destination: &ServiceName, enforced: &[Intention]) -> bool {
     let defaults = view.service_defaults(destination.as_str()).unwrap_or_default();
     let mut names: Vec<String> = defaults.ext_authz.map(|authorizer| authorizer.headers).unwrap_or_default();

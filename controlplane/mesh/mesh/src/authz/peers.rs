@@ -31,7 +31,8 @@ pub(crate) fn intentions_of_peer(intentions: &[Intention], peer: &str) -> Vec<In
     deciding
 }
 
-/// Compiles the intentions of one destination for the callers of this mesh and for those at the `importers`.
+/// Compiles the intentions of one destination for the callers of this mesh and for those at the `importers`, the
+/// cluster peers to which the service is exported.
 pub(super) fn compile_all(
     intentions: &[Intention],
     terms: Terms,

@@ -10,7 +10,8 @@ use super::{compile, condition, denial};
 /// The size of a caller's identity in a rule, without its name.
 const IDENTITY_BYTES: usize = 100;
 
-/// The size of all conditions in the rules as JSON, with the default policy that makes them larger.
+/// Estimates the size of an entry's compiled rules from the JSON size of their conditions. Each source counts with the
+/// default policy that makes its rules larger.
 pub(crate) fn compiled_bytes(entry: &ServiceIntentions) -> usize {
     let token_bytes = entry.jwt.as_ref().map_or(0, json_bytes);
     let all_callers_bytes: usize = entry.sources.iter().map(|source| source.name.as_str().len() + IDENTITY_BYTES).sum();

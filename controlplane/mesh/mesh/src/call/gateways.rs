@@ -79,6 +79,8 @@ fn of_tls_backend(router: &Router<'_>, backend: &TlsBackend, tables: &[Table]) -
 
         for service in &backend.services {
             let name = ServiceName::from(service.name.as_str());
+
+            // `false` asks for a TCP table, so a service with an HTTP protocol is skipped.
             let Some(mut table) = of_service(router, listener.port, &listener.server_name, &name, false) else {
                 continue;
             };
@@ -97,7 +99,8 @@ fn of_tls_backend(router: &Router<'_>, backend: &TlsBackend, tables: &[Table]) -
     backend_tables
 }
 
-/// An ingress gateway calls each service as a sidecar does.
+/// The route tables of an ingress gateway, one for each listener and service. Each has the routes of the service's
+/// discovery chain. A service with the wrong protocol or a chain that does not compile gets none.
 fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
     let mut tables = Vec::new();
     for listener in &gateway.listeners {
@@ -222,6 +225,7 @@ fn of_match(
     rule: &HttpRouteRule,
     matcher: &HttpRouteMatch,
 ) -> Routing {
+    // Keep the services that have an HTTP protocol and whose chain compiles. In both calls, `true` is `is_http`.
     let mut callable = Vec::new();
     for service in &rule.services {
         let name = service.name.as_str().into();
@@ -239,7 +243,7 @@ fn of_match(
         && router.view.config_entry(Kind::ServiceRouter, &service.name).is_some()
     {
         let mut routing = Routing::clone(routing);
-        // The last route matches all requests, which would not reach the next rule.
+        // Drop the router's catch-all route, so that unmatched requests reach the next rule.
         routing.routes.pop();
         return routing;
     }

@@ -31,6 +31,9 @@ pub struct Ports {
 
 impl Ports {
     /// Collects the protocols of a service's ports. The default port has the empty name.
+    ///
+    /// With `Basis::Registrations`, the ports and protocols of registered sidecars count; otherwise only config entries
+    /// do.
     #[must_use]
     pub fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> Self {
         let defaults = view.service_defaults(service.as_str()).unwrap_or_default();

@@ -55,7 +55,8 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// The tables that take a call: at least one for a sidecar, any number for a gateway or a caller at a peer.
+    /// The route tables that can apply to a call: at least one for a sidecar, any number for a gateway or a caller at a
+    /// peer.
     ///
     /// # Errors
     /// The discovery chain of the called service does not compile.

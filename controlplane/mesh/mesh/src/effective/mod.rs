@@ -175,6 +175,8 @@ pub(crate) fn is_ignored_protocol(key: &str) -> bool {
 
 /// Fills the fields outside `Config` that a registration leaves unset: first from the `service-defaults` of the proxy's
 /// own service, then from `proxy-defaults`.
+///
+/// Flags are on if any of the three sources sets them.
 fn fill_rest(proxy: &mut Proxy, own: &ServiceDefaults, proxy_defaults: &ProxyDefaults) {
     if proxy.mesh_gateway.mode.is_empty() {
         proxy.mesh_gateway.mode = first(&[&own.mesh_gateway.mode, &proxy_defaults.mesh_gateway.mode]);
@@ -203,7 +205,8 @@ fn fill_rest(proxy: &mut Proxy, own: &ServiceDefaults, proxy_defaults: &ProxyDef
         proxy.access_logs = proxy_defaults.access_logs.as_ref().and_then(|logs| weft_codec::json::to_value(logs).ok());
     }
 
-    // The extensions of a registration replace those of config entries, except the ones that no call may pass without.
+    // The extensions of a registration replace those of config entries, except mandatory ones: those that are
+    // `Required` or whose purpose is to refuse calls.
     let registered = &proxy.envoy_extensions;
     let stays = |item: &&Value| registered.is_empty() || (EnvoyExtension::must_run(item) && !registered.contains(item));
     let central = proxy_defaults.envoy_extensions.iter().chain(&own.envoy_extensions).filter(stays);

@@ -71,7 +71,9 @@ impl Flattener<'_> {
         RoutedTarget { service: self.service.clone(), subset: String::new() }
     }
 
-    /// `None` for a route with `Callers`, which are services of this mesh.
+    /// Converts a route of an exported service into the form that the peer gets: its targets move into splits, retries
+    /// are capped, and mirrors and header values that the peer must not get are dropped. Returns `None` for a route
+    /// with `Callers`, which are services of this mesh.
     fn route(&mut self, chain: &CompiledChain, compiled: &CompiledRoute) -> Option<FlatRoute> {
         let mut route = Route { name: String::new(), ..compiled.definition.clone() };
         if route.criteria.iter().flat_map(|criteria| &criteria.http).any(|http| !http.callers.is_empty()) {
@@ -98,7 +100,8 @@ impl Flattener<'_> {
         Some(self.forward(chain, &compiled.next_node, route))
     }
 
-    /// A route to the splitter or resolver `next`. The service itself gets the share of a target that is closed to the peer.
+    /// Completes a route with the splits of the splitter or resolver `next`. If the peer may not reach a target, its
+    /// share goes to the exported service itself.
     fn forward(&mut self, chain: &CompiledChain, next: &str, mut route: Route) -> FlatRoute {
         let splitter = chain.nodes.get(next).filter(|node| node.kind == NodeKind::Splitter);
         let parts: Vec<_> = match splitter {
@@ -120,6 +123,7 @@ impl Flattener<'_> {
                 None => (self.itself(), Split::default()),
             };
             splits.push(Split {
+                // Shares are hundredths of a percent.
                 weight: f64::from(share) / 100.0,
                 service: to.service.to_string(),
                 service_subset: to.subset,
@@ -173,7 +177,9 @@ impl Flattener<'_> {
         edits
     }
 
-    /// The changes without the values that the peer does not get. These are often credentials.
+    /// Removes from request header changes the values that the peer must not get, and records why in `omitted`. Values
+    /// are often credentials, so they are exported only if `exported-services` opts in. Values with an Envoy command
+    /// operator (`%...%`) are never exported.
     fn request_headers(&mut self, mut edits: HeaderModifiers) -> HeaderModifiers {
         let entries = self.view.config_entries(Kind::ExportedServices);
         let is_exported =

@@ -47,8 +47,9 @@ pub fn routed_target(target: &Target) -> RoutedTarget {
     RoutedTarget { service: service.into(), subset: subset.to_owned() }
 }
 
-/// The routing with the routes of the peers' services that it leads to. As within a cluster, connections, mirrors and
-/// failover follow only redirects. `reasons` gets what does not apply.
+/// Extends a routing with the routes that peers have sent for its targets. As within a cluster, TCP connections,
+/// mirrors and failover follow only the peer's redirects. `reasons` gets a message for imported routes that do not
+/// apply.
 pub(crate) fn with_imported_routes(
     mesh: &Mesh,
     view: &StateView<'_>,

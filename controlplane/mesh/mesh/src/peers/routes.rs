@@ -52,7 +52,8 @@ pub(super) fn has_command(value: &str) -> bool {
 }
 
 impl Routes {
-    /// Reads the routes that a peer has sent.
+    /// Parses and validates the routes that a peer has sent. Any fault rejects all of them; "they" in the error means
+    /// the routes.
     pub(super) fn decode(text: &str) -> Result<Self, String> {
         if text.len() > SIZE_MAX {
             return Err(format!("they have more than {} KiB", SIZE_MAX >> 10));
@@ -104,8 +105,8 @@ impl Routes {
         targets.chain([self.connections.clone()]).collect()
     }
 
-    /// The routing of requests. It passes the validation and the compiler of config entries. Its targets have only a
-    /// service and a subset.
+    /// Compiles a peer's HTTP routes by rewriting them as a `service-router` and splitters, so that they pass the same
+    /// validation and compiler as local config entries. The targets of the result have only a service and a subset.
     pub(super) fn compile(&self, service: &ServiceName, protocol: &str) -> Result<Routing, String> {
         let mut entries = FlatEntries { protocol, entries: BTreeMap::new(), targets: BTreeMap::new() };
         let (last, others) = self.requests.split_last().ok_or("they have no default route")?;
@@ -140,7 +141,8 @@ impl Routes {
 }
 
 impl FlatRoute {
-    /// Refuses what would read the caller's data, multiply its requests, or make Envoy reject a shared route table.
+    /// Rejects a peer's route that would read the caller's data with an Envoy command operator (`%...%`), multiply its
+    /// requests, or make Envoy reject a shared route table.
     fn check(&self) -> Result<(), String> {
         let to = self.route.destination.as_ref();
         if to.is_some_and(|to| to.mirror.len() > MIRRORS_MAX || to.num_retries > RETRIES_MAX) {

@@ -18,7 +18,8 @@ use crate::defaults::Defaults;
 /// The most legs of all routes together.
 pub(crate) const LEGS_MAX: usize = 20_000;
 
-/// Compiles the chain. Parts that proxies do not support are left out with a notice.
+/// Compiles a discovery chain into an ordered list of routes with their targets. Parts that proxies do not support are
+/// left out with a notice.
 pub(crate) fn compile(chain: &CompiledChain, defaults: Defaults, notices: &mut Vec<Notice>) -> Routing {
     let mut compiler = Compiler { chain, defaults, targets: BTreeMap::new(), ignored: Vec::new() };
     let Some(start) = chain.nodes.get(&chain.start_node) else { return Routing::default() };
@@ -40,6 +41,9 @@ pub(crate) fn compile(chain: &CompiledChain, defaults: Defaults, notices: &mut V
             policies.push(route.definition.cors.as_ref());
         }
     }
+
+    // Drop the last routes before the default one if there are too many weighted targets. Then make the percentages of
+    // equal matches cumulative, because a proxy draws one random number for all routes.
     limit_legs(&mut routes, &mut compiler.ignored);
     add_earlier_shares(&mut routes);
 
@@ -162,6 +166,8 @@ impl Compiler<'_> {
     }
 
     /// Compiles the splitter or resolver `next` as the destination of a route. `to` is the destination in the router.
+    ///
+    /// Each leg of the result is a weighted target. The targets are also recorded in `self.targets`.
     fn forward(&mut self, next: &Node, criteria: &Criteria, to: Option<&RouteDestination>) -> Forward {
         let chain = self.chain;
 

@@ -14,8 +14,8 @@ const ROUTES_MAX: usize = 1000;
 /// One route cannot do what two routes do in a row.
 struct Inexpressible;
 
-/// Continues the routes of `outer` with the `inner` routings of their targets. Also returns the targets of which some
-/// requests get only the last route.
+/// Merges two routing steps into one table: a request takes a route of `outer`, and then a route in the `inner` routing
+/// of its target. Also returns the targets for which an outer route could be merged only with their default route.
 pub(crate) fn compose(outer: &Routing, inner: &BTreeMap<Target, Routing>) -> (Routing, BTreeSet<Target>) {
     let mut composed = Routing { routes: Vec::new(), targets: outer.targets.clone() };
     let mut partial = BTreeSet::new();

@@ -258,7 +258,8 @@ impl Retries {
             if (to.num_retries == 0 || defaults.are_consuls()) && to.hedge_after.is_zero() {
                 return None;
             }
-            // A gRPC call may have been executed when its connection fails or a gateway reports an error.
+            // gRPC gets only `connect-failure` and `refused-stream`: after a reset or a gateway error, the call may
+            // have been executed.
             let on_default = if is_grpc { &RETRY_ON[..2] } else { &RETRY_ON };
             on = on_default.iter().map(|reason| (*reason).to_owned()).collect();
         }

@@ -32,6 +32,9 @@ pub(crate) fn precedence(route_match: &HttpRouteMatch, defaults: Defaults) -> im
 
 /// The routes for one match of a rule. `services` are those of the rule that can be called, with their routing. `ignored`
 /// gets the reason for each setting without effect.
+///
+/// A rule without a callable service answers with status 500. An invalid match gets no route, unless the rule requires
+/// a JWT: then it answers with status 500 too.
 pub(crate) fn routes(
     name: &str,
     rule: &HttpRouteRule,
@@ -243,6 +246,8 @@ pub(crate) enum InvalidMatch {
     Regex(String),
 }
 
+/// Compiles the match of an `http-route` rule. Fails for a regular expression that proxies do not support, or a header
+/// name with control characters.
 pub(crate) fn criteria(route_match: &HttpRouteMatch) -> Result<Criteria, InvalidMatch> {
     let HttpRouteMatch { headers, method, path, query } = route_match;
     let value = path.value.clone();

@@ -20,7 +20,7 @@ pub(super) fn apply(mut route: Route, sticky: Option<&Sticky>) -> Vec<Route> {
         } else {
             Hashed::SourceIp
         };
-        // The policies of the load balancer apply to requests without this part.
+        // The load balancer's hash policies apply only to requests without this header or query parameter.
         forward.hash.insert(0, HashPolicy { hashed, is_terminal: true });
         forward.is_sticky = true;
         return vec![route];

@@ -100,6 +100,8 @@ impl Automaton {
 
 /// The shortest text for which each matcher has the wanted result, by a breadth-first search in the product of their
 /// automata. The text consists of bytes of `alphabet`, of which earlier ones are preferred.
+///
+/// Returns `None` if no such text exists. Fails if the search exceeds `budget` or `STATES_MAX`.
 pub(super) fn shortest(
     wanted: &[(&Matcher, bool)],
     alphabet: impl Iterator<Item = u8>,

@@ -99,7 +99,12 @@ pub fn request(
     }
 }
 
-/// Like [`find`], among the requests that meet a condition.
+/// Finds an example request that meets `within` and for which the policy decides on `action`; `None` if there is none.
+/// A denied example must be ordinary, that is normalized and unambiguous, because proxies deny ambiguous requests on
+/// purpose. An allowed example is ordinary if possible.
+///
+/// Fails if the search cannot decide: for example, the budget is spent, or the reference implementation does not
+/// confirm the example.
 pub fn find_within(
     policy: Policy<'_>,
     action: Action,
