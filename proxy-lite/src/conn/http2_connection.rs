@@ -225,11 +225,13 @@ impl<F: FnMut(Event)> Task<F> {
             if is_input_exhausted {
                 self.check_liveness(cx)?;
             }
+            // The TLS key cannot encrypt much more, so new streams have to use another connection.
             if self.conn.is_near_key_limit() {
                 self.connection.drain();
             }
 
             let is_written = self.poll_write(cx)?.is_ready();
+            // Counts the buffers against a gateway client's memory limit, and fails after the header timeout.
             self.check_limits(cx)?;
 
             let session = &mut *self.connection.0.borrow_mut();

@@ -90,6 +90,9 @@ struct Progress {
 /// Copies bytes between a client and a server until both directions have ended, or the observer takes over. After
 /// `idle` without any bytes, both connections are closed.
 ///
+/// With `HalfClose::Ends`, the end of one direction means that the peer is gone. If the observer takes over, the result
+/// is `Ok` and both connections stay open.
+///
 /// # Errors
 /// One of the connections has failed.
 pub(crate) async fn tunnel(
@@ -121,6 +124,7 @@ pub(crate) async fn tunnel(
         if upload.is_over() && download.is_over() {
             return Poll::Ready(Ok(Stop::Finished));
         }
+        // At a gateway, the buffers of both connections count against the client's memory limit.
         client.charge_with(server, 0);
 
         // Once a peer is gone, a short timeout for delivering its last bytes replaces the idle timeout.

@@ -124,6 +124,8 @@ impl AuthorizationService {
         })
     }
 
+    /// Reads the settings of an HTTP authorization service. Of the headers in its response, `replacing` and `appended`
+    /// select those for the forwarded request, and `of_refusal` and `of_approval` those for the client.
     fn of_http(service: &HttpService) -> Result<Self, Fault> {
         refuse!(service, path_override, retry_policy);
         let uri = service.server_uri.as_ref().ok_or("the authorization service has no server_uri")?;

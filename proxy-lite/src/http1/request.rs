@@ -89,6 +89,7 @@ pub(crate) fn read<'h, 'a>(
     let target = parsed.path.unwrap_or_default();
     let headers: &'h [Header<'a>] = parsed.headers;
     let fields = Fields::of(headers)?;
+    // "Old" means HTTP/1.0.
     let is_old = parsed.version == Some(0);
     if method == "CONNECT" {
         return Err(Refusal::ParseError("CONNECT is not supported"));
@@ -98,7 +99,8 @@ pub(crate) fn read<'h, 'a>(
     }
 
     let (authority, target) = split_target(target, fields.host, is_old)?;
-    // An application that builds a URL from `a.test/.shop.test` would link to another host than the one that was routed.
+    // On listeners with `use_remote_address`, reject delimiters in the host. An application that builds a URL from
+    // `a.test/.shop.test` would link to a different host than the one that was routed.
     if rules.trusted_hops.is_some() && authority.iter().any(|byte| b" \t/\\?#".contains(byte)) {
         return Err(Refusal::ParseError("the host has an invalid character"));
     }

@@ -75,6 +75,9 @@ pub(crate) struct Response {
 /// Parses the head of an endpoint's response, decides how its body is framed for the client and which connections stay
 /// open, and writes the head for the client to `out`. Returns `None` if the head is incomplete.
 ///
+/// `source` says whether the endpoint speaks HTTP/1 or HTTP/2, whose head arrives here as HTTP/1.1 text. `info`
+/// describes the client: `is_old` is HTTP/1.0, `is_on_stream` HTTP/2, and `is_bridged` gRPC over HTTP/1.1.
+///
 /// # Errors
 /// The head is invalid or ambiguous.
 pub(crate) fn read(
@@ -141,6 +144,8 @@ pub(crate) fn read(
         out.extend_from_slice(part);
     }
     for header in &*parsed.headers {
+        // `RULE_HEADER` names the RBAC rule that denied a request. An application must not forge it for a calling
+        // proxy, and clients outside the mesh must not see it. `is_inbound` covers both cases.
         let is_dropped = (info.is_inbound && header.name.eq_ignore_ascii_case(RULE_HEADER))
             || (allows_no_length && header.name.eq_ignore_ascii_case("content-length"));
         if !is_dropped && fields.passes(header, parsed.headers) {
@@ -165,6 +170,7 @@ pub(crate) fn read(
     }
     out.extend_from_slice(b"\r\n");
 
+    // Add or remove `sec-websocket-accept`, as the client's handshake requires.
     if status == 101
         && let Some(handshake) = info.websocket
     {

@@ -66,7 +66,7 @@ impl AuthorityRewriter {
             && let Some(frame) = Frame::read(rest).map_err(|_| RewriteError::TooLong)?
         {
             let (whole, next) = rest.split_at(HEAD + frame.payload.len());
-            // Header blocks are rewritten, and all other frames pass unchanged.
+            // Header blocks get the new `:authority`, and all other frames pass unchanged.
             if frame.kind == Kind::Headers || self.block.is_some() {
                 self.receive_fragment(&frame, out)?;
             } else {

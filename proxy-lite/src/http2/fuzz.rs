@@ -4,6 +4,8 @@ use super::frame::{self, Kind};
 use super::hpack::Decoder;
 use super::session::{PREFACE, Session};
 
+/// Feeds `bytes` to a server session after a valid preface, and answers each stream. Panics unless the output is the
+/// same whether the input arrives byte by byte or in one piece.
 pub(crate) fn frames(bytes: &[u8]) {
     let mut input = PREFACE.to_vec();
     frame::head(&mut input, 0, Kind::Settings, 0, 0);

@@ -249,8 +249,8 @@ fn line(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     }
 }
 
-/// Encodes the head of a request or a response as an HTTP/2 header block. This proxy has written the text of the head,
-/// so it is valid. `upgrades`: the request asks for a WebSocket.
+/// Encodes the head of a request or a response as an HTTP/2 header block. This proxy has written the HTTP/1.1 text of
+/// the head, so it is valid. With `upgrades`, a WebSocket request becomes an extended `CONNECT`.
 pub(super) fn encode(text: &[u8], upgrades: bool, encoder: &mut Encoder, out: &mut Vec<u8>) {
     encoder.begin(out);
 

@@ -103,6 +103,7 @@ impl Caller {
         let mut record = Record::begin(live, Some(&sent));
         record.remote = forwarded_for.map(|ip| NetAddr::Ip((ip, 0).into()).into());
         if jwt_error.is_none() {
+            // Audit rules are Envoy's shadow rules: their result is recorded, but not enforced.
             if let Some(audit) = &http.routes.audit {
                 let would_allow = audit.allows_request(&cached.audited, &sent);
                 live.stats.audited(would_allow);
@@ -117,13 +118,16 @@ impl Caller {
         if let Some(InvalidToken { status, text }) = jwt_error {
             return incoming.reply_for(route, Failure::InvalidJwt(status, text).reply());
         }
+        // If the listener logs refusals, `refuse` also names the denying rule in the reply and reports it to the agent.
         if !is_allowed {
             return self.refuse(live, incoming);
         }
+        // A route can have RBAC rules in addition to those of its virtual host.
         if route.is_some_and(|route| !route.allows(&sent)) {
             live.stats.judged(false);
             return incoming.reply_for(route, Failure::Denied.reply());
         }
+        // Fail closed with 503 while the proxy has rejected the xDS settings of one of the listener's filters.
         if http.has_rejected_filter() {
             return incoming.reply(Failure::RejectedFilter.reply());
         }

@@ -49,6 +49,8 @@ impl Forwarding<'_> {
         ];
         let deadline = deadlines.into_iter().flatten().min_by_key(|(until, _)| *until);
 
+        // Close to its deadline, a request takes any open HTTP/2 connection with room, instead of waiting for an
+        // additional one that would spread the load.
         let is_urgent = want == Want::Any && deadline.is_some_and(|(until, _)| until < begun + LITTLE_TIME);
         let want = if is_urgent { Want::Soonest } else { want };
         let taking = Box::pin(before(deadline, pools.take(&request.target, want, choice)));

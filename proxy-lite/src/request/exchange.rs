@@ -168,6 +168,9 @@ pub(super) fn source(conn: &Conn) -> Source {
 /// Forwards the body of a request to the endpoint, and the response to the client. The caller has already written the
 /// head of the request. The upload continues during all steps, because an endpoint may respond before it is complete.
 ///
+/// `hooks` let the route keep the body for retries, and change or drop the response. In the result, `client_stays` and
+/// `endpoint_stays` say which connections can carry another request.
+///
 /// # Errors
 /// There is no complete response.
 pub(crate) async fn exchange(
@@ -188,6 +191,7 @@ pub(crate) async fn exchange(
             std::future::poll_fn(|cx| request.poll_response_head(cx, client, endpoint, &info, &mut hooks, &mut head));
         let response = match response.await {
             Ok(response) => response,
+            // If the endpoint has refused the stream, `unanswered` tries to put the body back for another attempt.
             Err(error) => return Err(request.unanswered(error, client, hooks.as_mut())),
         };
         endpoint.consume(response.length);
@@ -199,6 +203,7 @@ pub(crate) async fn exchange(
             break (response, head);
         }
 
+        // Forward an interim response, except to an HTTP/1.0 client, as a second `100 Continue`, or over the limit.
         let is_repeated = response.status == 100 && request.is_continued;
         request.is_continued |= response.status == 100;
         interim_bytes = interim_bytes.saturating_add(head.len());
@@ -207,11 +212,13 @@ pub(crate) async fn exchange(
             client.flush().await.map_err(ExchangeError::ClientGone)?;
         }
     };
+    // The response has begun: stop the `100 Continue` timer, the copy for a refused stream, and the minimum upload
+    // rate.
     request.continues_at = None;
     request.kept = None;
     request.rate = None;
 
-    // The route may drop this response in order to retry the request.
+    // The route either applies its header changes to the response, or drops it in order to retry the request.
     let client_stays = info.keeps_alive && request.transfer.body.is_done() && !response.ends_by_closing;
     if let Some(hooks) = &mut hooks
         && !hooks.accept(response.status, &mut head)
@@ -248,6 +255,7 @@ pub(crate) async fn exchange(
         })
     });
     let ended = ended.await;
+    // After a large response, closing has to linger, even if the client has announced that it sends nothing more.
     client.has_sent_all &= transfer.carried < buffer::MUCH as u64;
     client.interrupted = None;
 
@@ -299,6 +307,7 @@ impl Request {
 
         // An HTTP/2 endpoint may refuse the stream. Keep the body for another attempt, unless the route does so.
         let keeps_body = has_body && is_http2 && hooks.and_then(Hooks::replay).is_none();
+        // Gateways can demand a minimum upload rate. gRPC streams and callers from the mesh are exempt.
         let rate = if has_body && !info.may_pause { client.limits().and_then(BodyRate::new) } else { None };
 
         Self {
@@ -513,6 +522,9 @@ impl Transfer {
 
     /// Forwards the part of the body that has arrived; ready once the whole body has been written. `replay` keeps a copy
     /// of the received bytes.
+    ///
+    /// While a response head is `held_back` for a gRPC client on HTTP/1.1, the whole body is buffered, so that the
+    /// status from the trailers can go into that head.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,

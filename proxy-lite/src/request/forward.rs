@@ -128,18 +128,20 @@ pub(super) struct Forwarding<'a> {
 }
 
 impl Forwarding<'_> {
-    /// Runs the phases before the first attempt, and then sends the request until the client has a response or no
-    /// retry is left.
+    /// Asks the authorization services and the shared rate limit, either of which can refuse the request. Then sends
+    /// the request until the client has a response or no retry is left.
     async fn run(&mut self) -> Result<After, Failure> {
         if self.state.is_some() {
             self.authorize().await?;
             self.limit().await?;
+            // Waits for an injected delay, and sets up the mirrored requests.
             self.prepare().await?;
         }
 
         let first = if self.request.info.websocket.is_some() { Want::Upgrade } else { Want::Any };
         let mut want = first;
         loop {
+            // Resuming a hedged attempt is not a new attempt. A new one may fail over within an aggregate cluster.
             if self.state.as_ref().is_none_or(|state| state.resumed.is_none()) {
                 self.summary.attempts += 1;
                 self.select_member();
@@ -192,6 +194,8 @@ impl Forwarding<'_> {
 
     /// Makes one attempt: gets a connection to an endpoint, sends the request, and forwards the response to the client.
     /// Then updates the statistics, and returns the connection to its pool if it can be reused.
+    ///
+    /// After status 101, this only returns when the WebSocket ends.
     async fn attempt(&mut self, want: Want) -> Result<After, Unanswered> {
         // A hedged request may resume an earlier attempt, whose endpoint already has the request.
         let resumed = self.state.as_mut().and_then(|state| state.resumed.take());
@@ -201,7 +205,7 @@ impl Forwarding<'_> {
             None => self.connect(want).await.map_err(Unanswered::Failed)?,
         };
 
-        // The socket to the endpoint counts against the client's limits.
+        // At a gateway, a socket that serves a single HTTP/2 stream of the client counts against the client's limits.
         let Self { client, request, state, caller, summary, .. } = self;
         let Ok(_socket) = client.admit_endpoint(&pooled.conn) else {
             if !is_sent {
@@ -263,6 +267,7 @@ impl Forwarding<'_> {
         if request.is_grpc && done.grpc_status().is_some_and(|status| status != b"0") {
             stats.happened(UpstreamEvent::GrpcFailure);
         }
+        // Record the latency for load balancing.
         if status < 500 {
             pooled.answered_after(done.waited);
         }

@@ -13,6 +13,8 @@ pub(super) fn has_failed(trailers: Option<&[u8]>) -> bool {
 
 /// Assembles the whole response to a gRPC call over HTTP/1.1, with the gRPC status from the trailers in its head.
 /// `head` ends with its empty line.
+///
+/// A failed call gets the HTTP status 503.
 pub(super) fn response(head: &[u8], body: &[u8], trailers: &[u8]) -> Vec<u8> {
     let mut lines = head.strip_suffix(b"\r\n").unwrap_or(head);
     let mut out = Vec::with_capacity(head.len() + body.len() + trailers.len() + 64);

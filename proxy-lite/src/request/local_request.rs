@@ -66,7 +66,8 @@ impl LocalRequest {
         stats.sent(std::mem::take(&mut pooled.conn.sent));
         let is_endpoint_healthy = match &exchanged {
             Ok(done) => done.status < 500,
-            // A stream that lasts longer than its copy may take is no failure of the endpoint.
+            // An `Ok` cause is a timeout after the response began. A mirrored stream may outlast its time limit without
+            // any fault of the endpoint.
             Err(ExchangeError::Truncated { cause, .. }) => cause.is_ok(),
             Err(_) => false,
         };

@@ -52,6 +52,7 @@ pub(super) async fn read<'a>(
         } else {
             *head_deadline.get_or_insert_with(|| clock::now() + client.header_timeout())
         };
+        // At a gateway, count the connection's buffers, and nothing extra, against the client's memory limit.
         client.charge(0);
 
         // Wait for more input. The result is `None` if the wait is given up.

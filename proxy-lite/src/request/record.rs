@@ -110,6 +110,7 @@ impl Record {
     /// Begins to record a request for the statistics and the access log. `request` is `None` if the request could not
     /// be parsed.
     pub(super) fn begin(live: &Arc<ActiveListener>, request: Option<&ForwardedRequest<'_>>) -> Self {
+        // While a tap is on, a sample of the requests is logged to the agent, even without an access log.
         let tapped = match request {
             Some(request) if live.logs.has_tap && agent::is_sampled(live.detected_cluster()) => {
                 Some(RequestLine::of(request))

@@ -38,7 +38,9 @@ impl Forwarding<'_> {
     pub(super) fn retry(&mut self, unanswered: Unanswered) -> Result<Retry, Failure> {
         let Self { client, request, state, .. } = self;
         match unanswered {
+            // The client is gone, or already has a part of the response.
             Unanswered::Failed(failure) if !failure.has_reply() => Err(failure),
+            // The idle connection was closed, or the request was not processed. This needs no retry policy.
             Unanswered::Stale => {
                 request.target.stats.happened(UpstreamEvent::Retry);
                 if let Some(state) = state {
@@ -52,6 +54,7 @@ impl Forwarding<'_> {
             Unanswered::Dropped | Unanswered::Failed(_) if state.as_mut().is_some_and(|state| state.resume(client)) => {
                 Ok(Retry::AtOnce)
             }
+            // The retry policy has already decided to retry when it dropped the response.
             Unanswered::Dropped => Ok(Retry::AfterPause),
             Unanswered::Failed(failure) => {
                 if let Some(state) = state

@@ -43,8 +43,10 @@ pub(super) struct Incoming<'r> {
 }
 
 impl Incoming<'_> {
-    /// Applies the matched route: the request is forwarded to one of its clusters, redirected, or answered directly.
-    /// A missing route, a forbidden WebSocket upgrade and an injected fault get an error reply instead.
+    /// Applies the matched route: the request is forwarded to one of its clusters, redirected, or answered directly. A
+    /// missing route, a forbidden WebSocket upgrade and an injected abort get an error reply instead.
+    ///
+    /// Nothing is sent yet. Replies made with `respond` still have to pass the authorization services.
     pub(super) fn route(mut self, route: Option<&Arc<Route>>, random: &Random) -> Next {
         let Some(route) = route else {
             return self.reply(Failure::NoRoute.reply());
@@ -60,6 +62,7 @@ impl Incoming<'_> {
             return self.reply(Failure::UpgradeRefused.reply());
         }
 
+        // `inject` also notes an injected delay, for which a later phase waits.
         if let Some(reply) = self.inject(route) {
             return self.respond(route, reply);
         }
@@ -186,7 +189,9 @@ impl Incoming<'_> {
                 keeps_alive,
                 is_on_stream,
                 is_bridged,
+                // Exempts the body from the minimum upload rate.
                 may_pause: self.caller.peer.is_some() || (is_grpc && target.speaks() == Protocol::Http2),
+                // Strips the response header that names a denying RBAC rule.
                 is_inbound: self.caller.peer.is_some() || self.http.routes.hides_rules,
                 deadline,
             },

@@ -106,6 +106,7 @@ async fn send_reply(client: &mut Conn, pending: Box<Reply>, caller: &Caller, poo
         return After::Breaks;
     }
 
+    // A length of 0 stands for a request after which the connection cannot be reused, such as an invalid one.
     let stays_open = length > 0;
     let after = reply.send(client, stays_open).await;
     record.end(client, caller, &RequestSummary::of_reply(&reply));

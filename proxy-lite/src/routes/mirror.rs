@@ -49,6 +49,7 @@ impl Mirror {
             }
         }
 
+        // A host with anything but visible ASCII characters is ignored with a warning.
         let host = match visible("host_rewrite_literal", &wire.host_rewrite_literal) {
             Some(host) if !host.is_empty() => MirrorHost::Fixed(host),
             _ if wire.disable_shadow_host_suffix_append => MirrorHost::Same,

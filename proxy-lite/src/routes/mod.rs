@@ -93,7 +93,8 @@ impl Routes {
             ignores [validate_clusters, metadata]
         );
 
-        // Removing this header becomes a flag, because a header change would take every route off the fast path.
+        // `RULE_HEADER` names the RBAC rule that denied a request. Its removal becomes a flag, because a header change
+        // would take every route off the fast path.
         let hides_rules = table.response_headers_to_remove.extract_if(.., |name| name == RULE_HEADER).count() > 0;
 
         let (kept, mut names) = former.unwrap_or(&Self::default()).unchanged(&table, &hosts);
@@ -105,7 +106,8 @@ impl Routes {
             } else {
                 let wire = VirtualHost::decode(*encoded).map_err(damaged)?;
                 let mut host = Host::read(&wire, &table, &mut names)?;
-                // Only a single virtual host may have RBAC rules, and only one of several is kept for reuse.
+                // A virtual host may have RBAC rules only if it is the table's only one. If there are several, each
+                // keeps its encoded form, by which the next version recognizes it as unchanged.
                 if hosts.len() == 1 {
                     routes.read_rules(&wire.typed_per_filter_config)?;
                 } else if wire.typed_per_filter_config.is_empty() {

@@ -46,6 +46,7 @@ impl Redirect {
             Err(_) => return Err("the response_code of a redirect is unknown".to_owned()),
         };
 
+        // A scheme or host with anything but visible ASCII characters is ignored with a warning.
         let if_usable = |field, text: &str| visible(field, text).filter(|text| !text.is_empty());
         let scheme = match &wire.scheme_rewrite_specifier {
             Some(SchemeRewriteSpecifier::HttpsRedirect(true)) => Some("https".to_owned()),

@@ -60,6 +60,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    /// Reads what all routes of a virtual host inherit: its header changes and those of the route configuration, in the
+    /// order in which they apply, and the size limit for direct responses.
     pub(super) fn read(table: &RouteConfiguration, host: &VirtualHost) -> Result<Self, Fault> {
         // Later changes win. By default, those of the table come after those of the virtual host.
         let route_wins = table.most_specific_header_mutations_wins;

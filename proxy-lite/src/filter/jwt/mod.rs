@@ -122,6 +122,9 @@ impl Tokens {
     }
 
     /// Reads one requirement: a valid token of any of the named providers, or nothing if it names none.
+    ///
+    /// A provider with invalid settings is added to `faults` and skipped. A token is still required, so if no provider
+    /// is left, every request is refused.
     fn read_requirement(
         wire: &JwtAuthentication,
         requirement: &JwtRequirement,
@@ -189,7 +192,7 @@ impl Tokens {
     /// without one passes. `now` is the time in seconds since 1970.
     ///
     /// # Errors
-    /// A token is not valid for any provider.
+    /// A required token is missing, or no provider accepts the presented tokens.
     pub(crate) fn verify(&self, request: &dyn RequestAttributes, now: i64) -> Result<ValidTokens, InvalidToken> {
         if self.is_required {
             return self.verify_any(request, now);
@@ -198,6 +201,7 @@ impl Tokens {
         let mut valid = ValidTokens::default();
         // A header with claims keeps the value from the first provider that had valid tokens.
         let mut settled_headers = Vec::new();
+        // A step is a set of token locations (headers, query parameters, cookies) with the providers that read them.
         for step in &self.steps {
             // Skip the headers that only the proxy may set, and those that an earlier step has removed.
             let is_hidden = |name: &str| self.owns(name) || valid.removes(name);

@@ -115,6 +115,7 @@ impl Input {
         let is_limiting = took < growth.round_trip * ROUND_TRIPS;
 
         let increase = match self.window {
+            // The reader never emptied the input in this round, so a larger window would not help.
             _ if !keeps_up => 0,
             ..STREAM_WINDOW_FREE if is_limiting || took < BUSY => self.window,
             // Large windows draw on the connection's budget, and only while the rate still rises: a window that only
@@ -181,6 +182,8 @@ impl Session {
             frame::number(&mut self.output, Kind::WindowUpdate, id, &[more]);
             self.wake();
         }
+        // A whole window has been read. `after_round` may measure the round trip time again, and drains the connection
+        // if its budget for larger windows is nearly spent.
         if grown.is_some() {
             self.after_round(now);
         }

@@ -66,6 +66,9 @@ impl Silence {
 
 impl Session {
     /// Sends a PING if one is due, and drains the connection if the peer does not answer.
+    ///
+    /// Returns the time of the next check, `Silent` when draining begins, or `Gone` when the caller has to close the
+    /// connection.
     pub(crate) fn check_liveness(&mut self, now: Instant) -> Liveness {
         let Silence { keepalive: Some(keepalive), heard, asked, pinged, is_reported, pings } = self.silence else {
             return Liveness::Until(None);

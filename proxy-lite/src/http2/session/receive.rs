@@ -226,6 +226,7 @@ impl Session {
             frame::number(&mut self.output, Kind::WindowUpdate, 0, &[std::mem::take(&mut self.taken)]);
         }
         let has_ended = frame.has(flag::END_STREAM);
+        // An empty frame that does not end its stream counts against the flood limit.
         self.guard.useless(content.is_empty() && !has_ended);
 
         // Data that was sent before the peer knew of a reset is ignored.
@@ -320,6 +321,8 @@ impl Session {
     }
 
     /// Passes the decoded head of an interim or final response to the reader of its stream.
+    ///
+    /// A tunnel is a stream that carries a TCP connection. A status of 300 or more resets it.
     fn answer(&mut self, id: u32, has_ended: bool) -> Result<(), Fault> {
         if self.fields.size > HEAD_MAX {
             return Err(Fault::Stream(id, Code::Protocol));
