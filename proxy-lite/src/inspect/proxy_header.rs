@@ -27,7 +27,8 @@ pub(crate) fn read(input: &[u8]) -> Result<ProxyHeader, Unparsed> {
     }
 }
 
-/// The header for a connection with these ends; without them, one that names no client.
+/// Builds a PROXY protocol header: version 2 if `is_binary`, otherwise version 1. `ends` are the source and the
+/// destination. If they are missing or differ in their IP version, the header names no client.
 pub(crate) fn write(is_binary: bool, ends: Option<(SocketAddr, SocketAddr)>) -> Vec<u8> {
     // In the binary form, the signature is followed by the command, the protocol and the length of the addresses.
     const LOCAL: &[u8] = &[0x20, 0, 0, 0];

@@ -39,10 +39,12 @@ pub(super) fn was_asked(name: &str, within: Duration) -> bool {
     HOSTS.lock().get(name).is_some_and(|host| host.asked.elapsed() < within)
 }
 
-/// The addresses of a host. A lookup comes first, unless `wanted` is one of them or the last one was `within` this time.
+/// Returns the cached addresses of a host. A DNS lookup refreshes them first, unless they include `wanted` or the last
+/// lookup is more recent than `within`.
 pub(super) async fn resolve(name: &str, wanted: IpAddr, within: Duration) -> Vec<IpAddr> {
     let is_due = || !known(name).contains(&wanted) && !was_asked(name, within);
     let lookup = async {
+        // A name always hashes to the same semaphore, so it has one lookup at a time.
         let place = name.bytes().fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % LOOKUPS.len());
         let permit = LOOKUPS[place].acquire().await.ok()?;
         // Another connection may have looked the name up in the meantime.

@@ -114,8 +114,11 @@ impl<'a> Detection<'a> {
 
     /// Classifies the connection by its first bytes, as in the table of this module. `Pending` holds the bytes back.
     fn poll_first(&mut self, cx: &mut Context<'_>, sender: Sender, bytes: &[u8]) -> Poll<()> {
+        // The proxy may terminate HTTP/2 itself only if detection is on and the cluster uses the mesh's mutual TLS.
         let may_serve = self.carries_http.is_some() && self.target.cluster.transport.is_some();
         match (sender, &mut self.state) {
+            // Delay the server's SETTINGS, so that the client's preface can arrive first. Once the client has them
+            // (`Greeted`), the proxy can no longer take the connection over.
             (Sender::Server, State::Silent(held)) if may_serve && is_settings(bytes) => {
                 ready!(held.get_or_insert_with(|| Box::pin(sleep(SETTINGS_HOLD))).as_mut().poll(cx));
                 self.state = State::Greeted;
@@ -128,6 +131,7 @@ impl<'a> Detection<'a> {
                 if let Some(flag) = self.carries_http {
                     flag.set(true);
                 }
+                // Leave the preface in the input, for the proxy's HTTP/2 server.
                 self.state = State::Http2;
                 return Poll::Pending;
             }

@@ -84,6 +84,7 @@ pub(crate) async fn serve(
     WorkerStats::called();
     let log = Log::begin(&live, target, down.ends, caller.as_deref());
     let detection = Detection::new(target, &current, tcp.proxy.detects_protocol.then_some(carries_http));
+    // The destination comes from the egress rules, is the connection's original one, or is load-balanced.
     let next = if tcp.proxy.outside.is_some() {
         Box::pin(serve_outside(&mut down, &log, target, tcp, &current, &pools)).await
     } else if matches!(target.cluster.discovery, Discovery::Called) {

@@ -78,8 +78,8 @@ impl Reporter {
     }
 }
 
-/// Serves the connection of a sidecar at a terminating gateway. It begins with a PROXY protocol header, which has the
-/// address that the sidecar's application has called.
+/// Serves the connection of a sidecar at a terminating gateway, subject to the egress rules. It must begin with a PROXY
+/// protocol header, which has the original destination of the sidecar's application.
 pub(super) async fn serve_caller(
     down: &mut Conn,
     log: &Log<'_>,
@@ -118,6 +118,8 @@ pub(super) async fn serve_caller(
 
 /// Applies the egress rules to a connection, and forwards it if they allow it. Returns `Break` when the connection is
 /// finished, or `Continue` with the cluster of a terminating gateway to which the caller has to forward it.
+///
+/// `down` is the client's connection, and `called` its original destination. Reports go to the agent.
 pub(super) async fn serve(
     down: &mut Conn,
     log: &Log<'_>,
@@ -130,7 +132,8 @@ pub(super) async fn serve(
     // A connection that passes a gateway is reported by the caller's own sidecar.
     let reporter = Reporter { is_enabled: log.caller.is_none() };
 
-    // Find the host name that the client means.
+    // Look for a host name in the client's first bytes. If the rules permit, `inspect` already connects to `called`
+    // (the early connection), so that the wait also ends if the server speaks first.
     let mut early = EarlyConnection::NotTried;
     let first = inspect(down, target, &rules, called, &mut early).await;
     if matches!(first, FirstBytes::Failed) {
@@ -143,6 +146,7 @@ pub(super) async fn serve(
     // The rules may have changed while a silent client was waited for.
     let rules = current_rules(current).unwrap_or(rules);
     let has_connected_early = !matches!(early, EarlyConnection::NotTried);
+    // If the client names no host, this may use DNS to find a host of the rules that has the called address.
     let name = host_name(down, first, &rules, called, has_connected_early).await;
 
     // A rule may lead through a gateway. An exact host has a cluster of its own, which tells the gateway where to
@@ -155,6 +159,8 @@ pub(super) async fn serve(
         return gateway_cluster(current, cluster).map_or(Break(Next::Reset), Continue);
     }
 
+    // This enforces the rules: a denied connection has no candidates. If the decision depends on the name, which is
+    // only the client's claim, the candidates come from DNS and need not include the called address.
     let candidates = candidates(&rules, called, name.as_deref()).await;
     if candidates.is_empty() {
         tracing::debug!(listener = log.live.name, name, "a connection to {called} is refused");
@@ -455,6 +461,8 @@ async fn until_denied(
         }
         next_report.set(sleep(agent::REPORT_AGAIN));
 
+        // Check the claim against DNS, which may set `is_verified`. A missing or unverified claim may be replaced by a
+        // host of the rules that resolves to the called address.
         let name = match reported_name(&rules, called, claim.clone(), is_verified).await {
             Some(name) if !is_verified.get() => Some(effective_name(&rules, called, name).await),
             name => name,

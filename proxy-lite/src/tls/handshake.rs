@@ -147,7 +147,8 @@ async fn shake_hands(mut endpoint: impl Endpoint, opening: Opening) -> io::Resul
     let mut output = Vec::new();
     loop {
         if hides_name {
-            // A second ClientHello follows a HelloRetryRequest.
+            // Hide an SNI that is not a host name from rustls, which would refuse it. This is repeated, because a
+            // second ClientHello follows a HelloRetryRequest.
             invalid_name::hide(&mut input);
         }
         let given = record_end.min(input.len());

@@ -117,6 +117,7 @@ impl Identity {
         server.send_tls13_tickets = 0;
         server.enable_secret_extraction = true;
 
+        // This verifier only checks the chain. `connect` checks the endpoint's SPIFFE id after the handshake.
         let servers = Arc::new(ChainOnly::new(Arc::clone(&roots.store), &provider));
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)?

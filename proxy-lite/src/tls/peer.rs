@@ -49,8 +49,11 @@ impl Peer {
         })
     }
 
+    /// Reads the SPIFFE id, the expiry and the fields for `x-forwarded-client-cert` from the leaf of a chain. It does
+    /// not verify the chain.
+    ///
     /// # Errors
-    /// The certificate has no SPIFFE id, or several.
+    /// The leaf is missing or malformed, or does not have a SPIFFE id as its only URI.
     pub(super) fn read(chain: &[CertificateDer<'_>]) -> Result<Self, String> {
         let certificate = chain.first().ok_or("there is no certificate")?;
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| "the certificate cannot be read")?;
@@ -75,6 +78,7 @@ impl Peer {
         let ends = u64::try_from(parsed.validity().not_after.timestamp()).ok();
         let ends = ends.map(|ends| SystemTime::UNIX_EPOCH + Duration::from_secs(ends));
         let chain = chain.iter().map(|certificate| certificate.clone().into_owned()).collect();
+        // Certificates are revoked by holder: a hash of the ACL token that requested them, in the subject's OU.
         let unit = parsed.subject().iter_organizational_unit().find_map(|unit| unit.as_str().ok());
         let holder = weft_names::spiffe::trust_domain_of(id).zip(unit).map(|(domain, unit)| format!("{domain} {unit}"));
         Ok(Self { id: (*id).to_owned(), holder, description, ends, chain })

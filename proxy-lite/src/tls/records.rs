@@ -127,6 +127,7 @@ impl Records {
         side: Side,
         (secrets, schedule): (ExtractedSecrets, KernelConnection<Data>),
     ) -> Result<Self, Error> {
+        // Only AES-GCM in TLS 1.2 sends a part of the nonce in each record. `explicit` is the length of that part.
         let is_gcm = !matches!(secrets.tx.1, ConnectionTrafficSecrets::Chacha20Poly1305 { .. });
         let (records_max, explicit, schedule) = match schedule.negotiated_cipher_suite() {
             SupportedCipherSuite::Tls13(suite) => {
@@ -246,16 +247,19 @@ impl Records {
         (data, taken)
     }
 
-    /// Decrypts the record from `begin` to the end of `space` to its beginning, and returns the type and the content.
+    /// Decrypts the record in `space[begin..]`, and moves the plaintext to the start of `space`. Returns the content
+    /// type and the content.
     fn open_record<'a>(&mut self, space: &'a mut [u8], begin: usize) -> Result<(u8, &'a [u8]), Error> {
         let (header, payload) = space[begin..].split_first_chunk::<HEADER>().ok_or(Error::DecryptError)?;
         let header = *header;
         let outer = header[0];
         let length = payload.len().checked_sub(self.explicit + TAG).ok_or(Error::DecryptError)?;
+        // Records of both TLS 1.2 and TLS 1.3 carry the version 3.3.
         if header[1..3] != [3, 3] {
             return Err(InvalidMessage::UnknownProtocolVersion.into());
         }
 
+        // "Newest" is TLS 1.3, whose plaintext has one more byte for the content type, and "older" is TLS 1.2.
         let is_newest = self.schedule.is_some();
         if length > CONTENT_MAX + usize::from(is_newest) {
             return Err(Error::PeerSentOversizedRecord);

@@ -107,7 +107,8 @@ impl SecretContent {
         leaf.certified().map(|_| Self::Leaf(leaf))
     }
 
-    /// A secret that has this content in PEM; `None` for the names of files.
+    /// Builds an Envoy `Secret` with this content inline as PEM, including a leaf's private key. Returns `None` if the
+    /// content only names files.
     pub(crate) fn inline(&self, name: String) -> Option<Secret> {
         let source =
             |text| Some(DataSource { specifier: Some(Specifier::InlineString(text)), ..DataSource::default() });

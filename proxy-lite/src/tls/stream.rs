@@ -65,7 +65,8 @@ impl TlsStream {
         self.records.is_near_key_limit()
     }
 
-    /// Appends received data to `input`, and returns its length; 0: the peer has ended its data.
+    /// Appends decrypted data to `input`, and returns its length, which is 0 at the end of the stream. Fails once the
+    /// endpoint's certificate is revoked.
     pub(crate) fn poll_fill(
         &mut self,
         cx: &mut Context<'_>,

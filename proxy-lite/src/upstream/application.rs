@@ -47,10 +47,12 @@ pub(super) async fn connect(source: Source, application: SocketAddr, client: Opt
     let can_swap = !caller.is_loopback() && !host_ip.is_loopback() && caller.is_ipv4() == host_ip.is_ipv4();
     if can_swap && has_swap_rules() {
         match exchanged(host_ip, (caller, port.unwrap_or(application.port())).into()).await {
+            // The swap rules drop datagrams to `PROBE`, so they are still installed.
             Ok(stream) if is_dropped(PROBE) => return Ok(stream),
             // A client without a certificate reaches only what it would reach without the mesh.
             Err(error) if !has_identity && application.ip().is_loopback() => return Err(error),
             Err(_) => return from_proxy(application).await,
+            // The rules have disappeared meanwhile, so discard the connection.
             Ok(_) => {}
         }
     }

@@ -183,7 +183,8 @@ impl EndpointPool {
         }
 
         // Open a connection. The attempt continues in the background if its request is cancelled, but only one at a
-        // time does, because circuit breakers no longer count it then.
+        // time does, because circuit breakers no longer count it then. Pools for health checks, which have no
+        // `threads`, never continue one.
         let outlives_request = self.threads.is_some() && self.connecting.get() == 0;
         // The future is boxed, because it is large and rarely needed.
         let attempt = Box::pin(Connecting::begin(self).connect(Arc::clone(target), endpoint, want));
@@ -413,6 +414,8 @@ impl Connecting {
 
     /// Opens a connection to an endpoint, and records the result for load balancing and for the waiting requests. An
     /// HTTP/2 connection is added to the pool; any other is returned to the request.
+    ///
+    /// `target.is_detected` means that the cluster is configured as TCP, but its client was found to speak HTTP/2.
     async fn connect(self, target: Arc<Target>, endpoint: usize, want: Want) -> Result<Established, ConnectError> {
         let pool = Rc::clone(&self.0);
         let load = Arc::clone(target.balance.load(endpoint));
@@ -421,6 +424,7 @@ impl Connecting {
         let connected = connect(&target, &endpoint.address, endpoint.host.as_deref(), want, pool.client).await;
 
         target.stats.connected(connected.is_ok());
+        // An endpoint that is marked as silent only gets requests if there is no other one.
         match connected {
             Ok(_) => load.set_silent(false),
             // The pings of an open connection show whether the endpoint is silent.
@@ -431,6 +435,7 @@ impl Connecting {
             }
             Err(_) => {}
         }
+        // After a failure, pause opening connections that would only spread the load.
         pool.spreads_from.set(after(connected.is_err().then_some(SPREAD_PAUSE)));
         *pool.failure.borrow_mut() = connected.as_ref().err().cloned();
 

@@ -191,6 +191,7 @@ impl Detector {
         let (errors, gateway_errors) = health.count_error(status);
         // A threshold of 0 is off. A new configuration may have lowered it below the errors so far, hence `>=`.
         let is_reached = |threshold: u32, errors: u32| threshold > 0 && errors >= threshold;
+        // `eject` may decline: `enforced` is a probability in percent, and `max_ejection_percent` applies.
         if is_reached(settings.gateway_errors.count, gateway_errors) {
             health.gateway_errors.store(0, Ordering::Relaxed);
             ejected.extend(self.eject(settings, endpoint, settings.gateway_errors.enforced, now));

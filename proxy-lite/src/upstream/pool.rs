@@ -151,6 +151,9 @@ impl InFlight {
 
     /// Takes a connection to the endpoint. A tunnel is only returned once the endpoint has accepted it: until then, no
     /// byte of the client was sent, so another connection or endpoint can still be tried.
+    ///
+    /// A tunnel is an HTTP/2 stream that carries a TCP connection. The returned flag is `true` if the connection was
+    /// already open.
     async fn take(&self, target: &Arc<Target>, want: Want) -> Result<(Opened, bool), ConnectError> {
         let mut tries = 0;
         loop {
@@ -168,6 +171,8 @@ impl InFlight {
                 Ok(Err(_)) if is_used && tries < TRIES_MAX => {}
                 Ok(Err(error)) => return Err(ConnectError::Failed(error.to_string())),
                 Err(_) => {
+                    // If nothing at all has arrived since the stream was opened, drain the connection and make load
+                    // balancing avoid the endpoint.
                     self.load().set_silent(tunnel.on_timeout());
                     target.stats.happened(UpstreamEvent::ConnectTimeout);
                     // Only the connection may be dead. Without another endpoint, a new connection is tried.
@@ -301,6 +306,7 @@ impl Pools {
         while tried.len() < tries_max {
             let Some(chosen) = slots.choose(choice, &tried) else { break };
             let in_flight = InFlight::begin(&slots, chosen);
+            // Fails with `Overflow`, without trying another endpoint, if `max_pending_requests` is exceeded.
             let _pending = in_flight.pending(target)?;
             match in_flight.take(target, want).await {
                 Ok((Opened { conn, usage }, is_used)) => {
@@ -320,7 +326,8 @@ impl Pools {
         Err(failure)
     }
 
-    /// Waits until the circuit breakers of the cluster allow one more request.
+    /// Admits a request or TCP connection under the cluster's circuit breakers, and returns a guard that counts it as
+    /// active. Fails with `Overflow` if it is over a limit and may not queue, or has queued for `WAITING_MAX`.
     async fn admit(&self, target: &Target) -> Result<Active<ClusterStats>, PoolError> {
         let stats = &target.stats;
         let limits = &target.cluster.limits;

@@ -27,8 +27,8 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// This TCP cluster for the streams of clients that speak HTTP/2. It has the same endpoints, health and statistics.
-    /// `called` is the endpoint of a cluster that leads each client to the address that it has called.
+    /// Returns an HTTP/2 variant of this TCP cluster, for clients that were detected to speak HTTP/2. It shares the
+    /// endpoints, health and statistics. For an original destination cluster, `called` becomes the only endpoint.
     pub(crate) fn for_streams(&self, called: Option<SocketAddr>) -> Arc<Self> {
         let with_endpoints = |endpoints: Arc<Endpoints>, balance| {
             Arc::new(Self {

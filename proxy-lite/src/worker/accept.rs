@@ -148,6 +148,7 @@ async fn find_chain(
 
         // `None` means that only a later configuration can tell.
         let mut is_served = chains.serves(called);
+        // The chains of this address are about to be removed, so no new connection may take them.
         if is_served.is_some() && shared.demand.is_leaving(called.ip()) {
             is_served = None;
         }

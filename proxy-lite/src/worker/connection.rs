@@ -57,8 +57,8 @@ impl NewConnection {
     }
 }
 
-/// Serves a client's new TCP connection, after a TLS handshake if the listener uses TLS. The connection is closed as
-/// soon as a newer configuration would no longer accept it.
+/// Serves a client's new TCP connection, after a TLS handshake if the listener uses TLS. The connection is closed when
+/// newer TLS settings would no longer accept it, or when the control plane cuts it.
 ///
 /// `live` is dropped before each long wait, so that an open connection does not keep an old configuration in memory.
 pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools: Rc<Pools>) {
@@ -80,6 +80,7 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         drop(live);
         return tokio::select! {
             biased;
+            // Reports the plaintext caller to the agent, now and every minute. It never returns.
             () = crate::access_log::agent::plain_caller(remote) => {}
             () = serve(Conn::of_client(Stream::Tcp(stream), ends, called), None, None, accepted, pools) => {}
             () = until_only_tls(&current) => {}
@@ -107,6 +108,7 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         if let Stream::Tls(tls) = &mut stream { std::mem::take(&mut tls.external_chain) } else { Vec::new() };
     let conn = Conn::of_client(stream, ends, called).limited(client.as_ref());
     let suite = conn.tls().and_then(|session| session.suite);
+    // Through this handle, the connection keeps the protocol that the listener has now: HTTP or TCP.
     let speaking = current.speaking(&live);
 
     // A client from outside the mesh is served until a gateway's TLS settings would refuse it.
@@ -133,6 +135,8 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         () = until_distrusted(&current, identity, &caller) => {
             tracing::debug!(caller = caller.id, "closing a connection: its root certificate is no longer trusted");
         }
+        // The control plane cuts connections by renaming their filter chain. Disallowing their cipher suite has the
+        // same effect. Active requests get `CUT_GRACE` to finish.
         () = until_cut(&current, &chain, suite) => {
             tracing::debug!(caller = caller.id, "closing a connection: it was cut");
         }
@@ -265,7 +269,8 @@ pub(super) async fn serve(
         }
     };
 
-    // If the listener changes its protocol, the connection may have to be closed.
+    // If the listener changes between TCP and HTTP, close the connection unless the new rules allow its caller
+    // everything. A TCP connection of the application ends even then, unless HTTP was detected on it.
     let handed_back = tokio::select! {
         biased;
         () = current.until_unfit(peer.as_deref(), &carries_http) => None,

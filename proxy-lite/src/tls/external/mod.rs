@@ -97,6 +97,7 @@ impl ExternalTls {
         Ok(read)
     }
 
+    /// Reads the TLS settings for peers outside the mesh. Without a validation context, any peer is trusted.
     fn read(common: CommonTlsContext, server_name: Option<String>) -> Result<Self, Fault> {
         only!(common, reads [tls_params, tls_certificate_sds_secret_configs, validation_context_type, alpn_protocols]);
         let encoded = common.encode_to_vec();

@@ -36,6 +36,8 @@ struct Certificates {
 }
 
 impl ExternalServer {
+    /// Builds the TLS server for clients outside the mesh. It asks for client certificates only if the settings name
+    /// CAs, and fails if those CAs could not be read.
     pub(crate) fn new(inputs: TlsInputs) -> anyhow::Result<Self> {
         let clients = match (&inputs.settings.trust, &inputs.roots) {
             (Trust::Anybody, _) => WebPkiClientVerifier::no_client_auth(),
@@ -70,6 +72,7 @@ impl ExternalServer {
         if inputs.roots.is_none() {
             config.ticketer = Ticketer::new()?;
         }
+        // A second configuration serves clients whose SNI is not a host name. Envoy accepts them, but rustls does not.
         let of_invalid_names = Arc::new(build(invalid_name::provider(provider(&inputs.settings.suites)))?);
         Ok(Self { inputs, config: Arc::new(config), of_invalid_names, clients })
     }

@@ -32,6 +32,7 @@ pub(super) fn check(path: &[Certificate<'_>]) -> Result<(), &'static str> {
     for (at, certificate) in path.iter().enumerate().rev().skip(1) {
         let policies = Policies::of(certificate);
         let is_leaf = at == 0;
+        // A self-issued intermediate certificate does not count towards the three limits.
         let counts = is_leaf || !certificate.is_self_issued();
 
         let is_expected = |policy: &&[u8]| *policy != ANY && (expected.contains(policy) || expected.contains(ANY));

@@ -24,9 +24,11 @@ pub(super) struct Crl {
 }
 
 impl Crl {
-    /// `None`: the CRL cannot be used.
+    /// Parses a CRL without verifying its signature. Returns `None` if it is malformed, indirect, limited to attribute
+    /// certificates or to some revocation reasons, or has an unsupported critical extension.
     pub(super) fn parse(der: &[u8]) -> Option<Self> {
         let (_, list) = CertificateRevocationList::from_der(der).ok()?;
+        // `Some(true)` if the CRL covers only CAs, `Some(false)` if only end entities, and `None` if both.
         let mut only_cas = None;
         let mut only_points = None;
         for extension in list.extensions() {
