@@ -190,13 +190,18 @@ impl Proxy {
     }
 
     /// Applies the configuration that one server of the control plane sends, until its xDS stream ends.
+    ///
+    /// Each response is applied to the worker threads before its ACK or NACK. The loop also requests on-demand
+    /// destinations, applies new certificates, DNS results and secret files, saves the state, and retries listeners
+    /// that could not bind. It only returns with an error.
     async fn stream(&mut self, control_plane: &ControlPlane, address: &str) -> anyhow::Result<()> {
         let channel = xds::connect(control_plane, address).await?;
         let mut issuing = self.request_certificates(channel.clone(), control_plane).await;
         let mut node = self.node.clone();
         let mut asking = Asking::begin(&self.demand, &self.session, &mut node);
 
-        // With the index, a server without a majority may accept the stream, so all servers are tried without it first.
+        // Given the Raft index of the last response, a server without a quorum accepts the stream if its state is at
+        // least that new. To prefer servers with a quorum, all are tried without the index first.
         if let Some(index) = self.session.index
             && self.session.attempts > control_plane.addresses.len()
         {
@@ -239,6 +244,7 @@ impl Proxy {
                     self.session.index = nonce::index(&response.nonce);
                     self.session.attempts = 0;
 
+                    // The tap setting says which share of requests is logged to the agent.
                     if let Some((taps, reply)) = runtime::read_tap(&response) {
                         agent::set_tap(taps);
                         requests.send(reply).await?;
@@ -250,9 +256,11 @@ impl Proxy {
                         tracing::warn!("rejected a resource of the control plane: {fault}");
                     }
                     let kind = Kind::of(&received.type_url);
+                    // A gateway without a config entry has no listeners, and still counts as ready.
                     if kind == Some(Kind::Listener) {
                         self.session.resources.may_lack_listeners = self.refresh.is_for_gateway() && received.faults.is_empty();
                     }
+                    // A secret whose files cannot be used adds a fault, which makes the reply a NACK.
                     if kind == Some(Kind::Secret) {
                         self.read_files(&mut received);
                     }
@@ -326,6 +334,9 @@ impl Proxy {
 
     /// Assembles the configuration from the resources that are complete, and applies it to the worker threads.
     /// `endpoints`: only the endpoints of these clusters have changed.
+    ///
+    /// Also opens and closes listening sockets. A listener that cannot bind is left out, recorded in `self.faults`, and
+    /// scheduled for a retry.
     pub(crate) async fn apply_config(&mut self, endpoints: Option<&BTreeSet<String>>) {
         let resources = &self.session.resources;
         let stats = &*self.stats;
@@ -334,6 +345,7 @@ impl Proxy {
         let Lifecycle { draining, closed, .. } = *self.lifecycle.borrow();
         config.leaving = draining;
         config.closed = closed;
+        // Drop the statistics of removed clusters and unused listeners.
         if endpoints.is_none() {
             stats.keep(|name| resources.clusters.contains_key(name));
         }
@@ -390,6 +402,7 @@ impl Proxy {
         }
         self.config = Arc::new(config);
         self.threads.update(&self.config, opened).await;
+        // Wake the connections that wait for their filter chain.
         self.demand.applied();
         self.view.send_replace(ProxyView::of(&self.config, &self.session.resources, &faults));
         for (name, fault) in faults.iter().filter(|(name, fault)| self.faults.get(*name) != Some(*fault)) {

@@ -95,8 +95,10 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let interface = interface.serve(tokio::net::TcpListener::from_std(admin.try_clone()?)?);
     let interface = AbortOnDropHandle::new(weft_tasks::spawn(interface));
 
+    // Start from the saved configuration, if there is one, without waiting for the control plane.
     proxy.restore().await;
     let replaced = async {
+        // Normal operation: this follows the control plane until a hot restart replaces the process.
         until_replaced(&mut proxy, &control_plane, state_dir.as_deref(), admin.into()).await;
         drop(interface);
         lifecycle::drain(&lifecycle, Listeners::All, None);
@@ -112,6 +114,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     };
     let outcome = tokio::select! {
         () = replaced => Ok(()),
+        // Tells the previous process to stop once this one serves. It only returns if that takes too long.
         error = confirm_takeover(predecessor, view_receiver, addresses) => Err(error),
         () = stop => {
             tracing::info!("shutting down");
@@ -126,7 +129,8 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     lifecycle.send_modify(|state| state.is_unhealthy = true);
     let until = Instant::now() + GRACE;
     if is_sidecar {
-        // No other process can have the ports before this one ends, and one idle connection delays that.
+        // Drain all listeners and close the inbound ones, but accept the application's outbound connections a little
+        // longer. No other process can bind the ports before this one ends, and one idle connection delays that.
         lifecycle.send_modify(|state| {
             state.draining = Listeners::All;
             state.closed = state.closed.max(Listeners::Inbound);

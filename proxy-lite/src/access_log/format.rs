@@ -133,6 +133,7 @@ pub(super) fn parse(format: &str, unknown: &mut BTreeSet<String>) -> Vec<Piece> 
             pieces.push(piece);
             rest = &rest[length..];
         } else {
+            // A malformed operator has no known end, so report the 40 characters from its `%`.
             unknown.insert(rest.chars().take(40).collect());
             plain.push('%');
             rest = &rest[1..];

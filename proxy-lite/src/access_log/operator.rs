@@ -76,6 +76,8 @@ impl Operator {
     }
 
     /// The access log operator with this name, if it is one that takes no argument.
+    ///
+    /// `Word` differs from `Text` in that it logs spaces as underscores.
     fn plain(name: &str) -> Option<Self> {
         Some(match name {
             "BYTES_RECEIVED" => Self::Field(|entry| Value::Number(entry.bytes_received)),

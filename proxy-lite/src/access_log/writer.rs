@@ -173,6 +173,7 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// Appends `lines` to the log. A file is opened on first use, and again after it was renamed or deleted.
     fn write(&mut self, lines: &[u8]) -> io::Result<()> {
         match self {
             Self::Stdout => {

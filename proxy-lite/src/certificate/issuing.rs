@@ -81,6 +81,7 @@ impl Requester {
 
         loop {
             let begun = Instant::now();
+            // `hold` passes the certificate on, and then waits until the control plane ends the stream.
             let ended = match asked {
                 Ok(asked) => self.hold(asked, &issued).await,
                 Err(status) => Err(describe(&status)),

@@ -96,6 +96,8 @@ impl HttpSettings {
 
 /// Converts Envoy's HTTP connection manager into the settings of an HTTP listener. Its routes, and the settings of some
 /// filters, are separate resources that the result only names.
+///
+/// Unsupported fields and filters are an error.
 pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
     let Some(RouteSpecifier::Rds(routes)) = &wire.route_specifier else {
         return Err("routes are only supported as a separate resource (RDS)".to_owned());

@@ -113,7 +113,7 @@ pub(crate) enum FilterChain {
 
 impl Listener {
     /// Converts Envoy's `Listener` message. Returns the listener with its default filter chain, and a further listener
-    /// without a socket for each chain that is selected by the called address or by the TLS server name.
+    /// without a socket for each chain that is selected by the original destination or by the TLS server name.
     pub(crate) fn read(wire: &Wire) -> Result<(Self, Vec<Self>), Fault> {
         only!(
             wire,
@@ -140,6 +140,7 @@ impl Listener {
         } else {
             refuse!(wire, filter_chain_matcher);
         }
+        // Any other listener must have a single chain, or one for TLS and one for plaintext.
         if !is_redirected && server_names.is_none() {
             return Ok((Self::read_one(wire)?, Vec::new()));
         }
@@ -168,7 +169,8 @@ impl Listener {
                 ..Self::of_chain(wire, &WireChain::default())?
             },
         };
-        // Clients are admitted before their chain is known.
+        // A gateway applies its per-client limits before it selects a chain. So if one chain expects proxies as
+        // clients, whose address stands for many callers, the whole listener does.
         listener.admission.is_behind_proxies |= chains.iter().any(|chain| chain.admission.is_behind_proxies);
         Ok((Self { source, ..listener }, chains))
     }
@@ -335,10 +337,10 @@ fn connection_limit(filters: &[Filter]) -> Result<(Option<u64>, Vec<&Filter>), F
     Ok((limits.into_iter().min(), others))
 }
 
-/// Reads the filters of a listener's filter chain: an HTTP connection manager, or a TCP proxy with the filters that
-/// decide about its connections.
+/// Reads the filters of a listener's filter chain: an HTTP connection manager alone, or a TCP proxy. Before the latter,
+/// only `sni_cluster`, local rate limits, `ext_authz` and one RBAC filter are accepted.
 fn read_filters(filters: &[&Filter]) -> Result<FilterChain, Fault> {
-    // Without a cluster, connections are closed.
+    // An empty chain becomes a TCP proxy without a cluster, which closes its connections.
     let Some((last, before)) = filters.split_last() else {
         return Ok(FilterChain::Tcp { rules: None, proxy: TcpProxy::default() });
     };

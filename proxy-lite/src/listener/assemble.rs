@@ -297,7 +297,8 @@ impl Config {
                 Ok(live) => Some(live),
                 // The previous configuration serves until the missing resource arrives.
                 Err(AssembleError::Missing) => previous.cloned(),
-                // A listener with TLS stops instead: it must not continue with outdated RBAC rules.
+                // An invalid plaintext listener keeps its previous configuration, too. One with TLS stops instead: it
+                // must not continue with outdated RBAC rules.
                 Err(AssembleError::Invalid(fault)) => {
                     faults.insert(name.clone(), fault);
                     previous.filter(|previous| previous.secured.is_none() && listener.external_tls.is_none()).cloned()
@@ -370,6 +371,7 @@ impl Assembler<'_> {
         listener: &Arc<Listener>,
         before: Option<&Arc<ActiveListener>>,
     ) -> Result<Arc<ActiveListener>, AssembleError> {
+        // In permissive mode, a nested listener serves the clients without TLS.
         let previous_plain_text = before.and_then(|before| before.plain_text.as_ref());
         let plain_text = listener.plain_text.as_ref().map(|plain| self.live(plain, previous_plain_text)).transpose()?;
         let previous_tls = before.and_then(|before| before.external_tls.as_ref());
@@ -477,6 +479,7 @@ impl Assembler<'_> {
     /// Assembles the cluster with this name, once for all listeners, and checks that it can take this `traffic`.
     /// Returns `None` if the control plane has not sent the cluster.
     fn target(&mut self, name: &str, traffic: Traffic) -> Result<Option<Arc<Target>>, AssembleError> {
+        // "Local" is any cluster without the mesh's mutual TLS, such as that of the application.
         let is_local = self.resources.clusters.get(name).is_some_and(|cluster| cluster.transport.is_none());
         if let Some(assembled) = self.targets.get(name) {
             check_protocol(name, assembled.speaks(), traffic, is_local)?;
@@ -485,8 +488,9 @@ impl Assembler<'_> {
         let Some(cluster) = self.resources.clusters.get(name) else { return Ok(None) };
         let previous = self.before.targets.get(name);
 
-        // Carry over the state of the connection settings before anything can fail: a cluster arrives before its
-        // listener, and its previous version is forgotten once no listener can use it.
+        // For a while after a change from TCP to HTTP, only young connections get requests, because an Envoy endpoint
+        // closes those of its TCP listener. Start or continue that period before anything can fail: a cluster arrives
+        // before its listener, and its previous version is forgotten once no listener can use it.
         if !is_local && let Some(previous) = previous {
             let has_become_http = previous.cluster.protocol == Protocol::Tcp && cluster.protocol != Protocol::Tcp;
             cluster.connections.follow(&previous.cluster.connections, has_become_http);

@@ -65,7 +65,7 @@ pub(crate) fn open(
 }
 
 /// After a hot restart, distributes the listening sockets of the previous process to the worker threads. If there are
-/// fewer threads than sockets, the connections are lost that wait in the remaining sockets.
+/// fewer threads than sockets, the connections queued on the surplus sockets are lost.
 ///
 /// # Errors
 /// There are too many open files.

@@ -86,6 +86,7 @@ impl WatchedSecret {
             SecretFiles::Leaf { chain, key } => (chain, [version(chain), version(key)]),
             SecretFiles::Roots(path) => (path, [version(path), None]),
         };
+        // A flaw is a reason for peers to refuse the certificate: its validity period or its key usage.
         let flaw = |fitness: &Fitness| fitness.flaw(now).map(|flaw| format!("{path}: {flaw}"));
         if self.versions == Some(versions) {
             return (None, flaw(&self.fitness));

@@ -108,9 +108,11 @@ impl StateStore {
             session.forget(Kind::Secret, &name);
         }
 
+        // Secret files that the previous process could not use either do not block a hot restart.
         if let Ok(Some(saved)) = dir.read(UNREAD, &self.owner) {
             session.resources.formerly_unread = serde_json::from_slice(&saved.content).unwrap_or_default();
         }
+        // What was just read need not be saved again.
         drop(session.take_changed());
 
         if let Some(newest) = reader.newest {
@@ -175,6 +177,7 @@ impl StateStore {
         let has_failed = Arc::clone(&self.has_failed);
         self.writing = Some(tokio::task::spawn_blocking(move || {
             let written = files.into_iter().map(|(name, content)| dir.write(name, &owner, content));
+            // Collecting into a vector first tries every file, even after an error.
             match written.collect::<Vec<_>>().into_iter().collect::<Result<(), _>>() {
                 Ok(()) => has_failed.store(false, Ordering::Relaxed),
                 Err(error) if !has_failed.swap(true, Ordering::Relaxed) => {

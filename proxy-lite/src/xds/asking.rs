@@ -63,7 +63,8 @@ impl Asking {
         }
     }
 
-    /// Passes a response to the session, without the removal of answers that are still needed.
+    /// Passes an xDS response to the session, but defers the removal of on-demand listeners whose address is still in
+    /// use, so that their connections stay open. Each such listener holds the filter chains of one destination address.
     pub(crate) fn receive(&mut self, session: &mut Session, mut response: DeltaDiscoveryResponse) -> Received {
         if Kind::of(&response.type_url) != Some(Kind::Listener) {
             return session.receive(response);
@@ -88,6 +89,7 @@ impl Asking {
         for address in self.kept.extract_if(.., |address| !is_on_demand || self.demand.release(*address)) {
             session.forget(Kind::Listener, &on_demand::resource(address));
         }
+        // Merge the chains of all on-demand listeners into the listener that accepts their connections.
         session.resources.join_destinations();
         received
     }

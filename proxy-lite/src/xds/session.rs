@@ -112,8 +112,10 @@ impl Session {
         self.changed.insert(kind);
     }
 
-    /// Reads the resources of a response from the control plane. If one is rejected, the calls that depend on it are
-    /// refused.
+    /// Stores and removes the resources of a delta xDS response. Returns their names and faults, for the ACK or NACK.
+    ///
+    /// A rejected listener, route configuration, filter or cluster fails closed, because its previous version may allow
+    /// what the new one forbids. For rejected endpoints and secrets, the previous version stays in use.
     pub(crate) fn receive(&mut self, response: DeltaDiscoveryResponse) -> Received {
         let DeltaDiscoveryResponse { resources, removed_resources, type_url, nonce, .. } = response;
         let mut received = Received { type_url, names: BTreeSet::new(), nonce, faults: Vec::new() };
@@ -145,7 +147,8 @@ impl Session {
                         && !filter.faults.is_empty()
                     {
                         received.faults.extend(filter.faults.iter().map(|fault| format!("{name}: {fault}")));
-                        // The next stream would take the version for an ACK.
+                        // The filter is used despite its faults. Forget its version, which the control plane would take
+                        // for an ACK after a reconnect.
                         version = String::new();
                     }
                     copies.insert(name, Copy { version, message });

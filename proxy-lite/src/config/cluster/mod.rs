@@ -106,7 +106,8 @@ impl Cluster {
 
         let discovery = Discovery::read(wire)?;
         let policy = match discovery {
-            // The members of an aggregate cluster have their own policies.
+            // The policy is not read: the members of an aggregate cluster have their own, and `Called` sends each
+            // connection to its original destination.
             Discovery::Aggregate(_) | Discovery::Called => Policy::Random,
             Discovery::Eds | Discovery::Inline(_) => Policy::read(wire)?,
         };
