@@ -33,8 +33,9 @@ pub(crate) async fn until<T>(
     until_concluded(store, deadline, || None, evaluate, conclude).await
 }
 
-/// Like [`until`], with each evaluation in the queue that `queue` names. `conclude` runs there too, and must return a
-/// result once it is told that the deadline has passed.
+/// Runs a blocking query: evaluates it, and again after each change of the topics that it has read, until `conclude`
+/// returns a result. The last argument of `conclude` says that the deadline has passed or the server is shutting down;
+/// it must return a result then. Both closures run in the worker pool if `queue` names a queue.
 pub(crate) async fn until_concluded<T>(
     store: &Store,
     deadline: Instant,

@@ -92,8 +92,9 @@ pub(crate) fn parse_all(
     if errors.is_empty() { Ok(ops) } else { Err(errors) }
 }
 
-/// The operations in the body of a read: a list of config entries, or of the `Config` operations of a transaction. The token
-/// must be allowed to read their objects. The inner error is that of a transaction with invalid operations.
+/// Parses proposed config changes from the body of a request that only analyzes them. The body lists either config
+/// entries or the `Config` operations of a transaction, and the token needs read access to each object. Invalid
+/// operations of a transaction give the inner error; all other failures give the outer one.
 pub(crate) fn of_body(call: &ApiCall) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, ApiError> {
     let Value::Array(items) = call.json(DECODE_FAILED)? else {
         return Err(ApiError::bad_request(format!("{DECODE_FAILED}: expected a list of config entries")));

@@ -98,6 +98,8 @@ impl PolicyWrite {
 
     /// Completes the response to a write of policy: adds the index of the change, cuts open connections if the request
     /// has `cut`, and waits for the proxies if it has `enforced`. A wait that times out gives 202 with a report.
+    ///
+    /// A cut is a second Raft command, which makes proxies close the open connections of the affected services.
     pub(crate) async fn finish(self, mut answer: Answer) -> Answer {
         let Some(mut change) = self.written.change(&self.host.store.current()) else { return answer };
         name(&mut answer, change);
@@ -109,6 +111,7 @@ impl PolicyWrite {
             let has_rules = ChangeReport::of(call, change, CUT_DELAY_MAX.min(wait.duration / 2)).await.complete;
             let services = self.services_to_cut(call);
             let Some(index) = self.cut(call, services.clone()).await else {
+                // No cut was committed: there was no service to cut, or the proposal failed.
                 let report = ChangeReport::incomplete(change.index);
                 return if self.reports { incomplete(answer, report).await } else { answer };
             };

@@ -82,6 +82,7 @@ fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {
         gauges.push(Gauge::count("state.config_entries", within(vec![("kind", row.name.to_owned())]), entries));
     }
 
+    // Count the transparent sidecars whose nftables rules are missing, or had to be restored recently.
     let lacks_rules = |(_, service): &(_, &Service)| transparent::fault_of_rules(service).is_some();
     gauges.push(Gauge::count("mesh.missing_rules", within(vec![]), view.registrations().filter(lacks_rules).count()));
     let timed = view.sessions().iter().filter(|session| session.value.ttl.is_some()).count();

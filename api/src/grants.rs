@@ -62,8 +62,11 @@ pub(crate) fn reason(command: &Command) -> Option<&str> {
 
 /// Follows up a write of policy to `topics`. Each new or changed grant is logged and announced by a user event, and the
 /// response gets notices about the grants that override the written intentions or an invariant.
+///
+/// A grant is a config entry that allows calls until it expires, and takes precedence over intentions.
 pub(crate) async fn review(call: &ApiCall, before: &State, topics: &[Topic]) {
     let after = call.host.store.current();
+    // `note` adds notices to the response, and returns the grants that this write has created or changed.
     let written = note(call, before, &after, topics);
     if written.is_empty() {
         return;

@@ -23,9 +23,11 @@ impl ApiCall {
         }
     }
 
-    /// Proposes a command and waits until this agent has applied it. If the primary datacenter owns what the command
-    /// writes, that answers the request instead.
+    /// Proposes a command to Raft, waits until this agent has applied it, and collects notices (warnings) for the
+    /// response. If only the primary datacenter may write the command, a secondary proposes nothing and returns an
+    /// error that makes the router forward the request.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, ApiError> {
+        // Check that this datacenter may write the command, and encrypt the secrets in it.
         let command = self.prepare(command)?;
         let area = metrics::area(&command);
         let begun = Instant::now();
@@ -36,12 +38,14 @@ impl ApiCall {
         let topics = written_policy::topics(&command);
         let before = (!topics.is_empty()).then(|| self.host.store.current());
         if before.is_some() {
+            // Reject a write that moves the calls of a service with a canary to a version that cannot serve them.
             Box::pin(crate::v1::canary::check_returns(self, &command, &topics)).await?;
         }
         let before_query = side_effects::changes_query(&command).then(|| self.host.store.current());
         let config_operations = side_effects::config_operations(&command);
 
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
+        // This rejects a command that breaks an invariant, unless `?override` names that invariant.
         let result = self.propose_proven(command, self.overrides()?).await;
         self.host.metrics.write(area, begun.elapsed());
         if let (Some(span), Ok((index, _))) = (span, &result) {
@@ -50,6 +54,7 @@ impl ApiCall {
 
         let (index, reply) = match result {
             Ok(committed) => committed,
+            // The cluster has not reached the feature level that the command needs.
             Err(ProposeError::TooEarly { feature, level }) => return Err(self.too_early(feature, level)),
             Err(error @ ProposeError::Refused(weft_model::ApplyError::Refused(_))) => {
                 let errors = [TxnError { op: 0, what: error.to_string() }];

@@ -54,6 +54,8 @@ impl Default for ResponseCache {
 
 impl ResponseCache {
     /// Returns the response that `view` computes from `state`, from the cache if possible.
+    ///
+    /// Only routes marked `shared` are cached. With ACLs, only requests with the same authorizer share a response.
     pub(crate) fn answer(&self, route: &Route, call: &ApiCall, state: &StateView<'_>, view: View) -> ApiResult {
         // `near=_agent` depends on the client agent, which is not part of the cache key.
         if !route.shared || (call.node.is_some() && call.query.has("near")) {
@@ -80,11 +82,13 @@ impl ResponseCache {
                 too_large = Some(answer);
                 return None;
             }
+            // The entry keeps the authorizer alive, so that no other one can get the address in the key.
             Some(CachedAnswer { answer, filtered, _authorizer: authorizer.clone() })
         });
 
         match &entry.value {
             Some(cached) => {
+                // On a hit the handler has not run, so replay whether ACLs filtered its results.
                 call.authorization.restore(cached.filtered);
                 Ok(cached.answer.to_answer())
             }

@@ -263,6 +263,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// A route with the defaults: no parameters of its own, no request or response body, and no caching.
     const fn new(
         verb: Verb,
         path: &'static str,
@@ -396,13 +397,15 @@ impl Route {
         self.scans(Scans::All(rows))
     }
 
-    /// The queue in which the handler runs for a request; `None` if its work is short.
+    /// Chooses the worker pool queue for a costly request: a read of a past state (`as-of`), a long list, a costly
+    /// filter or a large body, in that order. `None` if the handler is cheap enough to run inline.
     pub(crate) fn queue(&self, call: &ApiCall) -> Option<Queue> {
         let query = &call.query;
         if query.has("as-of") {
             return Some(Queue::Overviews);
         }
 
+        // Find the rows that the handler will scan. `Queue::of_list` returns no queue if they are few.
         let rows = self.scans.and_then(|scans| match scans {
             Scans::Keys => (query.has("recurse") || query.has("keys")).then_some(Rows::Keys(&call.rest)),
             _ if !query.text("peer").is_empty() && self.params.iter().any(|parameter| parameter.name == "peer") => {

@@ -291,7 +291,8 @@ async fn run(
     let notices = Arc::clone(&call.notices);
     let authorization = Arc::clone(&call.authorization);
 
-    // An upload streams its body to the handler, so its permissions are checked before any of it is read.
+    // An upload streams its body to the handler, so its permissions are checked before any of it is read. `complete`
+    // spawns the handler, so that it finishes even if the client disconnects.
     if let Run::Upload(task) = route.run {
         call.check_datacenter(call.query.text("dc"))?;
         access::await_current_state(route, &call).await?;
@@ -306,6 +307,7 @@ async fn run(
         let limit = body::Limit { bytes: route.body_max.bytes(&call.host.agent.limits), patience: BODY_PATIENCE };
         call.body = body::read(content, declared_length(&head.headers), limit).await?;
     }
+    // `handle` has already forwarded what it could by `?dc`, so reject any other datacenter than this one.
     if datacenter::applies(route) {
         call.check_datacenter(call.query.text("dc"))?;
     }
@@ -313,14 +315,17 @@ async fn run(
         return Ok(datacenter::forward_again(&call.host, datacenter.as_str(), head, call.body).await);
     }
 
+    // With ACLs, most requests wait for a Raft read index here, so that a deleted token is not accepted.
     access::await_current_state(route, &call).await?;
     let acls_enabled = call.host.access.enabled();
     let host = Arc::clone(&call.host);
     let body = call.body.clone();
+    // Validate `?enforced` and `?cut` before anything is written. `None` for routes that write no policy.
     let write = PolicyWrite::of(&call)?;
     let conversion = call.conversion();
 
     let mut result = answer(route, &pattern.shared, call).await;
+    // Convert the namespace-qualified names in the response to Consul's form.
     if let Some(conversion) = conversion {
         let is_large = result.as_ref().is_ok_and(|answer| answer.rendered_len() > POOLED_CONVERSION_BYTES);
         let queue = is_large.then_some(Queue::Compression);
@@ -338,6 +343,7 @@ async fn run(
         };
     }
 
+    // With ACLs, a response is withheld if no permission was checked for it.
     let answer = match access::verify_authorized(acls_enabled, &authorization, result) {
         Ok(answer) => notices.add_headers(answer),
         // The notices of a refused write name the entries that conflict with it.
@@ -362,6 +368,7 @@ fn parse_head(
     head: &Parts,
 ) -> Result<ApiCall, ApiError> {
     let scope = Scope::of(route.namespaces, route.verb == Verb::Get, &query, &head.headers)?;
+    // Reject requests from other datacenters to endpoints that are about this agent.
     datacenter::check_caller(route, &head.extensions)?;
     let rest = head.uri.path().strip_prefix(pattern.fixed).unwrap_or_default();
     let rest = unescape(rest.strip_suffix(route.suffix()).unwrap_or(rest), Plus::IsItself)?;
@@ -384,6 +391,7 @@ fn parse_head(
         query,
         scope,
         namespaces: route.namespaces,
+        // A read with `//` in its path is redirected to the cleaned path if it finds nothing.
         may_move: clean(head.uri.path()).is_some(),
         options,
         body: Bytes::new(),
@@ -410,6 +418,7 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) ->
         Run::Read(view) => read(route, shared, &call, view).await,
         Run::Look(view) => {
             if route.options == Options::Datacenter {
+                // Wait until the local state is as recent as the consistency mode requires.
                 Freshness::reach(&*call.host.cluster, &call.options).await?;
             }
 
@@ -463,10 +472,12 @@ fn declared_length(headers: &HeaderMap) -> Option<u64> {
 /// Runs a read with its consistency mode and blocking options, and adds the index and consistency headers.
 async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View) -> ApiResult {
     let cluster = &*call.host.cluster;
+    // Wait for a Raft read index, unless the request accepts the local state as a stale read.
     let fresh = Freshness::reach(cluster, &call.options).await?;
 
     let store = &call.host.store;
     let known_index = call.options.index;
+    // ACLs are checked again at each evaluation, against the current state even if `?as-of` reads a past one.
     let evaluate = |state: &StateView<'_>| {
         access::authorize(route, call, state.state())?;
         as_of::evaluate(route, call, state, |state| shared.answer(route, call, state, view))
