@@ -47,6 +47,8 @@ impl Candidates<'_> {
 
 impl<'a> Affected<'a> {
     /// Finds the services that the differences between two states can affect, directly or through routes.
+    ///
+    /// `is_general` in the result means that any service may be affected, for example by a mesh-wide setting.
     #[must_use]
     pub fn by(before: &'a State, after: &'a State) -> Self {
         let views = [before, after].map(StateView::untracked);
@@ -81,6 +83,9 @@ impl<'a> Affected<'a> {
     }
 
     /// Adds the services that a changed config entry concerns, in its old and in its new version.
+    ///
+    /// A mesh-wide entry sets `is_general` instead. An entry that can change the upstreams of callers also sets
+    /// `has_upstreams`.
     fn add(&mut self, kind: Kind, name: &str) {
         for view in &self.views {
             match kind {
@@ -141,7 +146,7 @@ impl<'a> Affected<'a> {
         Some(services)
     }
 
-    /// The registered proxies that may get other resources.
+    /// The registered proxies whose xDS resources may change, in groups of equivalent proxies.
     #[must_use]
     pub fn proxies(&self) -> Candidates<'a> {
         let view = &self.views[0];
@@ -172,6 +177,7 @@ impl<'a> Affected<'a> {
         let groups = replicas::groups(&self.views.each_ref(), proxies);
         let (mut groups, only_transparent): (Vec<_>, Vec<_>) =
             groups.into_iter().partition(|group| is_direct(&group[0]));
+        // Of the other groups, keep those that really are transparent, and merge those with equal settings.
         groups.extend(self.joined(only_transparent));
         self.candidates(groups)
     }
@@ -198,8 +204,10 @@ impl<'a> Affected<'a> {
         self.candidates(replicas::groups(&self.views.each_ref(), proxies.into_iter().filter_map(Replica::of)))
     }
 
-    /// Sorts the groups by relevance, and samples the destinations with which the transparent ones are planned.
+    /// Sorts groups of equivalent proxies by relevance, and chooses a sample of destinations for the transparent ones.
+    /// Their configuration is then computed (planned) for that sample instead of the whole mesh.
     fn candidates(&self, mut groups: Vec<Vec<Replica<'a>>>) -> Candidates<'a> {
+        // `false` sorts first: the proxies of the changed services, then their callers, then gateways.
         groups.sort_by_cached_key(|group| {
             let sidecar = group[0].sidecar();
             let is_written = self.written.contains(group[0].service);

@@ -30,7 +30,8 @@ pub enum Extent {
     OtherCalls,
 }
 
-/// The bypasses of the refusal in an explanation; none if the explanation has another result.
+/// Lists the ways in which a call can reach its service although `explanation` says that it is refused. Empty if the
+/// call is not refused, or crosses clusters.
 #[must_use]
 pub fn find(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, explanation: &Explanation) -> Vec<Bypass> {
     // A call between clusters always has a certificate, and names its service.
@@ -45,14 +46,17 @@ pub fn find(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, explanati
     let is_transparent = registrations.iter().any(|proxy| effective::is_transparent(view, proxy));
     let is_native = registrations.iter().any(|registration| registration.kind == ServiceKind::Typical);
     let upstream = explanation.upstream;
+    // Some sidecar of the caller has no upstream for the call, or the caller is not in the mesh at all.
     let lacks_proxy = upstream.configured < upstream.sidecars || (upstream.sidecars == 0 && !is_native);
 
     let mut bypasses = Vec::new();
+    // `is_usual`: the caller's normal calls may take the bypass, and not only calls that are made in another way.
     let mut add = |text: String, is_usual: bool| {
         let extent = if is_usual { Extent::UsualCalls } else { Extent::OtherCalls };
         bypasses.push(Bypass { text, services: vec![from.clone(), to.clone()], extent });
     };
 
+    // `to` stands for external addresses: its `service-defaults` have a `Destination`.
     if destination_gaps::destination(view, to).is_some() {
         // Rules are also explained before the caller runs.
         let is_running = upstream.sidecars > 0 || !view.instances(from).is_empty();
@@ -67,6 +71,7 @@ pub fn find(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, explanati
     }
 
     if !view.is_in_mesh(to) && !view.instances(to).is_empty() {
+        // A transparent sidecar passes such connections through, unless its egress is denied.
         let is_usual = lacks_proxy || (is_transparent && !outside::is_denied(view, from));
         add(format!("{to} has no proxy, so nothing enforces its intentions"), is_usual);
     } else if view.is_linked(to) && is_transparent && !outside::is_denied(view, from) {

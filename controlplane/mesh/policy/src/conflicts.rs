@@ -22,8 +22,9 @@ struct Refused<'a> {
     written: BTreeMap<(Kind, String), Option<Arc<ConfigEntry>>>,
 }
 
-/// Advice about the `errors` of a write, each with the position of its error. It names only entries that `allows` lets the
-/// writer read.
+/// For a write that was rejected because a discovery chain does not compile, advises which config entries to change.
+/// Each notice comes with the position of its error in `errors`, and names only entries that `allows` lets the writer
+/// read.
 #[must_use]
 pub fn find(
     scope: &Scope,
@@ -38,6 +39,7 @@ pub fn find(
 
     let mut notices = Vec::new();
     for service in refused.dependent_services().iter().filter(|service| may_read(service)) {
+        // Compile the service's chain as if the write had been applied, and find the error with the same text.
         let Some(fault) = refused.fault(service) else { continue };
         let Some(position) = errors.iter().position(|error| error.what == fault) else { continue };
 
@@ -121,6 +123,8 @@ impl<'a> Refused<'a> {
         if blocking.is_empty() { present } else { blocking }
     }
 
+    /// Advice about one entry that keeps the discovery chain of `service` from compiling. An entry outside the rejected
+    /// write has to be changed first. For an entry in the write, only protocol problems get advice.
     fn advice(&self, kind: Kind, service: &str, may_read: &dyn Fn(&str) -> bool) -> Option<Notice> {
         if !self.written.contains_key(&(kind, service.to_owned())) {
             // A canary derives a router and a splitter, which are not stored.

@@ -96,7 +96,7 @@ pub fn without_entries(view: &StateView<'_>) -> Option<String> {
     ))
 }
 
-/// Names each protection that is off after a restore, and the other settings that the restore changes.
+/// Warnings for a snapshot restore: each security setting that is off afterwards, and the other settings that change.
 #[must_use]
 pub fn after_restore(before: &State, after: &State) -> Vec<String> {
     let mut notes = Vec::new();
@@ -105,6 +105,7 @@ pub fn after_restore(before: &State, after: &State) -> Vec<String> {
 
     for (old, new) in pairs(before, after) {
         let is_changed = old.value != new.value;
+        // A setting is adoptable if it still has the default of an earlier release, which can be replaced.
         can_adopt |= new.is_adoptable();
 
         if let Some(risk) = new.risk() {

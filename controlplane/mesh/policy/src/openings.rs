@@ -19,7 +19,9 @@ pub(crate) enum Opening {
     Exposed(String),
 }
 
-/// The openings of a service; with `*`, those of any service without config entries of its own.
+/// The ways in which clients without a certificate can bypass the intentions of a service: exposed paths and permissive
+/// mTLS. Config entries always count, and with `Basis::Registrations` the registered sidecars do too. `*` stands for
+/// any service without config entries of its own.
 pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> BTreeSet<Opening> {
     let central = effective::proxy(view, &Service { name: service.clone(), ..Service::default() }).expose;
     let mut paths = central.paths;

@@ -77,7 +77,8 @@ impl Patch {
         Self { remove: vec![pointer.into()], ..Self::default() }
     }
 
-    /// The document after the edits. The fields `fixed` identify the document.
+    /// Returns a copy of `original` with the edits applied: first all sets, then the inserts, then the removals. The
+    /// fields in `fixed` identify the document, and must not be edited.
     ///
     /// # Errors
     /// The digest differs, a pointer does not fit the document, or a fixed field would change.

@@ -27,6 +27,7 @@ pub fn need(calls: &CallView<'_>, from: &ServiceName, to: &ServiceName) -> Need 
 
     let caller = Caller::own(from);
     let guard = calls.guard(to);
+    // Grants expire, so look at the permanent intentions first.
     let lasting = Guard::clone(&guard).without_grants();
     if let Some(Intention { source, destination, rule, jwt, .. }) = lasting.deciding(&caller) {
         let review = |what| Need::Review(format!("the intention {source} => {destination} {what}"));

@@ -143,15 +143,18 @@ struct Topology<'a> {
 }
 
 impl Topology<'_> {
-    /// Adds a pair for each target of an upstream or gateway route, including its failover targets and mirrors.
+    /// Adds a topology edge from the caller to each target of an upstream or gateway route, including failover targets
+    /// and mirrors. `self.at` gives the verdict of the intentions for an edge.
     fn add_upstream(&mut self, call: &Call) {
         let Some(ends) = self.follow(call) else {
+            // The service has no routes, or they do not compile: use the service that the upstream names.
             let target = named_target(call);
             return self.add(&call.from, &target, self.at(&call.from, &target, Reason::Upstream));
         };
 
         for end in &ends {
             let Disposition::Target { target, forward, leg } = end.outcome() else { continue };
+            // The targets that get calls now, in failover order. Any other failover target is on standby.
             let taken = self.taken(call, end);
             if *target == leg.target {
                 // The first target is listed with the verdict of whichever targets really get its calls.

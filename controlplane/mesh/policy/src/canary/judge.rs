@@ -108,7 +108,8 @@ impl<'a> Judge<'a> {
         Some(excess.text)
     }
 
-    /// Why the step cannot pass yet.
+    /// Why the current step of the canary cannot pass yet; `None` if it passes. Only the reports that began after all
+    /// proxies had enforced the step's weights count.
     pub(super) fn doubt(&self) -> Option<String> {
         let Situation { canary, observed, .. } = self.situation;
         let samples = &observed.windows.enforced;
@@ -147,6 +148,7 @@ impl<'a> Judge<'a> {
         if let Some(excess) = self.excesses(samples).into_iter().next() {
             return Some(excess.text);
         }
+        // So do too many requests without a response. The p95 latency estimates how many are merely in flight.
         self.unanswered(samples, observed.covered, samples.new.quantile(0.95).unwrap_or_default(), CHANCE)
     }
 
@@ -211,6 +213,8 @@ impl<'a> Judge<'a> {
         let summaries = [old, new].map(|sample| self.summary(sample));
         let from = &canary.from;
         let to = &canary.to;
+        // `points` is the tolerated increase in percentage points. `evidence` measures how significantly it is
+        // exceeded, and `clear` is the evidence at which the step fails.
         let compare = |what: &str, points: f64, bad: fn(Summary) -> u64| {
             let [old, new] = summaries.map(|summary| proportion(bad(summary), summary.requests));
             let text = format!("{to} has {} {what}, and {from} has {}", percent(new), percent(old));

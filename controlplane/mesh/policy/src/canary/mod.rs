@@ -125,7 +125,9 @@ impl Situation<'_> {
         Ok(Transition { step: self.canary.all_steps().first().copied(), ..self.to(Phase::Running, reason) })
     }
 
-    /// The change that a person asks for; `None` if the canary is in that phase already.
+    /// Validates an operator's action and returns the transition for it, without applying it. `None` if there is
+    /// nothing to do. Routes are called derived if the discovery chain computes them from the canary entry, instead of
+    /// the canary writing a splitter.
     ///
     /// # Errors
     /// The action does not fit the phase, or would send calls to a version that cannot serve them.
@@ -192,7 +194,10 @@ impl Situation<'_> {
     }
 
     /// Decides whether a started canary pauses, rolls back, waits, or advances to its next step.
+    ///
+    /// `hold` pauses the canary. `roll_back` also only pauses it if the old version cannot take the calls.
     fn decide_step(&self, progress: &Progress, routing: &Routing) -> Decision {
+        // A canary that writes the splitter and router itself does not overwrite somebody else's change to them.
         if !routing.is_derived
             && let Some(why) = self.foreign_change(progress, routing)
         {
@@ -211,11 +216,13 @@ impl Situation<'_> {
             return Decision::Wait("the weights stay until the canary is resumed, promoted or aborted".to_owned());
         }
 
+        // The step has neither failed nor passed: wait for more evidence until the deadline.
         if let Some(why) = judge.doubt() {
             if !self.is_overdue() {
                 return Decision::Wait(why);
             }
             let why = format!("the deadline of {} has passed: {why}", GoDuration(self.canary.deadline()));
+            // A proxy of another namespace that lags or does not report must not cause a rollback.
             let is_fault_of_other_team = self.observed.gap.is_some() && self.observed.is_gap_foreign;
             return if is_fault_of_other_team { self.hold(why) } else { self.roll_back(routing, why) };
         }

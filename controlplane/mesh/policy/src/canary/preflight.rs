@@ -136,6 +136,7 @@ fn check_routes(view: &StateView<'_>, canary: &Canary, old: &Version, new: &Vers
         }
     }
 
+    // The splits from which the canary starts: those of the stored entries, with earlier promotions applied.
     let base = canary.base(view.state().written_routes(name));
     if view.document::<ServiceSplitter>(name).is_some() {
         if !old.splits(&base).any(|(_, split)| split.weight > 0.0) {

@@ -17,8 +17,9 @@ type Quality = (f64, f64);
 
 const GOOD: Quality = (0.01, 40.0);
 
-/// Returns after how many seconds the canary is rolled back; `None` if it is promoted. Each of two proxies reports every
-/// five seconds.
+/// Simulates a canary under `per_second` random calls a second. `new` is the error rate and mean latency of the new
+/// version. Returns after how many seconds the canary is rolled back; `None` if it is promoted. Each of two proxies
+/// reports every five seconds.
 fn run(mut world: World, per_second: u64, new: Quality, seed: u8) -> Option<u64> {
     let mut generator = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
     let mut random = move || (f64::from(generator.next_u32()) + 0.5) / 2f64.powi(32);

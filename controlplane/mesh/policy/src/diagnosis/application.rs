@@ -84,7 +84,8 @@ impl<'a> Delivery<'a> {
         format!("application of {service} at {address} on {}", sidecar.node.value.name)
     }
 
-    /// An application to which its sidecar cannot connect. That fails the calls of all callers.
+    /// Reports an application to which its sidecar cannot connect, which fails the calls of all callers. If another
+    /// port is more likely to be right, it proposes that port; otherwise it reports the application as down.
     pub(super) fn unreachable(&self) -> Option<Step> {
         let (Series { proxy: sidecar, cluster }, share) = self.find(|counts| counts.connect_failures)?;
         let message = format!("The sidecar cannot connect to the {} ({share})", self.name(sidecar));
@@ -143,6 +144,8 @@ impl<'a> Delivery<'a> {
 
         // If the application has answered with the current settings, the protocol is right. The first answers after a
         // change do not count, because they may still have used the previous settings.
+        // `samples[1]` is the previous report, `changed` the Raft index of the last change of the settings, and
+        // `reached` tells when the last report began in which all calls reached the application.
         let is_settled = series.cluster.samples.get(1).is_none_or(|former| former.since >= self.changed);
         let has_answers = is_settled && self.has(|counts| counts.requests.saturating_sub(counts.server_errors));
         if has_answers || series.cluster.reached.is_some_and(|(since, _)| since >= self.changed) {
@@ -184,7 +187,8 @@ impl<'a> Delivery<'a> {
         Some(Step { outcome, ..Step::failed(Cause::NoAnswer, message, advice) })
     }
 
-    /// An application that is itself the source of the errors that a caller has counted in `got`.
+    /// Blames the application for the errors that a caller has counted in `got`, if its sidecar has seen the same kind
+    /// of error from it. `None` if the sidecar may have generated the errors itself.
     pub(super) fn erring(&self, got: &CallCounts) -> Option<Step> {
         // The sidecar counts its own error replies like those of the application. So the application is not blamed if
         // the sidecar has seen transport errors.
@@ -225,6 +229,7 @@ impl<'a> Delivery<'a> {
             && kind.ends_with("4xx")
         {
             let step = step.advising(&format!("If it does not expect the rewrite, undo {rewrite}."));
+            // Propose a command that restores the field's previous value, or else removes the field.
             return Some(self.case.changed(step, &rewrite, self.case.former(&rewrite).unwrap_or_default()));
         }
         Some(step)

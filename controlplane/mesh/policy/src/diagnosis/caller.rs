@@ -36,6 +36,8 @@ pub fn called_name(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &S
 }
 
 /// Checks that the caller has proxies, that they are connected, and that they have an upstream for the call.
+///
+/// A caller at a peer is not checked. `reads` and `sees` test the token's `service:read` and `node:read`.
 pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     let Question { from, to, peer, .. } = case.question;
     let proxies = case.callers();
@@ -53,6 +55,7 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
         return vec![instances::without_sidecar(case, from)];
     }
 
+    // The names of the xDS resources that this call depends on.
     let is_needed = |resource: &str| resource.contains(&format!("{to}:")) || resource.contains("outbound_listener");
     let mut steps = instances::streams(case, from, &proxies, &is_needed);
     if !proxies.iter().all(|proxy| case.is_away(proxy)) {
@@ -93,6 +96,7 @@ fn upstreams(sidecar: &Instance) -> &[Upstream] {
 /// Explains why a sidecar has no upstream for the call, and proposes to correct a misspelt one or to add one.
 fn without_upstream(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) -> Step {
     let Question { to, port, place, .. } = case.question;
+    // An upstream would not help if the called local service has neither instances nor routes: report that instead.
     if place.is_none() && leads_nowhere(case, to) {
         return instances::without_sidecar(case, to);
     }

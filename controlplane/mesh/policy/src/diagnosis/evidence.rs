@@ -162,7 +162,8 @@ impl Series<'_> {
 }
 
 impl<'a> Case<'a> {
-    /// The calls of the caller's proxies to a target. With failover, Envoy counts them under the first target.
+    /// The call statistics that the caller's proxies have reported for a target, one series for each proxy and Envoy
+    /// cluster. With failover, Envoy counts the calls under the first target, so that cluster is included.
     pub(super) fn sent(&self, target: &Target) -> Vec<Series<'a>> {
         let legs = routes::legs(self.explanation).filter(|leg| leg.call.target == *target);
         let targets = legs.filter_map(|leg| leg.targets.first()).map(|(first, _)| first).chain([target]);

@@ -54,7 +54,8 @@ pub(super) fn authorizer<'a>(case: &Case<'_>, target: &'a Target) -> Option<Fiel
     target.peer.is_empty().then_some(field)
 }
 
-/// Follows the call of the target's sidecar to its authorization service. No fix removes or bypasses that service.
+/// Reports why the target's sidecar cannot call its ExtAuthz service. `None` if no failure is found, the filter fails
+/// open, the target is remote, or the token may not read that service. No proposed fix removes or bypasses the service.
 fn authorizer_fault(case: &Case<'_>, target: &Target) -> Option<Step> {
     let settings = case.view.service_defaults(target.service.as_str())?.ext_authz?;
     let name = ServiceName::from(settings.service.as_str());
@@ -73,6 +74,7 @@ fn authorizer_fault(case: &Case<'_>, target: &Target) -> Option<Step> {
 
     let message = format!("{} cannot ask its ExtAuthz service: {}", target.service, cause.message);
     let step = Step { code: Cause::ExtAuthz.code().to_owned(), message, ..cause };
+    // If there is no other fix and the name looks like a misspelling of a known service, propose that service.
     match (case.meant(name.as_str()), authorizer(case, target)) {
         (Some(meant), Some(field)) if step.commands.is_empty() => {
             Some(case.changed(step.advising("Or correct the name."), &field, meant.into()))

@@ -130,12 +130,14 @@ impl Case<'_> {
             .map_err(|_| "other config entries contradict it".to_owned())
     }
 
-    /// Adds the command for a patch to a step, or the reason why there is none.
+    /// Adds to a diagnosis step the shell command with which the user can apply `patch`, or advice if no command would
+    /// work. Nothing is written here.
     pub(super) fn with_fix(&self, step: Step, document: Document<'_>, patch: &Patch) -> Step {
         let current = self.read(document);
         if current.is_null() {
             return step;
         }
+        // Narrow a change of the defaults for all upstreams to an override for the called service.
         let patch = &self.for_this_upstream(&current, patch).unwrap_or_else(|| patch.clone());
 
         // A document that another system manages must be changed there.
@@ -161,6 +163,7 @@ impl Case<'_> {
                 step.advising("If the service comes from a file, change that too.").run(Some(node), command)
             }
             Document::Entry(kind, name) => {
+                // Try the patch on a copy of the state: the result may be invalid, or break an invariant.
                 if let Some(why) = self.objection(document, patch) {
                     return step.advising(&format!("But the servers would refuse that: {why}"));
                 }
@@ -223,6 +226,8 @@ impl Case<'_> {
     }
 
     /// Turns a change of `UpstreamConfig.Defaults`, which all upstreams have, into an override for the called service.
+    ///
+    /// `None` if the patch sets nothing, or sets any field outside these defaults.
     fn for_this_upstream(&self, current: &Value, patch: &Patch) -> Option<Patch> {
         if patch.set.is_empty() {
             return None;

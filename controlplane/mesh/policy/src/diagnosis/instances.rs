@@ -22,6 +22,8 @@ const OUTPUT_MAX: usize = 400;
 const NAMED_MAX: usize = 3;
 
 /// Checks that the target of a leg has instances that can take calls, wherever they run.
+///
+/// A leg is one branch of a route's traffic split. Its target is the one that gets the calls after failover.
 pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Vec<Step> {
     let target = &leg.call.target;
     let name = case.name(&leg.call.target);
@@ -53,6 +55,7 @@ pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Vec<Step> {
         } else if case.is_local(target) || is_known_place(case, target) {
             steps.push(step);
         } else {
+            // The datacenter is unknown, so look for a route change that avoids this target.
             steps.push(routes::rerouted(case, step, target));
         }
         // Keep the notes that follow the remote cause.
@@ -71,6 +74,7 @@ pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Vec<Step> {
     } else if !case.is_local(target) {
         steps.extend(remote);
     } else if !target.is_plain() {
+        // A local target in the mesh. Plain targets, whose endpoints have no sidecar, are not checked.
         steps.extend(check(case, target));
     }
     steps
@@ -201,6 +205,8 @@ pub(super) fn streams(
 }
 
 /// The first problem with the xDS stream of a proxy; `None` if it is connected, up to date and reporting.
+///
+/// `is_needed` tells by its name whether the diagnosed call depends on an xDS resource that the proxy has rejected.
 fn stream(case: &Case<'_>, proxy: &Instance, is_needed: &dyn Fn(&str) -> bool) -> Option<Step> {
     let row = match case.stream(proxy) {
         Some(row) if case.sees(proxy) => row,
@@ -208,9 +214,11 @@ fn stream(case: &Case<'_>, proxy: &Instance, is_needed: &dyn Fn(&str) -> bool) -
     };
     let name = placed(proxy);
 
+    // Every server has answered, and none has a stream. The check of `Away` below covers missing answers.
     if case.is_away(proxy) {
         let advice = "Start it. If it runs, it keeps its last configuration, and its log says why it cannot connect.";
         let step = Step::failed(Cause::ProxyAway, format!("{name} is not connected to any server"), advice);
+        // Suggest a command that starts the proxy, unless another system such as Kubernetes manages it.
         let is_managed = proxy.service.value.meta.contains_key("external-source");
         return Some(if is_managed { step } else { started(case, step, proxy, "proxy-id") });
     }

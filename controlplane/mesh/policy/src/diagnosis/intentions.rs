@@ -151,7 +151,8 @@ fn matching(case: &Case<'_>, view: &StateView<'_>, service: &ServiceName) -> Vec
     intentions
 }
 
-/// The text of the rule that refuses a request only because of its JWT or headers, or that would allow it with others.
+/// If a request is refused because of its JWT or headers, returns the text of the responsible rule: the one that
+/// refuses it, or the one that would allow it with other credentials. `None` if credentials are not the cause.
 fn credentials(case: &Case<'_>, service: &ServiceName, deciding: &Intention, request: &Request) -> Option<String> {
     let guard = case.guard(service);
     let caller = case.caller();
@@ -214,6 +215,7 @@ fn propose_intention(
     request: Option<&Request>,
 ) -> Step {
     let Question { from, peer, to, .. } = case.question;
+    // If the caller had a temporary grant that has ended, propose a new grant instead of a permanent intention.
     if let Some(ended) = ended_grant(case, service) {
         return granted_again(case, step, &ended, request);
     }

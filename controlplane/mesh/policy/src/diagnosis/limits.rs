@@ -78,6 +78,7 @@ pub(super) fn timeout(case: &Case<'_>, target: &Target, share: &str) -> Step {
         step = step.advising(&format!("The next limit is {next}."));
     }
     if shortest.is_some() || !target.peer.is_empty() {
+        // Propose the previous value if it was higher, or else twice the current one and at least the default.
         return raised(case, step, shortest, DefaultTimeout::MS);
     }
 

@@ -99,15 +99,20 @@ pub struct Observations {
 }
 
 /// Diagnoses a call. Also returns whether the result depends on the calls that proxies have reported.
+///
+/// The diagnosis is a list of checks (steps). It fails if any step fails, and is otherwise unknown if any step is.
 pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
+    // A direct destination is an external host that callers reach without a terminating gateway.
     if case.view.is_direct_destination(case.question.to) && case.reads(case.question.to) {
         return (to_outside(case), false);
     }
 
+    // The called side is checked only if the token may read the service and its intentions.
     let reads_called = case.reads(case.question.to) && case.reads_entry(Kind::ServiceIntentions, case.question.to);
     let mut steps = if !reads_called {
         caller_side_only(case)
     } else if let Some(target) = case.end {
+        // The caller is in another datacenter, which asks only about this target.
         instances::check(case, target)
     } else {
         configuration(case)
@@ -179,6 +184,7 @@ fn configuration(case: &Case<'_>) -> Vec<Step> {
     let mut steps = caller::check(case);
     steps.extend(routes::check(case));
 
+    // A leg is one branch of a route's traffic split. `legs` returns at most `TARGETS_MAX` of them.
     let mut legs = case.legs();
     if legs.len() == TARGETS_MAX {
         steps.push(Step::unknown(format!("Only {TARGETS_MAX} targets are followed"), "Name a request with --path."));

@@ -130,6 +130,8 @@ fn needs_http(case: &Case<'_>, Target { service, .. }: &Target) -> bool {
 }
 
 /// Finds a calling and a called sidecar that use different protocols. Some such pairs still carry calls.
+///
+/// The step for the first such pair proposes a fix; `changed` and `declared` only attach its command.
 pub(super) fn mismatch(case: &Case<'_>, target: &Target) -> Option<Step> {
     let callers = case.callers();
     let sidecars = case.sidecars(target);
@@ -162,6 +164,7 @@ pub(super) fn mismatch(case: &Case<'_>, target: &Target) -> Option<Step> {
         if !sent.is_http() && needs_http(case, target) {
             return Some(declared(case, step, target, None, expected));
         }
+        // Otherwise give the called sidecar the caller's protocol.
         return Some(declared(case, step, target, source(case, target, Some(sidecar)), sent));
     }
     None

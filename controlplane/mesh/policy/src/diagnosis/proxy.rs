@@ -53,8 +53,9 @@ pub(super) fn certificate_fault(name: &str, proxy: &ProxyRow) -> Option<Step> {
     ))
 }
 
-/// Whether the certificates in the held secrets, and those that the admin API's `/certs` shows, are valid at `now`.
-/// All times are whole seconds in RFC 3339 and UTC, so they can be compared as texts.
+/// Checks that a proxy has acknowledged all its SDS secrets (`held`), and that their certificates are valid at `now`,
+/// as well as the leaves in `served`, the response of its admin API's `/certs`. All times are whole seconds in RFC 3339
+/// and UTC, so they can be compared as strings.
 #[must_use]
 pub fn certificates(resources: &[ResourceRow], served: &Value, now: &str) -> Step {
     let is_valid = |from: Option<&str>, until: Option<&str>| from <= Some(now) && Some(now) < until;
@@ -116,7 +117,9 @@ pub fn omitted(id: &str, reason: &str) -> Step {
     Step::failed(Cause::InvalidUpstream, format!("Upstream {id:?} cannot be called: {reason}"), advice)
 }
 
-/// Checks that a proxy holds the xDS resources of an upstream: its listener, routes, clusters and endpoints.
+/// Checks that a proxy has acknowledged the xDS resources of an upstream: its listener, routes, clusters and endpoints.
+/// It stops at a missing listener or route. An on-demand upstream that the proxy has not requested yet gets only a
+/// note.
 #[must_use]
 pub fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Vec<Step> {
     let id = &upstream.id;

@@ -51,6 +51,7 @@ pub(super) fn legs(explanation: &Explanation) -> impl Iterator<Item = &Leg> {
 pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     let to = case.question.to;
     let explanation = case.explanation;
+    // The routes contain something that the token may not read.
     if case.hides_routes {
         return Vec::new();
     }
@@ -110,7 +111,8 @@ fn requests(route: &Route) -> String {
     if is_for_all(route) { "requests".to_owned() } else { format!("requests with {}", route.conditions.join(", ")) }
 }
 
-/// A route with which the proxy answers by itself.
+/// Reports a route with a direct response or a redirect, and proposes a fix if that fails the call. `None` for other
+/// routes.
 fn reply(case: &Case<'_>, route: &Route) -> Option<Step> {
     let Question { from, request, .. } = case.question;
     let Ok(Action::Answer { status }) = &route.action else { return None };
@@ -122,6 +124,7 @@ fn reply(case: &Case<'_>, route: &Route) -> Option<Step> {
     }
 
     let step = Step::failed(Cause::RouteResponds, message, "");
+    // The route in its config entry, which a fix would edit.
     let written = field(case, route, "");
     Some(match (written, request) {
         (Some(written), _) if is_for_all(route) => {

@@ -61,6 +61,7 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
         steps.extend(with_protocol_mismatch(case, target, judged));
     }
     steps.extend(targets.iter().find_map(|target| at_other_port(case, target)));
+    // `end` is set if the caller is in another datacenter, so its reports are not expected here.
     if case.end.is_some() || has(&steps, StepStatus::Failed) {
         return steps;
     }
@@ -162,6 +163,9 @@ impl<'a> Traffic<'a> {
     }
 
     /// Says whether the calls work, or why they fail. `None` if no reported call says anything about the present.
+    ///
+    /// `sent` holds the reports of the caller's proxies, and `delivery` those of the called sidecars about their
+    /// applications. Reports that ended before the Raft index `changed` are obsolete.
     fn judge(&self) -> Option<Step> {
         let cause = self.delivery.unreachable().or_else(|| self.delivery.overflow()).or_else(|| self.refusal());
         if cause.is_some() {
@@ -285,9 +289,14 @@ impl<'a> Traffic<'a> {
     }
 
     /// The most specific cause of the failures in `sample`, the latest report of one of the caller's proxies.
+    ///
+    /// The first match wins; `None` if the reports allow no conclusion. `self.share` formats the share of the calls
+    /// that have a symptom, and is `None` if none has it.
     fn cause(&self, series: &Series<'_>, sample: &Sample) -> Option<Step> {
         let Self { case, target, delivery, .. } = self;
         let counts = &sample.counts;
+        // `fixed` is the Raft index of the last change that may have fixed the calls. A report covers the calls between
+        // the indexes `since` and `until`.
         let is_current = sample.until >= self.fixed;
         let still_fails = series.cluster.showing(self.fixed, CallCounts::failures).is_some();
 
@@ -351,6 +360,7 @@ impl<'a> Traffic<'a> {
         }
 
         // Proxies do not report the status of a gRPC call, so its failure may come from any of the filters.
+        // Such failures count only if the report began after the last change that may have fixed the calls.
         let grpc_errors = if sample.since >= self.fixed {
             self.share(series, |counts| counts.grpc_errors.saturating_sub(counts.server_errors))
         } else {
@@ -365,7 +375,7 @@ impl<'a> Traffic<'a> {
             return Some(Step::failed(Cause::ExtAuthz, message, advice));
         }
 
-        // A rate limit lets some calls pass.
+        // Only gRPC errors are left. A rate limit lets some calls pass, so suspect it only if not all have failed.
         let share = grpc_errors?;
         if sample.counts.grpc_errors < sample.counts.requests
             && let Some(step) = limits::rate(case, target, sample.counts.calls(), &share)
@@ -410,6 +420,7 @@ impl<'a> Traffic<'a> {
             return None;
         }
 
+        // Look for a called sidecar whose open connections have reached its inbound limit.
         for Series { proxy: sidecar, cluster } in &self.delivery.series {
             if let Some(limit) = limits::connection_limit(case, target, sidecar)
                 && limit.value.as_u64() <= Some(cluster.open)
@@ -421,6 +432,7 @@ impl<'a> Traffic<'a> {
         if counts.without_endpoint > 0 {
             return Some(self.ejected(&series.proxy, &share));
         }
+        // For TCP, where no requests are counted, a rate limit just closes connections. Blame it if one is configured.
         if let Some(step) = limits::rate(case, target, series.cluster.calls(), &share)
             && counts.requests == 0
         {
@@ -512,6 +524,7 @@ impl<'a> Traffic<'a> {
             return Some(Step::unknown(message, call_again(self.case)));
         }
 
+        // Each series keeps its last two reports with calls, newest first.
         let mut previous_samples = both_sides().filter_map(|series| series.cluster.samples.get(1));
         let has_failed = previous_samples.any(|sample| sample.counts.is_many(sample.counts.failures()));
         let (sample, worked) = self.newest_success(has_failed)?;

@@ -47,7 +47,8 @@ pub(super) struct Explainer<'a> {
 }
 
 impl<'a> Explainer<'a> {
-    /// Reads all that the state knows about the caller and the targets of a table.
+    /// Collects what is needed to explain a call through one route table: for each target its instance counts, its
+    /// intentions and filters (`guards`), and whether it is remote or behind a terminating gateway.
     pub(super) fn new(
         mesh: &Mesh,
         calls: &CallView<'_>,
@@ -58,6 +59,8 @@ impl<'a> Explainer<'a> {
         let Question { from, peer, request, arrivals, .. } = question;
         let view = calls.router.view;
         let local = &mesh.scope().datacenter;
+        // This is not about ACLs: an isolated proxy gets no endpoints for a target in another namespace whose
+        // intentions deny it. Such a target is hidden from it.
         let hidden_from_caller = hidden_from(mesh, view, &asked.call.from);
 
         let mut counts = BTreeMap::new();
@@ -76,6 +79,7 @@ impl<'a> Explainer<'a> {
 
         let is_local_sidecar = table.listener.is_none() && peer.is_empty();
         let mut request = request.cloned();
+        // Normalize the request in place as the caller's proxy would, which may reject it before routing.
         let before_routes = request.as_mut().and_then(|request| obstacles::at_caller(mesh, view, from, table, request));
 
         Self {
@@ -98,6 +102,8 @@ impl<'a> Explainer<'a> {
 
     /// Explains the routes in order, up to one that certainly takes the request. Also returns the first obstacle in the
     /// caller's own proxy.
+    ///
+    /// An obstacle is a reason other than an intention why the call fails or may fail.
     pub(super) fn routes(&self) -> (Vec<Route>, Option<Obstacle>) {
         let mut routes = Vec::new();
         let mut obstacle = self.before_routes.clone();
@@ -107,6 +113,7 @@ impl<'a> Explainer<'a> {
         }
 
         for (position, route) in self.table.routing.routes.iter().enumerate() {
+            // `unmet` is the first match condition that fails. A route's share is in millionths, so `MILLION` is all.
             let unmet = self.unmet(route);
             let takes_request = self.request.is_some() && unmet.is_none() && route.criteria.share == MILLION;
 
@@ -128,6 +135,7 @@ impl<'a> Explainer<'a> {
             }
         }
 
+        // The action of a listed route is an error if the route does not match.
         if obstacle.is_none() && routes.iter().all(|route| route.action.is_err()) {
             obstacle = Some(Obstacle::certain(from, format!("no route of {from} matches")));
         }
@@ -157,6 +165,8 @@ impl<'a> Explainer<'a> {
 
         // The error status with which the proxy answers, and the share of the requests that get it, in millionths.
         let error = match &route.action {
+            // An isolated sidecar gets no endpoints for targets in other namespaces that deny it. If that is true of
+            // all targets, it answers 403 even in place of a direct response or a redirect.
             routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed(Hidden::FromAll) => {
                 Some((REFUSED, MILLION))
             }
@@ -231,6 +241,8 @@ impl<'a> Explainer<'a> {
         let remote: BTreeMap<Target, Reach> =
             targets.iter().filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone()))).collect();
 
+        // `ejection` is set if the proxy may eject the chosen target, and `by_proxy` if the caller's proxies choose
+        // different targets.
         let Failover { position, ejection, by_proxy } = self.failover(leg);
         let (target, count) = &mut targets[position];
         let call = RoutedCall { target: target.clone(), request: received };
@@ -252,17 +264,21 @@ impl<'a> Explainer<'a> {
         Leg { share: leg.share, targets, remote, call, terminated, outage, decision, obstacle }
     }
 
-    /// Chooses the target that gets the calls of a leg now.
+    /// Chooses the failover target that gets the calls of a leg (one branch of a split) now, or the first one if none
+    /// can. The result also says why another target may get them instead.
     fn failover(&self, leg: &routing::Leg) -> Failover {
         let is_up = |target: &Target| {
             let is_healthy = self.counts.get(target).is_some_and(|count| count.healthy > 0);
             is_healthy && self.remote.get(target).is_none_or(|reach| reach.outage.is_none())
         };
+        // A target is guarded if the intentions of this mesh apply to it: it has sidecars and is not at a peer.
         let refuses = |target: &Target| {
             let guard = self.guards.get(&(target.service.clone(), target.port.clone()));
             target.is_guarded()
                 && guard.is_some_and(|(guard, _)| guard.refuses_handshake(&self.call.from, &target.port))
         };
+        // A target is hidden from isolated proxies, which get none of its endpoints, if it is in another namespace and
+        // its intentions deny the caller.
         let states = TargetStates { is_up: &is_up, refuses: &refuses, hidden: &|to| self.hidden(to) };
 
         let targets = Vec::from_iter(self.table.targets_of(leg));
@@ -271,6 +287,7 @@ impl<'a> Explainer<'a> {
 
         let from = &self.call.from.service;
         let mut failover = Failover { position, ejection: None, by_proxy: None };
+        // `tried` continues past each target that refuses connections, so the last one may take over.
         if let [_, .., last] = tried[..]
             && !refuses(last)
         {
@@ -311,6 +328,7 @@ impl<'a> Explainer<'a> {
         if !needs_instances {
             local.outage = None;
         }
+        // Fill in the decision of the target's intentions, and any obstacle from its other filters.
         self.apply_rules(call, &mut local);
 
         match self.arrivals.iter().find(|(known, _)| known == call).map(|(_, answer)| answer) {

@@ -162,6 +162,8 @@ pub struct Reach {
 }
 
 /// Explains calls from one service to another: one HTTP request, or all calls without a request.
+///
+/// The decision is that of the intentions. An obstacle is any other reason why the call fails or may fail.
 #[must_use]
 pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Explanation {
     let Question { peer, to, request, .. } = question;

@@ -101,7 +101,8 @@ fn read(request: &mut Request, service: &ServiceName, paths: PathRules, scheme: 
     Some(Obstacle::certain(service, format!("the proxy of {service} answers {answer}")))
 }
 
-/// The obstacle for all calls to a port: a missing listener, an authorization service, or an extension that decides.
+/// Finds what may stop any call to a port at the called sidecars, apart from intentions. In this order: a missing
+/// listener, an ExtAuthz service, or an inbound Envoy extension that can reject calls.
 fn general(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str) -> Option<Obstacle> {
     // Planning a sidecar is costly, so keep only one of those with equal settings.
     let mut sidecars = view.connect_instances(service);

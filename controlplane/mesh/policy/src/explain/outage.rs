@@ -38,7 +38,8 @@ impl Outage {
         Self::of_peering(view, peer).or_else(|| has_none.then(|| Self::no_gateway(&mesh.scope().datacenter)))
     }
 
-    /// The outage of a target without a healthy endpoint. `behind` are the instances behind its terminating gateways.
+    /// Explains why a target has no healthy endpoint; `None` if it has one. For a service behind terminating gateways,
+    /// `count` counts the gateways and `behind` the service's instances, and both need a healthy one.
     pub(super) fn at_end(target: &Target, count: InstanceCount, behind: Option<InstanceCount>) -> Option<Self> {
         let Target { service, subset, datacenter, peer, .. } = target;
         if count.healthy > 0 && behind.is_none_or(|behind| behind.healthy > 0) {

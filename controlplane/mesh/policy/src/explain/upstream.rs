@@ -57,6 +57,8 @@ impl UpstreamCall {
 }
 
 /// Counts the proxies of the caller, and describes the call with the settings of the first one that can make it.
+///
+/// In the count, `sidecars` includes API and ingress gateways, and `configured` are the proxies that can make the call.
 pub(super) fn of_local_caller(
     mesh: &Mesh,
     view: &StateView<'_>,
@@ -111,6 +113,7 @@ pub(super) fn of_local_caller(
         let caller = Service { name: from.clone(), ..Service::default() };
         (None, implicit_upstream(view, question, &caller))
     });
+    // If the question names no port, also return the other ports that the sidecars can call.
     ports.retain(|other| port.is_none() && *other != upstream.destination_port);
     (count, UpstreamCall::through(question, upstream, gateway, ports))
 }

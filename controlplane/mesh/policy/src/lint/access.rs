@@ -57,6 +57,8 @@ fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> 
     let mut findings = Vec::new();
     let mut seen = BTreeSet::new();
 
+    // An end is where a declared upstream or gateway route arrives after routing. Its guard holds the intentions and
+    // port protocols of the service there.
     for end in context.calls.declared_ends().iter().filter(|end| context.may_see(&end.from.service)) {
         let Some(guard) = end.guard.as_ref().filter(|guard| shows(&guard.service)) else { continue };
         let Some(intention) = guard.deciding(&end.from) else { continue };
@@ -97,11 +99,13 @@ fn open(context: &Context<'_>, service: &ServiceName) -> Vec<Finding> {
     let view = context.view;
 
     let mut findings = Vec::new();
+    // The first set has what config entries alone open; the second adds what sidecar registrations open.
     let of_entries = openings::of(view, service, Basis::Entries);
     for opening in openings::of(view, service, Basis::Registrations) {
         let message = format!("clients without a certificate pass the intentions of {service} with {opening}");
         if of_entries.contains(&opening) {
             let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
+            // Whether the service's `service-defaults` have the setting. Otherwise it comes from `proxy-defaults`.
             let is_own = match opening {
                 Opening::Permissive => !defaults.mutual_tls_mode.is_empty(),
                 Opening::Exposed(_) => !defaults.expose.paths.is_empty(),

@@ -15,7 +15,8 @@ use super::{Code, Context, Finding, remote, unknown_services, upgrade};
 /// The number of replicas for which the same ignored setting is listed.
 const NAMED_REPLICAS_MAX: usize = 3;
 
-/// The findings about the addresses of the instances on a node that the reader may see, and about Connect-native ones.
+/// Lints the instances on a node that the token may read: port clashes, unusable addresses and missing nftables rules.
+/// For Connect-native instances, it also checks their settings and upstreams.
 pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut first_at_address = BTreeMap::new();

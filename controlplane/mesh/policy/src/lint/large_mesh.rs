@@ -27,6 +27,7 @@ pub(super) fn findings(context: &Context<'_>, groups: &[Vec<Replica<'_>>]) -> Ve
     };
     let mut findings = Vec::new();
 
+    // `Source::Release`: nobody chose this value; it is the default of the release that created the cluster.
     let has_default = |sidecar: &Service| {
         destinations_of(view, sidecar) == Some(Resolved { value: Destinations::All, source: Source::Release })
     };

@@ -350,6 +350,7 @@ fn of_entry(context: &mut Context<'_>, entry: &ConfigEntry) -> Vec<Finding> {
     // Each notice becomes a finding. The one about a promoted canary has a code of its own.
     let subject = format!("{} {}", entry.kind().as_str(), entry.name());
     let canary = view.document::<weft_model::config_entry::Canary>(entry.name());
+    // A promotion is unwritten while only the canary entry, and no splitter or resolver, routes to the new version.
     let unwritten = canary.and_then(|canary| canary.unwritten(view.state().written_routes(entry.name())));
     let mut problems = Vec::new();
     for notice in notices {
@@ -363,6 +364,7 @@ fn of_entry(context: &mut Context<'_>, entry: &ConfigEntry) -> Vec<Finding> {
     problems.extend(remote::of_entry(context, entry));
     problems.extend(shadows::of_entry(context, entry));
     problems.extend(upgrade::of_entry(context, entry));
+    // `in_entry` drops the findings that the entry suppresses with `weft-lint-ignore` in its `Meta`.
     problems.into_iter().filter_map(|(code, message)| code.in_entry(entry, message)).collect()
 }
 

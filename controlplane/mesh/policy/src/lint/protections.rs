@@ -19,6 +19,8 @@ pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
     [of_settings(context), of_registrations(context), of_intentions(context), of_plain_text(context)].concat()
 }
 
+/// A finding for each security setting that is off, in the cluster's settings or in the Helm chart values that
+/// Kubernetes controllers have published. The chart values need `operator:read`.
 fn of_settings(context: &Context<'_>) -> Vec<Finding> {
     let view = context.view;
     let mut in_force = defaults::of_cluster(view);
@@ -45,7 +47,7 @@ fn of_settings(context: &Context<'_>) -> Vec<Finding> {
     findings
 }
 
-/// The protections that single sidecars turn off for themselves.
+/// A finding for each security setting that a sidecar turns off in the `Config` of its registration.
 fn of_registrations(context: &Context<'_>) -> Vec<Finding> {
     let mut rows: Vec<&dyn Row> = settings::of_cluster().collect();
     rows.retain(|row| Place::Sidecar.takes(row.about().scope) && row.protecting_value().is_some());
@@ -57,6 +59,7 @@ fn of_registrations(context: &Context<'_>) -> Vec<Finding> {
         };
 
         for row in &rows {
+            // Resolve the setting from the registration and the current defaults alone, without cluster-wide values.
             let mut inputs = Inputs::new(Release::CURRENT);
             inputs.add_from(Source::Proxy, &proxy.config, row.about());
             let value = row.resolve_json(&inputs).value;

@@ -71,7 +71,9 @@ pub(super) fn not_checked(context: &Context<'_>) -> Vec<Finding> {
     silent.filter_map(finding).collect()
 }
 
-/// The findings about the targets that a proxy cannot reach. A transparent proxy has targets that it never calls.
+/// Finds the targets of a proxy that are unreachable in another datacenter or at a peer, or missing from the datacenter
+/// to which calls are sent. For a transparent sidecar only explicit upstreams count, because it has targets that it
+/// never calls.
 pub(super) fn of_proxy(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
     let mesh = context.mesh;
     let view = context.view;
@@ -106,6 +108,7 @@ pub(super) fn of_proxy(context: &Context<'_>, node: &NodeName, proxy: &Service) 
         }
 
         // A missing local service is reported at its upstream or config entry, unless it runs in another datacenter.
+        // `is_member` marks the members of an aggregate (failover) cluster.
         let is_misplaced = !is_named && !cluster.id.is_member && context.may_run_elsewhere(service);
         if target.peer.is_empty() && (target.datacenter != mesh.scope().datacenter || is_misplaced) {
             problems.extend(unknown_services::of_target(context, "target", target));
@@ -121,6 +124,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
     let mut named = BTreeSet::new();
 
     // An intention for a peer has no effect unless the service is exported to that peer.
+    // The zeros are the create and modify indexes, which do not matter here.
     let intentions = entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0));
     for intention in intentions.filter(|intention| !intention.source_peer.is_empty() && context.reads_peerings()) {
         let peer = intention.source_peer;

@@ -10,7 +10,8 @@ use weft_model::discovery_chain::protocol;
 
 use super::Context;
 
-/// The sentences about what has changed for a config entry.
+/// Upgrade warnings for a config entry: one message for each restriction in it that version 0.1.0 skipped, and that
+/// proxies now enforce. If they cannot enforce a restriction, they refuse the calls that it covers.
 pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     let faults = restrictions::unenforceable(entry).0;
     let refused = faults.iter().map(|fault| format!("proxies refuse the calls that this covers: {fault}"));

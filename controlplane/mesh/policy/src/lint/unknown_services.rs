@@ -77,7 +77,9 @@ pub(super) fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Cod
     checked.filter_map(|target| of_target(context, "target", target)).collect()
 }
 
-/// Why a target has no instance at all, healthy or not.
+/// Reports a target that is not registered, has no proxy, or is an empty subset. Health is ignored. `role` is the
+/// message's word for the target. Also `None` if the token may not read the service, or its datacenter's catalog is
+/// unknown.
 pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> Option<(Code, String)> {
     let Target { service, subset, datacenter, .. } = target;
     if !context.may_see(service) || is_external(context, service) {

@@ -267,7 +267,8 @@ fn of_binding_rule(rule: &BindingRule, kind: &str) -> Option<String> {
     }
 }
 
-/// The binding rules and auth methods that grant less or more than before, and the tokens of these methods.
+/// Upgrade warnings for ACL logins: the binding rules and auth methods that grant less or more than in version 0.1.0,
+/// and the existing tokens of the methods with such rules.
 fn binding_rules(context: &Context<'_>) -> Vec<ChangedObject> {
     let mut changes = Vec::new();
     let mut methods_with_changed_rules = BTreeSet::new();

@@ -69,8 +69,8 @@ fn listed(mut items: Vec<String>, plural: &str, separator: &str) -> String {
 }
 
 impl Routed<'_> {
-    /// The access of a call through these tables, by the rules of this state. `shows` tells the services whose names and
-    /// rules the reader may see.
+    /// Summarizes what a caller may do through these route tables, under the intentions of this state. `shows` tells
+    /// the services whose names and rules the token may read, and `budget` limits the search.
     pub(super) fn access(
         &self,
         call: &Call,
@@ -79,6 +79,7 @@ impl Routed<'_> {
         budget: &mut Budget,
     ) -> RoutedAccess {
         let mut parts: Vec<Part> = Vec::new();
+        // An end is one possible outcome of routing: a route with one of its targets, or with a direct response.
         for (end, is_closed_if_isolated) in self.ends(call, tables) {
             parts.extend(parts_of(&end, is_closed_if_isolated, shows, budget));
         }
@@ -101,6 +102,9 @@ impl Routed<'_> {
 }
 
 /// The access that a caller has at one end of its routes: one part, or one for each protocol of the target's sidecars.
+///
+/// An end is a route with one of its targets, or with a direct response. `is_closed_if_isolated` means that an isolated
+/// sidecar would answer 403 instead of that response, because all targets deny the caller.
 fn parts_of(
     end: &End,
     is_closed_if_isolated: bool,
@@ -129,6 +133,7 @@ fn parts_of(
     for policy in guard.policies(&end.from, end.port()) {
         let mut access = Access::of(policy, budget);
         let mut edits = String::new();
+        // Only some requests are allowed, so it can matter how the route rewrites them.
         if let Access::Some(text, _) = &mut access {
             // The edits are only compared, never shown, so their debug form will do.
             if Edited::by(end).matters_to(&guard.applying(&end.from)) {

@@ -75,6 +75,9 @@ impl<'a> Prover<'a> {
 
     /// Searches breadth-first from the destination backwards, until it reaches a service that `caller` may call. This is
     /// the fast search for meshes without namespaces and grants, which reads the stored intentions in place.
+    ///
+    /// A link is a service from which allowed calls lead to the destination. The result is a chain from `caller`
+    /// through such links, or `None` if there is none. The visited links are left in `self.links`.
     fn in_default_namespace(
         &mut self,
         caller: &Caller,
@@ -82,6 +85,7 @@ impl<'a> Prover<'a> {
     ) -> Result<Option<Counterexample>, Unknown> {
         let any = ServiceName::from(WILDCARD);
         let wildcard_entry = search.entries.get(&any).copied();
+        // Seed the queue with the services that may make one of the assertion's calls to the destination.
         self.add_last_links(&mut search)?;
         self.links.clear();
 
@@ -115,14 +119,15 @@ impl<'a> Prover<'a> {
         Ok(None)
     }
 
-    /// The backward breadth-first search for meshes with namespaces or grants. Each wildcard is a link that stands for
-    /// those of its services that no intention names.
+    /// Searches breadth-first from the destination backwards for a chain of allowed calls that starts at `caller`, in a
+    /// mesh with namespaces or grants. The services in between are links, and those visited are left in `self.links`. A
+    /// wildcard is a link that stands for those of its services that no intention names.
     fn across_namespaces(
         &mut self,
         caller: &Caller,
         mut search: Search<'a>,
     ) -> Result<Option<Counterexample>, Unknown> {
-        // The services of a wildcard can call one another.
+        // `closed` has the names that the search skips. Wildcards stay open: their services can call one another.
         search.closed.retain(|name, ()| !name.is_wildcard());
         let mut unreached = ByNamespace::new();
         for name in self.known_services().into_iter().chain([ALL.into()]) {
@@ -137,6 +142,7 @@ impl<'a> Prover<'a> {
         while let Some(link) = search.links.get(position) {
             let to = link.service.clone();
             self.links.push(to.clone());
+            // `false`: this is not the last hop, so any allowed call counts, and not only those of the assertion.
             if self.is_link(&caller.service, &to, false)? {
                 return self.example(caller, &search, position);
             }
@@ -147,6 +153,9 @@ impl<'a> Prover<'a> {
     }
 
     /// Queues the unreached services that may call `to`, which is the link at `position`, or else the destination.
+    ///
+    /// On the last hop, to the destination, only the assertion's calls count; on earlier hops any allowed call does.
+    /// `search.closed` has the services that are queued already or excluded from chains.
     fn queue_callers(
         &mut self,
         search: &mut Search<'a>,
@@ -275,7 +284,8 @@ impl<'a> Prover<'a> {
         move |service| is_general || with_settings.contains(service)
     }
 
-    /// Whether a service allows any call of another one. `rules` are its intentions, sorted by precedence.
+    /// Whether `to` allows at least one call from `from`. `rules` are the intentions of `to`, sorted by precedence. If
+    /// it allows none, the responsible rules are recorded in `rests_on`.
     fn may_call(
         &mut self,
         search: &mut Search<'a>,
@@ -288,6 +298,7 @@ impl<'a> Prover<'a> {
             None => self.guard.default == DefaultPolicy::Allow,
             Some((_, source)) if source.action == Some(Action::Deny) => false,
             Some((entry, source)) if source.action.is_some() && entry.jwt.is_none() => true,
+            // The intention has L7 permissions or needs a JWT, so search for a request that passes.
             Some(rule) => self.has_allowed_request(search, from, to, *rule)?,
         };
 

@@ -91,8 +91,9 @@ pub(super) struct Comparison<'a> {
     pub(super) budget: Budget,
 }
 
-/// The first `count_max` changes of access to the services for which `shows` is true. Rules that are written in another
-/// way and decide alike are no change.
+/// Lists who gains or loses access between two states: at most `count_max` changes, for the called services for which
+/// `shows` is true. Rules that are rewritten but decide alike are no change. Grants are temporary allow rules, so a
+/// change that lasts only until they expire is marked `while_granted`.
 #[must_use]
 pub fn access_changes(
     before: &State,
@@ -130,7 +131,8 @@ pub fn access_changes(
     changes
 }
 
-/// The changes of access to each affected service that the reader may see. It stops once it has `count_max` of them.
+/// The changes of access to each affected service that the token may read. It stops once it has at least `count_max`,
+/// so it can return more.
 fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange> {
     let views = comparison.states.each_ref().map(|state| state.view);
     let shows = comparison.shows;
@@ -146,6 +148,7 @@ fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange
 
     let mut changes = Vec::new();
     for name in affected_names(&comparison, &routed).iter().filter(|name| shows(name)) {
+        // First the change for clients without a certificate: permissive mTLS and exposed paths.
         changes.extend(comparison.without_tls(name));
 
         let is_routed = routed.contains(name);
@@ -310,6 +313,9 @@ impl<'a> Comparison<'a> {
 
     /// Looks for a call that the new routes newly allow, and for one that they newly refuse. Unlike the search between two
     /// intentions, this only tries samples, so it can miss an example.
+    ///
+    /// `tables` are the route tables before and after the change. An end is a route with one of its targets, or with a
+    /// direct response. Requests that get a direct response are tried last.
     fn examples(&mut self, call: &Call, tables: &[Vec<Rc<Table>>; 2]) -> Examples {
         // Sample an allowed and a refused call for each end in each state. `None` stands for a TCP connection.
         let mut candidates = Vec::new();

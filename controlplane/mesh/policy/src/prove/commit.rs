@@ -78,6 +78,7 @@ impl Write<'_> {
         let other_version = other_entry.as_ref().and_then(|entry| entry.value.document::<Invariant>());
 
         for (position, assertion) in invariant.assertions().enumerate() {
+            // Whether the assertion exists both before and after the write.
             let is_kept = other_version.is_some_and(|other| other.assertions().any(|known| known == assertion));
             if is_removed && is_kept {
                 continue;

@@ -61,8 +61,11 @@ pub(crate) fn refused_routes(
 }
 
 /// Describes each end of a call that refuses the caller entirely, or refuses requests that the called name allows.
+///
+/// An end is a route with one of its targets. It is a detour if that target is another service than the called one.
 fn refusals(state: &Routed<'_>, call: &Call, shows: &dyn Fn(&ServiceName) -> bool, budget: &mut Budget) -> Vec<String> {
     let caller = &call.from;
+    // The intentions of the called name, which would decide if no route led elsewhere.
     let direct = state.calls.guard(&call.to);
     let mut access = |guard: &Guard, port: &str| -> Vec<Access> {
         guard.policies(caller, port).map(|policy| Access::of(policy, budget)).collect()
@@ -155,7 +158,9 @@ fn rerouted(mut comparison: Comparison<'_>) -> Vec<String> {
 }
 
 impl Comparison<'_> {
-    /// Why a trial cannot judge a call: its routes change, may lead to a refusal, and give other access than the trial sees.
+    /// Reports a route change that may break a call without a trial noticing. In a trial, sidecars evaluate the
+    /// proposed intentions on live traffic, which still takes the current routes. `None` if the routes stay the same,
+    /// cannot make the call worse, or give the same access as the trial sees.
     fn rerouted(&mut self, call: &Call, shows_caller: bool) -> Option<String> {
         let [former, tables] = self.tables(call);
         if former == tables {
@@ -171,6 +176,7 @@ impl Comparison<'_> {
 
         // A new route of a gateway takes requests that another service has got so far.
         let is_gateway = former.iter().chain(&tables).any(|table| table.listener.is_some());
+        // With the new routes, an isolated sidecar would answer 403 in place of a route's direct response.
         let closes = new_access.is_closed_if_isolated() && !tried.is_closed_if_isolated();
         let is_worse = if is_gateway {
             new_access.may_refuse() || new_access.lacks_route_of(&old_access)

@@ -129,7 +129,8 @@ pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName>
 }
 
 /// Notices about the names in an assertion that may be misspelt: an assertion about a service that does not exist holds
-/// easily. For a destination, they also say which connections a proof covers. `may_see` tells the services that the reader may see.
+/// easily. If the called service is an external `Destination`, they also say which connections a proof covers.
+/// `may_see` tells the services that the token may read.
 #[must_use]
 pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&ServiceName) -> bool) -> Vec<Notice> {
     let router = Router::new(view);
@@ -222,6 +223,7 @@ impl<'a> Prover<'a> {
     fn callers(&self) -> Vec<Caller> {
         let Assertion { mode, calls, .. } = self.assertion;
         if !calls.from.is_wildcard() {
+            // `own` means a service of this mesh, as opposed to one of a peer.
             return vec![Caller::own(&calls.from)];
         }
 
@@ -239,7 +241,8 @@ impl<'a> Prover<'a> {
         let mut others = self.inputs.all_callers();
         others.insert(Caller::own(&calls.from));
         if self.follows_chains() {
-            // Any intention may give one service of the namespace a first link.
+            // The assertion also forbids indirect calls. A service that any intention or grant names as its source may
+            // start a chain that the others cannot, so it is checked separately.
             let named = self.state.view.intentions_where(|source| calls.from.covers(&source.name));
             others.extend(self.state.grants().map(|grant| Caller::own(&grant.from)));
             others.extend(named.iter().map(|intention| Caller::own(&intention.source)));
@@ -294,6 +297,10 @@ impl<'a> Prover<'a> {
 
     /// Finds a call for the destination that gets `action` at the end of its routes. Without such an example, the result is
     /// unknown if some end is in doubt, or if `always` is asserted for calls that no route takes.
+    ///
+    /// Such a call is a counterexample: `action` is `Allow` to refute a `never`, and `Deny` to refute an `always`. An
+    /// end is a route with one of its targets, or with a direct response. `Ok(None)` means that the routes give no
+    /// counterexample.
     fn routed(&mut self, caller: &Caller, action: Action) -> Result<Option<Counterexample>, Unknown> {
         let calls = self.assertion.calls;
         let mut doubts = Vec::new();
@@ -311,6 +318,7 @@ impl<'a> Prover<'a> {
                 match self.state.find(&call, &end, action, calls, &mut self.budget)? {
                     Found::NoCall => continue,
                     Found::NoExample => {
+                        // Record the rules on which the proof depends.
                         self.rests_on.extend(end.guard.iter().flat_map(|guard| search::deciders(guard, caller)));
                     }
                     Found::Example(example) => return Ok(Some(*example)),
@@ -323,6 +331,7 @@ impl<'a> Prover<'a> {
 
         if action == Action::Deny && !has_call {
             if !self.state.calls.router.is_gateway(&caller.service) {
+                // A sidecar routes every request, so the assertion matches no normalized, unambiguous one.
                 return Err(Unknown::only_ambiguous());
             }
             // A wildcard covers a gateway only for the routes that it has. A gateway that is named must have one.
@@ -361,6 +370,7 @@ impl<'a> Prover<'a> {
             format!("{} is open: any client without a certificate can call {opening}", Caller::own(service))
         };
 
+        // `false`, here and below, turns off the special handling of ambiguous paths (`guard_paths`).
         let matching = space::matching(calls, Action::Allow, false);
         for opening in &self.state.openings(&calls.to) {
             // Skip an exposed path that none of the assertion's requests has.

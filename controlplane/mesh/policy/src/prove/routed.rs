@@ -81,7 +81,9 @@ impl<'a> Routed<'a> {
         openings::of(self.view, service, self.calls.basis)
     }
 
-    /// The inputs for the calls of one service; with `*`, for those of all.
+    /// Collects everything that decides about the calls from `from` to `to`: the route tables for each caller and port,
+    /// and the intentions and mTLS bypasses (openings) of each service that they reach. A wildcard as `from` stands for
+    /// all callers.
     pub(super) fn inputs(&self, from: &ServiceName, to: &ServiceName) -> Inputs {
         let callers =
             if from.is_wildcard() { self.calls.router.routing_callers(to) } else { BTreeSet::from([from.clone()]) };
@@ -161,8 +163,10 @@ impl<'a> Routed<'a> {
         Ok(example.map(|request| conditions::completed(end, request)))
     }
 
-    /// Finds a call among `calls` that takes an end, and for which the target decides on `action`. An error of the
-    /// caller's own proxy counts as a refusal.
+    /// Searches the requests that `calls` describes for one that takes `end` (a route with one of its targets, or with
+    /// a direct response) and gets `action` there. An error response of the caller's proxy counts as a refusal.
+    /// `NoCall` means that none takes this end, `NoExample` that none of those gets the action, and `Doubt` that some
+    /// may.
     pub(super) fn find(
         &self,
         call: &Call,
@@ -172,6 +176,7 @@ impl<'a> Routed<'a> {
         budget: &mut Budget,
     ) -> Result<Found, Unknown> {
         let caller = &call.from;
+        // Whether authorization checks for ambiguous paths, which applications may interpret differently.
         let guard_paths = self.calls.guard(&call.to).guard_paths;
 
         // Does any of the calls take this end? On TCP, all do.
@@ -204,6 +209,7 @@ impl<'a> Routed<'a> {
             // confirm that this one takes the route and gets the action.
             if let Some(sent) = &sent {
                 let received = example.request.take();
+                // An example without a request is a TCP connection, whose requests the target does not inspect.
                 let is_judged = received.is_some();
                 let request = received.map(|request| if matters { edited.undone(request, sent) } else { request });
                 let request = conditions::completed(end, request.unwrap_or_else(|| sent.clone()));

@@ -51,6 +51,8 @@ pub(crate) fn same_callers(
 
 /// Checks that the new service has the ports of the old one, and decides alike about each caller. It may allow more
 /// only to callers that the old rules do not name, and that have not `declared` an upstream or a route.
+///
+/// The services are the two versions of a canary. A guard holds the intentions and ports of one of them.
 fn compare(old_guard: &Guard, new_guard: &Guard, declared: &BTreeSet<ServiceName>) -> Result<(), CallerMismatch> {
     let old = old_guard.service.clone();
     let new = new_guard.service.clone();
@@ -63,6 +65,7 @@ fn compare(old_guard: &Guard, new_guard: &Guard, declared: &BTreeSet<ServiceName
     for caller in &known | &new_guard.callers().collect() {
         let old_policy = old_guard.policy(&caller, Protocol::Http);
         let new_policy = new_guard.policy(&caller, Protocol::Http);
+        // Finds a request that the first policy allows and the second one denies.
         let mut difference = |allowing, denying| match space::difference(allowing, denying, &mut budget) {
             Ok(example) => Ok(example.map(|request| text::call(Some(&request)))),
             Err(why) => {

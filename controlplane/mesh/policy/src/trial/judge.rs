@@ -62,7 +62,9 @@ struct Observed {
     gaps: Vec<String>,
 }
 
-/// Judges the reports about a trial with this [coverage](trial::coverage).
+/// Evaluates a trial, in which proposed rules are tested on live traffic without being enforced. `coverage` says which
+/// calls to each service must have been seen, and `budget` how many may be refused. The trial passes if the result has
+/// neither an `excess` over the budget nor `gaps`, the reasons why calls may have been missed.
 #[must_use]
 pub fn judge(
     calls: &CallView<'_>,
@@ -73,6 +75,7 @@ pub fn judge(
 ) -> Judgement {
     let view = calls.router.view;
 
+    // Merge three sources: HTTP requests, TCP connections in the mesh (`edges`), and egress (`outside`).
     let mut observed = Observed::default();
     observed.add_requests(reports.counts);
     if let Some(summary) = &reports.edges {
@@ -103,6 +106,7 @@ pub fn judge(
         observed.gaps.push(format!("{} calls were judged, and {} are needed", total.requests, budget.requests_min));
     }
 
+    // If proxies have been registered since the trial began, waiting may still bring the missing reports.
     let has_new_proxy =
         |name| view.connect_instances(name).iter().any(|proxy| proxy.service.create_index > trial.based_on);
     let awaits_new_proxies = observed.lacks_reports && in_mesh(view).into_iter().any(has_new_proxy);
@@ -238,6 +242,9 @@ impl Observed {
 
     /// Adds the connections to the TCP ports of a service that the callers' proxies have reported. The reports do not tell
     /// ports apart, so a caller's upstreams tell which kind of port it calls.
+    ///
+    /// Connections are judged by the current and the proposed intentions. Where the reports do not suffice for that, a
+    /// gap is recorded, which keeps the trial from passing.
     fn add_connections(&mut self, ports: &TcpPorts<'_, '_>, name: &ServiceName, coverage: &Coverage, budget: &Budget) {
         let TcpPorts { view, trial, .. } = *ports;
         let Some(service) = trial.services.get(name) else { return };
@@ -255,6 +262,7 @@ impl Observed {
             let from = &edge.from;
             let [was_allowed, would_allow] = decisions(&edge.from);
             let uses_http = service.is_http && (edge.stats.requests > 0 || coverage.http_callers.contains(from));
+            // Skip a caller that can reach only HTTP ports: the called sidecars judge its requests.
             if uses_http && !coverage.tcp_callers.contains(from) && !trial::is_transparent(view, from) {
                 continue;
             }

@@ -32,8 +32,8 @@ pub enum UntriableChange {
     JwtProvider(ServiceName),
 }
 
-/// The services with instances in the mesh that enforce other intentions in `after` than in `before`, depend on a
-/// default policy that differs, or stop being permissive.
+/// Selects the services that a trial of the proposed state `after` has to watch: those with instances in the mesh whose
+/// enforced intentions change, that depend on a default policy that changes, or whose mTLS stops being permissive.
 ///
 /// # Errors
 /// The candidate changes something else that decides about calls, and that sidecars cannot try beside their rules.
@@ -121,8 +121,12 @@ pub fn coverage(calls: &CallView<'_>, trial: &Trial) -> BTreeMap<ServiceName, Co
 }
 
 /// Compares the current and the tried rules of one service, to learn which of its calls the trial must see.
+///
+/// To narrow means that the proposed rules may refuse a call that is allowed now. `declared` tells where upstreams and
+/// gateway routes arrive after routing.
 fn coverage_of(calls: &CallView<'_>, trial: &Trial, name: &ServiceName, declared: &DeclaredEnds<'_, '_>) -> Coverage {
     let [current, tried] = guards(calls, trial, name);
+    // The current and the proposed rules as they will be once all temporary grants have expired.
     let lasting = [&current, &tried].map(|guard| guard.clone().without_grants());
     let sources = named_sources(calls.router.view, &lasting, &current.peers);
 

@@ -37,7 +37,8 @@ fn passes(rules: &Rules, call: &OutsideCall) -> bool {
     call.addresses.iter().copied().all(passes)
 }
 
-/// The connections of each caller to each host, and the reasons why some may be missing.
+/// Judges the reported egress connections by the current rules and by those that the trial proposes. `answers` are the
+/// servers' reports. Returns the counts for each caller, host and port, and the reasons why connections may be missing.
 pub(super) fn judge(
     view: &StateView<'_>,
     trial: &Trial,
@@ -67,6 +68,7 @@ pub(super) fn judge(
                 continue;
             }
 
+            // Without a rule for the host name, address rules decide, but the list of addresses may be truncated.
             let by_name = tried.deciding(Called { name: call.name.as_deref(), address: None, port: call.port });
             let has_networks = tried.at(call.port).any(|rule| !rule.pattern.is_name());
             if by_name.is_none() && has_networks && call.addresses.len() >= OutsideCall::ADDRESSES_MAX {

@@ -16,8 +16,9 @@ use crate::prove;
 
 const HIDDEN_SERVICE: &str = "a service that the token may not read";
 
-/// Why the candidate can make calls fail in a way that no sidecar can try; empty if it cannot. `shows` tells the services
-/// that the reasons may name.
+/// Lists the changes from `before` to `after` that can make calls fail, but that a trial cannot detect by evaluating
+/// the proposed intentions on live traffic. Empty if there are none. `shows` tells the services that the messages may
+/// name.
 #[must_use]
 pub fn unjudged(
     before: &State,
@@ -86,12 +87,14 @@ fn changes_jwt_provider(before: &StateView<'_>, after: &StateView<'_>) -> bool {
     })
 }
 
-/// The reasons for one service, which they call `shown`: it closes exposed paths, ends exports, or gains filters.
+/// Lists the changes to one service that a trial cannot judge: it closes exposed paths, ends exports to peers, or gains
+/// filters. `shown` is its name in the messages, or a placeholder if the token may not read it.
 fn of_service(before: &StateView<'_>, after: &StateView<'_>, name: &ServiceName, shown: &str) -> Vec<String> {
     let mut reasons = Vec::new();
 
     let old_openings = openings::of(before, name, Basis::Registrations);
     let new_openings = openings::of(after, name, Basis::Registrations);
+    // The end of permissive mTLS is left out, because a trial does check for callers without TLS.
     if old_openings.difference(&new_openings).any(|closed| *closed != Opening::Permissive) {
         reasons
             .push(format!("a trial cannot judge the calls without TLS to a path that {shown} would no longer expose"));

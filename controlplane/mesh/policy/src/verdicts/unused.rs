@@ -34,8 +34,9 @@ pub enum IncompleteSummary {
     RestartedServer,
 }
 
-/// The intentions between two services without traffic in `summary`, the answer to `query`. The intentions of a caller
-/// that has not reported for the whole window are left out.
+/// Lists the intentions that allow calls between two services, but had no traffic in `summary`, the answer to `query`.
+/// It leaves out wildcards, callers at peers, callers that have not reported for the whole window, and services that
+/// the token may not read.
 ///
 /// # Errors
 /// The reason why the summary may lack calls.

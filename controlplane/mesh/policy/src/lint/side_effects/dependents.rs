@@ -27,7 +27,8 @@ pub(super) struct Dependents {
 }
 
 impl Dependents {
-    /// `views` are the states before and after the write.
+    /// Collects the config entries to check again after a write: the written ones and those that depend on them, or all
+    /// entries after a mesh-wide change. `views` are the states before and after the write.
     pub(super) fn of(views: &[StateView<'_>; 2], written: &BTreeSet<EntryKey>, affected: &Affected<'_>) -> Self {
         let after = &views[1];
         let mut dependents = Self { entries: written.clone(), ..Self::default() };
@@ -47,9 +48,11 @@ impl Dependents {
                 kind,
                 Kind::ApiGateway | Kind::InlineCertificate | Kind::FileSystemCertificate | Kind::JwtProvider
             ) {
+                // Add the gateways and routes that refer to this entry by name.
                 dependents.add_naming(after, &GATEWAYS_AND_ROUTES, name);
             }
         }
+        // A TCP listener takes only one route, so a `tcp-route` also affects its gateway and the competing routes.
         dependents.add_tcp_listeners(views);
         dependents
     }

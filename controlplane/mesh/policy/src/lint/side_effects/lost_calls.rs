@@ -32,6 +32,7 @@ pub(super) fn refused_callers(
     let reads_intentions = |service: &ServiceName| allows(&Permission::Intention(service.to_string(), Read));
     let mut notices = Vec::new();
     for change in access_changes(before, after, scope.default_policy, reads_intentions, CHANGES_MAX) {
+        // The examples are a newly allowed call and a newly refused one.
         let is_newly_refused = matches!(change.examples, Ok([_, Some(_)]));
         if !is_newly_refused || !matches!(change.way, Way::Routed(_)) {
             continue;

@@ -110,11 +110,13 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Records the faults that the write newly causes in the dependent config entries that still exist, checking at
+    /// most `ENTRIES_MAX` of them. A fault in an entry that the writer may not read only sets `has_hidden`.
     fn add_entries(&mut self, dependents: &Dependents, written: &BTreeSet<EntryKey>, affected: &Affected<'_>) {
         let after = StateView::untracked(self.sides[1].0);
         let mut entries = Vec::from_iter(dependents.entries.union(&dependents.by_wildcard));
         entries.retain(|(kind, name)| after.config_entry(*kind, name).is_some());
-        // Gateways are few, and must not fall behind the limit.
+        // Sort the few gateways first, so that the limit does not cut them off.
         entries.sort_by_cached_key(|(kind, _)| {
             !matches!(kind, Kind::IngressGateway | Kind::ApiGateway | Kind::TerminatingGateway)
         });
@@ -138,6 +140,9 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Records the faults that the write newly causes in proxies. It checks one proxy from each group of equivalent
+    /// ones, gateways first, for at most `PROXIES_MAX` groups. If the writer may read no proxy of a group, a fault only
+    /// sets `has_hidden`.
     fn add_proxies(&mut self, mut groups: Vec<Vec<Replica<'_>>>) {
         groups.sort_by_key(|group| group[0].sidecar().is_some());
         self.is_incomplete |= groups.len() > PROXIES_MAX;
@@ -167,7 +172,9 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// The faults of the object `subject` that are new, except for those with a reason in `known_reasons`.
+    /// Runs the check `faults` on the states after and before the write, and returns what only the later state has. It
+    /// omits faults with a reason in `known_reasons`, and the notices that the writer gets anyway (`self.own`). A fault
+    /// that mentions a service that the writer may not read is replaced by a generic notice about `subject`.
     fn new_faults(
         &self,
         subject: &str,
@@ -176,6 +183,7 @@ impl<'a> Comparison<'a> {
     ) -> Vec<Notice> {
         let [(before, former_mesh), (after, mesh)] = &self.sides;
         let others = OtherCatalogs::new();
+        // This view tracks its reads, from which `hidden_names` learns the services involved.
         let view = StateView::new(after);
         let mut new = faults(&Context::new(mesh, &view, &others, self.allows));
         new.retain(|notice| !self.own.contains(notice) && !known_reasons.contains(&notice.reason));
