@@ -121,6 +121,8 @@ impl Routes {
                 to.service = format!("{service}/{position}");
                 entries.add_splitter(&to.service, flat)?;
                 for mirror in &mut to.mirror {
+                    // The number tells repeated targets of one splitter apart. A mirror is in no splitter, so 0 will
+                    // do.
                     mirror.service = entries.name(0, &mirror.service, &std::mem::take(&mut mirror.service_subset));
                 }
             }
