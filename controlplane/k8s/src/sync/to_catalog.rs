@@ -268,6 +268,7 @@ impl Services {
             keys.extend(in_namespace(&cluster.services, &namespace.name).map(|(key, _)| key.clone()));
         }
 
+        // Kubernetes namespaces own service names. A change of these owners can affect any Service.
         if cluster.has_other_owners(before) {
             keys.extend(cluster.services.keys().cloned());
         } else if cluster.differs(before, [&NODE]) {

@@ -83,6 +83,9 @@ impl Destinations<'_> {
 
     /// The name that gets the cluster IP of a Service: if possible the service that its annotation names, and otherwise a
     /// resolver that is added for it. `known` has the addresses that older Services have assigned.
+    ///
+    /// The caller adds the IPs to the returned `Addresses`. A changed `generation`, or `is_new` (the servers lack the
+    /// resolver), makes the controller check their assignment again.
     fn entry_point(
         &self,
         entries: &mut Entries<'_>,
@@ -96,7 +99,8 @@ impl Destinations<'_> {
             // The Service then stands for all ports of the annotated service.
             if is_new && self.can_assign_addresses(service, name, known) {
                 // A service behind a terminating gateway has no instances in the mesh, so only a resolver lets it have
-                // addresses. The resolver of somebody else serves as well.
+                // addresses. `shared` adds an empty one if needed. It fails only if somebody else has written one,
+                // which serves as well.
                 if !self.has_pods(name) && entries.is_linked(name) {
                     let _ = entries.shared(Kind::ServiceResolver, name);
                 }
