@@ -343,6 +343,8 @@ impl Request {
         hooks: &mut Option<Hooks<'_>>,
         head: &mut Vec<u8>,
     ) -> Poll<Result<Response, ExchangeError>> {
+        // Besides uploading, this fails on a timeout or if the client is gone. The 0 is the number of response body
+        // bytes forwarded so far, which count as progress for the idle timeout.
         self.poll(cx, client, endpoint, 0, hooks.as_mut())?;
 
         // An early response ends an HTTP/1.1 connection: the rest of the body would be taken for the next request.

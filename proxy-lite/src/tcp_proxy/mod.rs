@@ -98,7 +98,8 @@ pub(crate) async fn serve(
         // The client has to see that data may be missing.
         Next::Reset => down.reset(),
         Next::Requests => return Some(Box::new(down)),
-        // HTTP/2 was detected, so the proxy serves the client itself and balances each stream.
+        // HTTP/2 was detected, so the proxy serves the client itself and balances each stream. Besides RBAC,
+        // `until_denied` ends this if the listener is removed, stops forwarding TCP or gains an authorization service.
         Next::Streams => {
             let _connection = target.request();
             tokio::select! {
@@ -208,7 +209,8 @@ async fn serve_balanced(
         Err(entry) => return log.write(down, &entry),
     };
 
-    // Connect to an endpoint. If that is an HTTP server, the connection must not be shared with other requests.
+    // Connect to an endpoint. For a TCP cluster, `Fresh` gives a new connection or a tunnel on a shared HTTP/2
+    // connection to a sidecar. An HTTP server needs `Raw`, a connection that no other request shares.
     let choice = choice_for(down, log, tcp);
     let tries_max = tcp.proxy.tries_max.map_or(TRIES_MAX, |tries| tries as usize);
     let want = if target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
@@ -233,7 +235,8 @@ async fn serve_balanced(
         return log.write(down, &Entry { flags: Flags::UPSTREAM_OVERFLOW, ..log.entry() });
     };
 
-    // Copy bytes in both directions.
+    // Copy bytes in both directions. Besides RBAC, `until_denied` ends this if the listener is removed, stops
+    // forwarding TCP or gains an authorization service.
     let next = tokio::select! {
         next = detection.forward(down, &mut up.conn, tcp.proxy.idle) => next,
         () = until_denied(current, tcp, caller) => {

@@ -454,8 +454,10 @@ impl Connecting {
         };
         pool.is_single.set(false);
 
-        // Dropping `self` wakes the waiting requests. With a detected protocol, that happens when this function
-        // returns. The first connection to a sidecar delays it until the SETTINGS frame tells its number of threads.
+        // Dropping `self` wakes the waiting requests. With a detected protocol, they wait until this function returns,
+        // because the connection may still fail below. On the first connection to a sidecar, they wait for its first
+        // event, normally the SETTINGS frame with its number of threads. Otherwise they wake now. `wanted` is `None`
+        // until a pooled connection has received that frame, and always in a pool for health checks.
         let is_first_to_sidecar = target.identity.is_some() && pool.wanted(&pool.shared.borrow()).is_none();
         let mut held_until_event = None;
         let _held_until_return;
@@ -495,6 +497,7 @@ impl Connecting {
 
         // A sidecar accepts a connection before it knows whether its application does, so a detected protocol waits
         // for the SETTINGS frame. A timeout is no failure: some servers send theirs only after the first request.
+        // `Ok(Err(_))` means that the connection has ended before any event, which drops `on_event` and its sender.
         if let Some(ready) = ready
             && matches!(timeout(SETTINGS_WAIT, ready).await, Ok(Err(_)))
         {
