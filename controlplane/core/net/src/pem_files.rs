@@ -7,10 +7,13 @@ use std::time::SystemTime;
 
 use anyhow::{Context, bail};
 use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use weft_model::decode;
+
+/// Stands in for the parser's own errors, which print raw bytes and could reveal a part of a key.
+const MALFORMED: &str = "malformed PEM: the file is truncated, has lost its line breaks, or contains invalid base64";
 
 /// The modification times of certificate files; `None` if one is missing.
 pub type Changed = Option<Vec<(PathBuf, SystemTime)>>;
@@ -66,22 +69,36 @@ fn expand(path: &Path) -> std::io::Result<Vec<PathBuf>> {
 
 /// The certificates in a PEM file; at least one. Blocks.
 pub fn certificates(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let bytes = fs::read(path)?;
-    let found = CertificateDer::pem_slice_iter(&decode::pem(&bytes)).collect::<Result<Vec<_>, _>>()?;
+    parse_certificates(&fs::read(path)?)
+}
+
+fn parse_certificates(bytes: &[u8]) -> anyhow::Result<Vec<CertificateDer<'static>>> {
+    let Ok(found) = CertificateDer::pem_slice_iter(&decode::pem(bytes)).collect::<Result<Vec<_>, _>>() else {
+        bail!(MALFORMED);
+    };
     if found.is_empty() {
-        bail!(decode::other_than_pem(&bytes).unwrap_or_else(|| missing("certificate", &bytes)));
+        bail!(decode::other_than_pem(bytes).unwrap_or_else(|| missing("certificate", bytes)));
     }
     Ok(found)
 }
 
 /// The private key in a PEM file. Blocks.
 pub fn private_key(path: &Path) -> anyhow::Result<Arc<dyn SigningKey>> {
-    let bytes = fs::read(path)?;
-    // The parser's error is not shown, because it could reveal a part of the key.
-    let key = PrivateKeyDer::from_pem_slice(&decode::pem(&bytes))
-        .map_err(|_| anyhow::anyhow!(missing("private key", &bytes)))?;
+    let key = parse_private_key(&fs::read(path)?)?;
     rustls::crypto::aws_lc_rs::sign::any_supported_type(&key)
         .map_err(|_| anyhow::anyhow!("unsupported type of private key"))
+}
+
+fn parse_private_key(bytes: &[u8]) -> anyhow::Result<PrivateKeyDer<'static>> {
+    let text = decode::pem(bytes);
+    // The headers of a key that OpenSSL has encrypted look like invalid base64 to the parser.
+    let is_encrypted = String::from_utf8_lossy(&text).contains("ENCRYPTED");
+
+    match PrivateKeyDer::from_pem_slice(&text) {
+        Ok(key) => Ok(key),
+        Err(error) if is_encrypted || matches!(error, pem::Error::NoItemsFound) => bail!(missing("private key", bytes)),
+        Err(_) => bail!(MALFORMED),
+    }
 }
 
 /// The error for a PEM file without the expected content. It recognizes common mix-ups.
@@ -104,6 +121,17 @@ fn missing(wanted: &str, bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_damaged_file_is_told_from_a_swapped_or_encrypted_one() {
+        let key_error = |text: &str| parse_private_key(text.as_bytes()).unwrap_err().to_string();
+        assert_eq!(key_error("-----BEGIN PRIVATE KEY-----\nAAAA\n"), MALFORMED);
+        assert!(key_error("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n").contains("swapped"));
+        assert!(key_error("-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n").contains("is encrypted"));
+
+        let truncated = parse_certificates(b"-----BEGIN CERTIFICATE-----\nAAAA\n");
+        assert_eq!(truncated.unwrap_err().to_string(), MALFORMED);
+    }
 
     #[test]
     fn errors_recognize_other_kinds_of_files() {
