@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use weft_base::recent::Recent;
+
 use super::operator::Message;
 use super::settings::{AccessLog, AccessLogs, Sink};
 use super::writer::Writer;
@@ -90,7 +92,7 @@ impl Logs {
 pub(crate) struct Writers {
     known: BTreeMap<Sink, Weak<Writer>>,
     /// Warnings about access log settings that were logged already, and are not repeated.
-    logged: BTreeSet<String>,
+    logged: Recent<String, (), 256>,
 }
 
 impl Writers {
@@ -113,9 +115,9 @@ impl Writers {
     }
 
     fn log_once(&mut self, notice: String) {
-        if !self.logged.contains(&notice) {
+        if self.logged.get(&notice).is_none() {
             tracing::warn!("access logs: {notice}");
-            self.logged.insert(notice);
+            self.logged.insert(notice, ());
         }
     }
 

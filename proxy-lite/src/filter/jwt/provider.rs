@@ -1,6 +1,6 @@
 //! An issuer of JWTs, and the verification of one token. All worker threads share the verified tokens.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
+use weft_base::recent::Recent;
 use weft_jwt::{Key, Token};
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::filter::http::jwt_authn::JwtProvider;
@@ -44,7 +45,7 @@ pub(super) struct Provider {
     keys: Vec<Key>,
     payload_header: Option<(String, bool)>,
     claim_headers: Vec<(String, String)>,
-    verified: Mutex<HashMap<String, Arc<VerifiedToken>>>,
+    verified: Mutex<Recent<String, Arc<VerifiedToken>, CACHE_MAX>>,
 }
 
 /// A token whose signature and claims are valid.
@@ -138,11 +139,7 @@ impl Provider {
         }
 
         let token = Arc::new(self.verify(text, now)?);
-        let mut verified = self.verified.lock();
-        if verified.len() >= CACHE_MAX {
-            verified.clear();
-        }
-        verified.insert(text.to_owned(), Arc::clone(&token));
+        self.verified.lock().insert(text.to_owned(), Arc::clone(&token));
         Ok(token)
     }
 
