@@ -6,29 +6,46 @@ use weft_host::access::Bearer;
 use weft_model::Timestamp;
 use weft_model::acl::SecretHash;
 
-/// At this many entries the cache of resolved ACL tokens is cleared, which drops unused tokens.
-const ENTRIES_MAX: usize = 65_536;
-
 /// Resolved ACL tokens by the digest of their secret ID. Any change of a token, role or policy outdates all entries, so
-/// no dependency can be missed. An outdated entry is replaced at its next use, so that a change costs nothing here.
+/// no dependency can be missed, and the cache is never larger than the table of tokens.
 #[derive(Default)]
 pub(super) struct Cache {
-    entries: HashMap<SecretHash, (u64, Bearer, Option<Timestamp>)>,
+    /// The Raft index of the version of the ACL tables from which all entries were resolved.
+    changed_at: u64,
+    entries: HashMap<SecretHash, (Bearer, Option<Timestamp>)>,
 }
 
 impl Cache {
     /// The cached permissions of an ACL token, if the ACL tables last changed at this Raft index and the token has not
     /// expired.
     pub(super) fn get(&self, hash: &SecretHash, changed_at: u64, now: Timestamp) -> Option<Bearer> {
-        let (_, bearer, expires) = self.entries.get(hash).filter(|(at, ..)| *at == changed_at)?;
+        let (bearer, expires) = self.entries.get(hash).filter(|_| self.changed_at == changed_at)?;
         expires.is_none_or(|expires| expires > now).then(|| bearer.clone())
     }
 
     /// Adds a resolved token.
     pub(super) fn put(&mut self, hash: SecretHash, changed_at: u64, bearer: Bearer, expires: Option<Timestamp>) {
-        if self.entries.len() >= ENTRIES_MAX {
-            self.entries.clear();
+        if self.changed_at != changed_at {
+            *self = Self { changed_at, entries: HashMap::new() };
         }
-        self.entries.insert(hash, (changed_at, bearer, expires));
+        self.entries.insert(hash, (bearer, expires));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use weft_model::acl::Fallback;
+
+    use super::*;
+
+    #[test]
+    fn outdated_entries_are_dropped() {
+        let mut cache = Cache::default();
+        for (token, changed_at) in [(1, 7), (2, 8), (3, 8)] {
+            cache.put(SecretHash([token; 32]), changed_at, crate::anonymous(Fallback::Deny), None);
+        }
+        assert_eq!(cache.entries.len(), 2);
+        assert!(cache.get(&SecretHash([2; 32]), 8, Timestamp(0)).is_some());
+        assert!(cache.get(&SecretHash([2; 32]), 9, Timestamp(0)).is_none());
     }
 }

@@ -1,7 +1,6 @@
 //! Token resolution on client agents: asks a server and caches the answer for `acl.token_ttl`. While no server is
 //! reachable, `acl.down_policy` applies.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use uuid::Uuid;
+use weft_base::recent::Recent;
 use weft_model::Timestamp;
 use weft_model::acl::{Rules, SecretHash};
 use weft_model::secret::Secret;
@@ -18,8 +18,11 @@ use weft_settings::DownPolicy;
 /// How long a token is not resolved again after the servers could not be queried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The maximum number of ACL tokens that a client agent caches.
+/// The maximum number of valid ACL tokens that a client agent caches, and of other ones.
 const ENTRIES_MAX: usize = 4096;
+
+/// How long an unused token stays cached. Only an answer of the servers drops it, so an outage may last longer.
+const UNUSED_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The identity and the rules of a token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -46,13 +49,36 @@ pub(super) struct RemoteTokens {
     token_source: Arc<dyn TokenSource>,
     ttl: Duration,
     down: DownPolicy,
-    entries: Mutex<HashMap<SecretHash, Entry>>,
+    entries: Mutex<Entries>,
+}
+
+/// Valid tokens have their own table, so that requests with invented tokens cannot evict them.
+#[derive(Default)]
+struct Entries {
+    valid: Recent<SecretHash, Entry, ENTRIES_MAX>,
+    others: Recent<SecretHash, Entry, ENTRIES_MAX>,
 }
 
 struct Entry {
     /// The servers' answer for a token: `Some(None)` if the token is unknown, `None` if no server was reachable.
     answer: Option<Option<Known>>,
     until: Instant,
+    asked_at: Timestamp,
+}
+
+impl Entries {
+    fn get(&mut self, hash: &SecretHash) -> Option<&Entry> {
+        self.valid.get(hash).or(self.others.get(hash))
+    }
+
+    fn remove(&mut self, hash: &SecretHash) -> Option<Entry> {
+        self.valid.remove(hash).or_else(|| self.others.remove(hash))
+    }
+
+    fn insert(&mut self, hash: SecretHash, entry: Entry) {
+        let table = if matches!(entry.answer, Some(Some(_))) { &mut self.valid } else { &mut self.others };
+        table.insert(hash, entry);
+    }
 }
 
 impl RemoteTokens {
@@ -67,28 +93,26 @@ impl RemoteTokens {
         }
 
         let answer = self.token_source.resolve(token).await;
+        self.record(hash, answer, weft_host::now());
+    }
+
+    fn record(&self, hash: SecretHash, answer: Result<Option<Known>, ResolveError>, now: Timestamp) {
         let mut entries = self.entries.lock();
-        if entries.len() >= ENTRIES_MAX {
-            // Drop unknown tokens first, so that requests with invented tokens cannot evict valid ones.
-            entries.retain(|_, entry| matches!(entry.answer, Some(Some(_))));
-        }
-        if entries.len() >= ENTRIES_MAX {
-            entries.clear();
+        let former = entries.remove(&hash);
+        if former.is_none() && matches!(answer, Ok(Some(_))) {
+            let oldest_kept = now.minus(UNUSED_KEPT);
+            entries.valid.retain(|entry| entry.asked_at > oldest_kept);
         }
 
-        match answer {
-            Ok(known) => {
-                entries.insert(hash, Entry { answer: Some(known), until: Instant::now() + self.ttl });
-            }
+        let (answer, valid_for) = match answer {
+            Ok(known) => (Some(known), self.ttl),
             Err(why) => {
                 tracing::warn!("cannot resolve an ACL token on the servers: {why}");
-                let entry = entries.entry(hash).or_insert(Entry { answer: None, until: Instant::now() });
-                entry.until = Instant::now() + RETRY_PAUSE;
-                if self.down != DownPolicy::ExtendCache {
-                    entry.answer = None;
-                }
+                let extended = former.filter(|_| self.down == DownPolicy::ExtendCache);
+                (extended.and_then(|entry| entry.answer), RETRY_PAUSE)
             }
-        }
+        };
+        entries.insert(hash, Entry { answer, until: Instant::now() + valid_for, asked_at: now });
     }
 
     /// The servers' last answer for an ACL token, if there is one: `Some(None)` if the token is unknown.
@@ -170,6 +194,27 @@ mod tests {
             ask(&remote, &number.to_string()).await;
         }
         assert!(remote.known(&weft_state::secret_hash(&"good".into())).flatten().is_some());
-        assert!(remote.entries.lock().len() <= ENTRIES_MAX);
+        assert!(remote.known(&weft_state::secret_hash(&"0".into())).is_none());
+    }
+
+    #[test]
+    fn tokens_in_use_outlast_a_full_cache_and_an_outage_and_unused_ones_end() {
+        let remote = RemoteTokens::new(Arc::new(Servers::default()), TTL, DownPolicy::ExtendCache);
+        let hash = |number: usize| weft_state::secret_hash(&number.to_string().as_str().into());
+        let valid = || Ok(Some(Known { accessor: Uuid::nil(), rules: None, expires: None }));
+        let start = weft_host::now();
+        for number in 0..=ENTRIES_MAX {
+            remote.record(hash(number), valid(), start);
+            assert!(remote.known(&hash(0)).is_some());
+        }
+        assert!(remote.known(&hash(1)).is_none());
+
+        let later = start.plus(UNUSED_KEPT);
+        remote.record(hash(0), Err("no server".into()), later);
+        assert!(remote.known(&hash(ENTRIES_MAX)).is_some());
+
+        remote.record(hash(1), valid(), later);
+        assert!(remote.known(&hash(ENTRIES_MAX)).is_none());
+        assert!(remote.known(&hash(0)).is_some());
     }
 }
