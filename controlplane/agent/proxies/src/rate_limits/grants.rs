@@ -42,6 +42,9 @@ impl Grants {
         let mut by_service = self.by_service.lock();
         if let Some(shared) = shared {
             let now = Instant::now();
+            if !by_service.contains_key(&wanted.service) {
+                by_service.retain(|_, window| window.sum(now) > 0);
+            }
             let window = by_service.entry(wanted.service).or_insert_with(|| Window::new(now));
             Some(window.take(now, shared.requests_per_second, wanted.tokens))
         } else {

@@ -30,6 +30,7 @@ impl Window {
     }
 
     pub(super) fn add(&mut self, now: Instant, tokens: u32) {
+        self.expire(now);
         let slot = self.slot(now);
         match self.slots.back_mut() {
             Some((last, sum)) if *last == slot => *sum += tokens,
@@ -38,11 +39,15 @@ impl Window {
     }
 
     pub(super) fn sum(&mut self, now: Instant) -> u32 {
+        self.expire(now);
+        self.slots.iter().map(|(_, tokens)| tokens).sum()
+    }
+
+    fn expire(&mut self, now: Instant) {
         let slot = self.slot(now);
         while self.slots.front().is_some_and(|(first, _)| first + SLOTS <= slot) {
             self.slots.pop_front();
         }
-        self.slots.iter().map(|(_, tokens)| tokens).sum()
     }
 
     fn slot(&self, now: Instant) -> u128 {
@@ -64,5 +69,15 @@ mod tests {
         }
         let sum: u32 = taken.iter().sum();
         assert!(sum >= 900, "{sum} tokens in 10 seconds");
+    }
+
+    #[test]
+    fn a_window_that_is_never_read_stays_small() {
+        let begun = Instant::now();
+        let mut window = Window::new(begun);
+        for slot in 0..1000 {
+            window.add(begun + SLOT * slot, 1);
+        }
+        assert_eq!(window.slots.len() as u128, SLOTS);
     }
 }
