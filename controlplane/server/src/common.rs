@@ -194,7 +194,8 @@ pub(crate) fn mesh(config: &Config, node: &Node) -> Arc<Mesh> {
     let unsealer = Arc::new(weft_host::sealing::CertificateKeys(config.ca_seal_keys.clone()));
     let domains = std::iter::once(&config.dns.domain).chain(&config.dns.alt_domain);
     let dns_domains = domains.map(|name| name.to_ascii().trim_end_matches('.').to_owned()).collect();
-    Arc::new(Mesh::new(Scope { datacenter, default_policy, unsealer: Some(unsealer), dns_domains }))
+    let scope = Scope { datacenter, default_policy, unsealer: Some(unsealer), dns_domains };
+    Arc::new(if config.server { Mesh::new(scope) } else { Mesh::small(scope) })
 }
 
 /// What `/v1/agent/self` reports, among it the Consul version that weft is compatible with.

@@ -32,6 +32,7 @@ mod proxy_runtime;
 mod reload;
 mod self_registration;
 pub mod snapshot_lint;
+mod sweeps;
 mod systemd;
 mod tasks;
 mod unix_socket;

@@ -1,6 +1,7 @@
 //! Caches values derived from the replicated state until their inputs change.
 //!
-//! All readers share one computation per change. If there are too many values, those that no reader holds are dropped.
+//! All readers share one computation per change. Values that no reader holds are dropped if there are too many, or if
+//! nobody has read them between two sweeps.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,11 +18,18 @@ pub struct Memo<K, V> {
 
 #[derive(Debug)]
 struct Slots<K, V> {
-    by_key: BTreeMap<K, Arc<Slot<V>>>,
+    by_key: BTreeMap<K, Entry<V>>,
     /// The number of values that the cache can contain before it drops any.
     room: usize,
     /// The number of values at which the cache next drops those that no reader holds.
     sweep_at: usize,
+}
+
+#[derive(Debug)]
+struct Entry<V> {
+    slot: Arc<Slot<V>>,
+    /// Whether the value was read since the last [`Memo::sweep`].
+    was_read: bool,
 }
 
 /// The lock of a cached value is held while the value is computed, so that other readers wait for the result instead of
@@ -36,8 +44,8 @@ pub struct Derived<V> {
 }
 
 impl<K: Clone + Ord, V> Memo<K, V> {
-    /// Creates an empty cache. It drops no values before it contains `room` of them, and never a value that a reader
-    /// holds.
+    /// Creates an empty cache. Between sweeps, it drops no values before it contains `room` of them. It never drops a
+    /// value that a reader holds.
     #[must_use]
     pub fn with_room(room: usize) -> Self {
         let slots = Slots { by_key: BTreeMap::new(), room, sweep_at: room };
@@ -78,22 +86,33 @@ impl<K: Clone + Ord, V> Memo<K, V> {
         self.computed.load(Ordering::Relaxed)
     }
 
+    /// Drops the values that no reader holds, and that were not read since the last sweep.
+    pub fn sweep(&self) {
+        let mut slots = lock(&self.slots);
+        slots.by_key.retain(|_, entry| std::mem::take(&mut entry.was_read) || entry.is_held());
+        slots.sweep_at = slots.sweep_at.min(slots.by_key.len() * 2 + slots.room);
+    }
+
     fn slot(&self, key: &K) -> Arc<Slot<V>> {
         let mut slots = lock(&self.slots);
-        if let Some(slot) = slots.by_key.get(key) {
-            return Arc::clone(slot);
+        if let Some(entry) = slots.by_key.get_mut(key) {
+            entry.was_read = true;
+            return Arc::clone(&entry.slot);
         }
         if slots.by_key.len() >= slots.sweep_at {
-            // If a cached value or its slot is referenced outside this map, a reader is computing or using the value.
-            let in_use = |slot: &Arc<Slot<V>>| {
-                Arc::strong_count(slot) > 1 || lock(slot).as_ref().is_some_and(|value| Arc::strong_count(value) > 1)
-            };
-            slots.by_key.retain(|_, slot| in_use(slot));
+            slots.by_key.retain(|_, entry| entry.is_held());
             slots.sweep_at = slots.by_key.len() * 2 + slots.room;
         }
         let slot: Arc<Slot<V>> = Arc::default();
-        slots.by_key.insert(key.clone(), Arc::clone(&slot));
+        slots.by_key.insert(key.clone(), Entry { slot: Arc::clone(&slot), was_read: true });
         slot
+    }
+}
+
+impl<V> Entry<V> {
+    /// If a cached value or its slot is referenced outside the cache, a reader is computing or using the value.
+    fn is_held(&self) -> bool {
+        Arc::strong_count(&self.slot) > 1 || lock(&self.slot).as_ref().is_some_and(|value| Arc::strong_count(value) > 1)
     }
 }
 
@@ -174,5 +193,19 @@ mod tests {
             assert!(Arc::ptr_eq(held, &memo.get(&state, &key, |_| key)));
         }
         assert_eq!(memo.computed(), before);
+    }
+
+    #[test]
+    fn sweeps_keep_only_the_values_that_are_held_or_read() {
+        let memo: Memo<&str, ()> = Memo::with_room(8);
+        let state = with_nodes(&[]);
+        let _held = memo.get(&state, &"held", |_| ());
+        memo.get(&state, &"unused", |_| ());
+        for _ in 0..2 {
+            memo.get(&state, &"read", |_| ());
+            memo.sweep();
+        }
+        assert_eq!(Vec::from_iter(lock(&memo.slots).by_key.keys().copied()), ["held", "read"]);
+        assert_eq!(memo.computed(), 3);
     }
 }

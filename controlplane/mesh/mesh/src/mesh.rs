@@ -73,6 +73,7 @@ pub struct PrivateKeyError {
 
 /// The number of values that each cache can contain before it drops those that no reader holds.
 const ROOM: usize = 16_384;
+const SMALL_ROOM: usize = 64;
 
 /// A cache of the values that the configurations of all proxies share. Each read notes in the view on which topics of
 /// the state the value depends.
@@ -100,23 +101,45 @@ impl Mesh {
     /// Creates an empty cache of the values that the configurations of all proxies share.
     #[must_use]
     pub fn new(scope: Scope) -> Self {
+        Self::with_room(scope, ROOM)
+    }
+
+    /// Creates an empty cache for a client agent, which configures no proxies and so rarely reads a value twice.
+    #[must_use]
+    pub fn small(scope: Scope) -> Self {
+        Self::with_room(scope, SMALL_ROOM)
+    }
+
+    fn with_room(scope: Scope, room: usize) -> Self {
         Self {
             scope,
-            owners: Memo::with_room(ROOM),
-            networks: Memo::with_room(ROOM),
-            outside: Memo::with_room(ROOM),
-            chains: Memo::with_room(ROOM),
-            port_chains: Memo::with_room(ROOM),
-            endpoints: Memo::with_room(ROOM),
-            imported_routes: Memo::with_room(ROOM),
-            gateways: Memo::with_room(ROOM),
-            authorizations: Memo::with_room(ROOM),
-            exposed_checks: Memo::with_room(ROOM),
+            owners: Memo::with_room(room),
+            networks: Memo::with_room(room),
+            outside: Memo::with_room(room),
+            chains: Memo::with_room(room),
+            port_chains: Memo::with_room(room),
+            endpoints: Memo::with_room(room),
+            imported_routes: Memo::with_room(room),
+            gateways: Memo::with_room(room),
+            authorizations: Memo::with_room(room),
+            exposed_checks: Memo::with_room(room),
             http_routes: Memo::with_room(8),
-            settings: Memo::with_room(ROOM),
-            trust: Memo::with_room(ROOM),
+            settings: Memo::with_room(room),
+            trust: Memo::with_room(room),
             sample: None,
         }
+    }
+
+    /// Sweeps the caches that are keyed by names; see [`Memo::sweep`].
+    pub fn sweep(&self) {
+        self.http_routes.sweep();
+        self.chains.sweep();
+        self.port_chains.sweep();
+        self.endpoints.sweep();
+        self.imported_routes.sweep();
+        self.gateways.sweep();
+        self.authorizations.sweep();
+        self.exposed_checks.sweep();
     }
 
     /// The services by their virtual IPs. A reader notes the topics of the addresses that it looks up.

@@ -31,6 +31,7 @@ use crate::listeners::{Addresses, Listeners};
 use crate::log::Logging;
 use crate::proxy_runtime::ProxyRuntime;
 use crate::reload::Reloader;
+use crate::sweeps::{self, Sweep};
 
 /// The components of a server that its tasks and its listeners need.
 pub(super) struct Components {
@@ -46,6 +47,7 @@ pub(super) struct Components {
     pub(super) reloader: Reloader,
     pub(super) grpc: Routes,
     pub(super) runtime: ProxyRuntime,
+    pub(super) sweeps: Vec<Sweep>,
 }
 
 impl Components {
@@ -91,6 +93,11 @@ impl Components {
             &raft,
         )
         .with_taps(access_logs.switches());
+
+        let sweeps = vec![
+            sweeps::of(&proxies.shared_resources(), |resources| resources.sweep()),
+            sweeps::of(&mesh, |mesh| mesh.sweep()),
+        ];
 
         // Calls from other servers. Those about proxies are answered on the proxies' runtime.
         let mut proxy_handlers = Handlers::default();
@@ -144,6 +151,7 @@ impl Components {
             reloader,
             grpc,
             runtime,
+            sweeps,
         })
     }
 

@@ -28,6 +28,7 @@ pub(super) fn before_registration(components: &Components, member: &ClusterMembe
         optional("span export", span_export::start(host)),
         always("datacenters", datacenters.clone().run()),
         always("peerings", peerings.clone().run()),
+        always("sweeps", crate::sweeps::run(components.sweeps.clone())),
         always("routes for peers", peerings.clone().publish_routes()),
     ]
 }

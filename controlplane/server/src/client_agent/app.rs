@@ -34,6 +34,7 @@ use crate::listener_tls::Https;
 use crate::listeners::{self, Listeners, ServeGrpc};
 use crate::log::Logging;
 use crate::reload::Reloader;
+use crate::sweeps;
 use crate::tasks::{Tasks, always, optional, when};
 
 /// How long streams and requests may take to finish when a client agent shuts down. It is short because no other agent
@@ -94,6 +95,7 @@ impl ClientAgent {
             always("health checks", runner.with_remote_health(Arc::new(others)).run()),
             when(!is_registered, "definitions", definitions::register_later(common.clone())),
             always("reloads", reloader.run()),
+            always("sweeps", sweeps::run(vec![sweeps::of(&host.mesh, |mesh| mesh.sweep())])),
             always("heartbeats", while_staying(departure.clone(), heartbeat::run(servers.clone()))),
             when(config.tells_coordinates, "coordinates", while_staying(departure.clone(), coordinates)),
             always("anti-entropy", while_staying(departure, sync.run())),

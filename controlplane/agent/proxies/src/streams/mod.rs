@@ -142,6 +142,11 @@ impl Proxies {
         Self { taps: Some(taps), ..self }
     }
 
+    /// The cache of the resources that the streams share.
+    pub fn shared_resources(&self) -> Arc<SharedResources> {
+        Arc::clone(&self.shared.resources)
+    }
+
     /// Authenticates the other gRPC calls of proxies.
     pub fn authenticator(&self) -> Authenticator {
         Authenticator(self.shared.clone())

@@ -58,6 +58,14 @@ impl SharedResources {
         &self.mesh
     }
 
+    /// Drops unused resources; see [`Memo::sweep`]. Groups are first, because they hold parts.
+    pub fn sweep(&self) {
+        self.groups.sweep();
+        self.parts.sweep();
+        self.large_parts.sweep();
+        self.clusters_by_name.sweep();
+    }
+
     /// How many parts of proxy configurations and virtual hosts of gateways all streams together have built.
     #[must_use]
     pub fn builds(&self) -> u64 {
