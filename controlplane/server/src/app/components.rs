@@ -97,6 +97,7 @@ impl Components {
         let sweeps = vec![
             sweeps::of(&proxies.shared_resources(), |resources| resources.sweep()),
             sweeps::of(&mesh, |mesh| mesh.sweep()),
+            sweeps::of(&authority, LocalAuthority::sweep),
         ];
 
         // Calls from other servers. Those about proxies are answered on the proxies' runtime.

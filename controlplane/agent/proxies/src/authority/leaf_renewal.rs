@@ -86,7 +86,7 @@ impl LeafRenewal {
         drop(store);
         let Some(mut schedule) = self.load_or_issue(&mut roots).await else { return };
         while let Some(leaves) = due(&mut schedule, &self.leaves, &mut roots).await {
-            if leaves.remove_if_unused(&self.key, &self.leaf_state) {
+            if leaves.remove_if_unused(&self.key) {
                 return self.remove_file(&leaves).await;
             }
             drop(leaves);

@@ -10,13 +10,13 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use weft_ca::seal::Keyring;
-use weft_host::{AuthorityError, IssuedLeaf};
+use weft_host::{AuthorityError, IssuedLeaf, now};
 use weft_model::settings::CSR_MAX_PER_SECOND;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{StateView, Store};
 
 use super::current_ca;
-use super::holder::LeafKey;
+use super::holder::{LeafKey, is_deleted};
 use super::issue::{LastSigner, identity};
 use super::leaf_files::LeafFiles;
 use super::leaf_renewal::{LeafRenewal, LeafState};
@@ -70,10 +70,17 @@ pub(super) struct Leaves {
 }
 
 struct ManagedLeaf {
-    leaf_state: watch::Receiver<LeafState>,
+    leaf_state: watch::Sender<LeafState>,
     /// Whether the leaf was requested since its last renewal.
     asked: bool,
     _renewal: AbortOnDropHandle<()>,
+}
+
+impl ManagedLeaf {
+    /// Watchers are only added while the table of leaves is locked.
+    fn is_watched(&self) -> bool {
+        self.leaf_state.receiver_count() > 0
+    }
 }
 
 impl Leaves {
@@ -138,13 +145,13 @@ impl Leaves {
         let mut managed = self.managed.lock();
         if let Some(managed) = managed.get_mut(&key) {
             managed.asked = true;
-            return Ok(managed.leaf_state.clone());
+            return Ok(managed.leaf_state.subscribe());
         }
         self.admit(&key.service)?;
         let (sender, leaf_state) = watch::channel(LeafState::default());
-        let renewal = LeafRenewal { key: key.clone(), leaves: Arc::downgrade(self), leaf_state: sender };
+        let renewal = LeafRenewal { key: key.clone(), leaves: Arc::downgrade(self), leaf_state: sender.clone() };
         let renewal = AbortOnDropHandle::new(weft_tasks::spawn(renewal.run(Arc::clone(&self.store))));
-        managed.insert(key, ManagedLeaf { leaf_state: leaf_state.clone(), asked: true, _renewal: renewal });
+        managed.insert(key, ManagedLeaf { leaf_state: sender, asked: true, _renewal: renewal });
         Ok(leaf_state)
     }
 
@@ -162,18 +169,34 @@ impl Leaves {
         view.ca().and_then(|ca| CsrLimit::in_cluster(&ca.value.config, rate)).unwrap_or(CsrLimit::Any)
     }
 
-    /// Called when a leaf is due for renewal. Removes the leaf if it has no watcher and was not requested since its
-    /// last renewal; a later request issues a new one.
-    pub(super) fn remove_if_unused(&self, key: &LeafKey, leaf_state: &watch::Sender<LeafState>) -> bool {
+    /// Called when a leaf is due for renewal. Removes a leaf without a watcher if its token was deleted, or if it was not
+    /// requested since its last renewal; a later request issues a new one.
+    pub(super) fn remove_if_unused(&self, key: &LeafKey) -> bool {
         let mut managed = self.managed.lock();
         let Some(entry) = managed.get_mut(key) else { return true };
-        // A leaf with more than one receiver is watched: `managed` itself holds one, and others are only created while
-        // `managed` is locked.
-        if std::mem::take(&mut entry.asked) || leaf_state.receiver_count() > 1 {
+        let is_wanted = std::mem::take(&mut entry.asked) && !is_deleted(key.holder, &self.store.current());
+        if is_wanted || entry.is_watched() {
             return false;
         }
         managed.remove(key);
         true
+    }
+
+    /// Removes the unwatched leaves of deleted tokens, and the files that no request can use. Blocks.
+    pub(super) fn sweep(&self) {
+        let mut managed = self.managed.lock();
+        let state = self.store.current();
+        managed.retain(|key, leaf| {
+            // A leaf that could never be issued is never due, so its attempts end here.
+            let is_abandoned = leaf.leaf_state.borrow().issued.is_none() && !std::mem::take(&mut leaf.asked);
+            leaf.is_watched() || !(is_abandoned || is_deleted(key.holder, &state))
+        });
+        let kept: Vec<LeafKey> = managed.keys().cloned().collect();
+        drop(managed);
+
+        if let Some(disk) = &self.disk {
+            disk.sweep(&kept, &state, now());
+        }
     }
 
     /// The random delay of this leaf's renewal after a root rotation.

@@ -113,6 +113,11 @@ impl LocalAuthority {
         self.leaves.watch(self.key(service, token))
     }
 
+    /// Drops the leaves that no request can get again, with their files. Blocks.
+    pub fn sweep(&self) {
+        self.leaves.sweep();
+    }
+
     fn key(&self, service: ServiceName, token: &Secret) -> LeafKey {
         let state = self.store.current();
         let holder =

@@ -169,6 +169,32 @@ async fn an_unused_leaf_is_removed() {
 }
 
 #[tokio::test]
+async fn sweeps_remove_the_leaves_of_deleted_tokens_and_the_files_that_a_restart_has_left() {
+    let dir = TempDir::new().unwrap();
+    let files = || std::fs::read_dir(dir.path().join("leaves")).unwrap().count();
+    let of_deleted = |accessor| LeafKey { service: "web".into(), holder: Some(uuid::Uuid::from_u128(accessor)) };
+    let rig = Rig::start(State::default(), Some(&dir)).await;
+    rig.store.propose(Command::Level(weft_model::feature::LEVEL)).await.unwrap();
+    let web = rig.leaf("web").await;
+    for accessor in [7, 8] {
+        rig.authority.leaves.current(of_deleted(accessor)).await.unwrap();
+    }
+    let _watched = rig.authority.leaves.watch(of_deleted(8)).unwrap();
+    std::fs::write(dir.path().join("leaves/damaged.json.tmp"), "{").unwrap();
+    rig.authority.sweep();
+    assert_eq!(files(), 2);
+
+    let state = rig.store.current();
+    let restarted = leaf_files::LeafFiles::new(dir.path().to_owned());
+    restarted.sweep(&[], &State::default(), weft_host::now());
+    assert_eq!(files(), 2, "a state that is behind proves nothing");
+    restarted.sweep(&[], &state, weft_host::now());
+    assert_eq!(files(), 1);
+    restarted.sweep(&[], &state, web.leaf.valid_before);
+    assert_eq!(files(), 0);
+}
+
+#[tokio::test]
 async fn a_change_of_settings_keeps_the_root_and_invalid_ones_are_refused() {
     let rig = Rig::start(State::default(), None).await;
     let root = rig.ca().active_root().unwrap().id.clone();
