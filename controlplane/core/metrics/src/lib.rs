@@ -116,6 +116,11 @@ impl Metrics {
         Counter(self.register(name, labels, true))
     }
 
+    /// Ends the series of a counter whose labels name something that is gone.
+    pub fn remove(&self, counter: &Counter) {
+        self.series.lock().retain(|series| !Arc::ptr_eq(series, &counter.0));
+    }
+
     fn register(&self, name: &'static str, labels: Labels, is_counter: bool) -> Arc<Series> {
         let recorder = Recorder::default();
         let events = Arc::clone(&self.events);

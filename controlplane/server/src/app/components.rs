@@ -98,6 +98,7 @@ impl Components {
             sweeps::of(&proxies.shared_resources(), |resources| resources.sweep()),
             sweeps::of(&mesh, |mesh| mesh.sweep()),
             sweeps::of(&authority, LocalAuthority::sweep),
+            sweeps::of(&access_logs, LocalAccessLogs::sweep),
         ];
 
         // Calls from other servers. Those about proxies are answered on the proxies' runtime.

@@ -77,6 +77,11 @@ impl LocalAccessLogs {
         self.taps.follow_trials().await;
     }
 
+    /// Drops old refusals and their metric series, also if no new ones arrive.
+    pub fn sweep(&self) {
+        self.refusals.lock().expire(weft_host::now());
+    }
+
     /// Tells the xDS streams which services are tapped.
     pub fn switches(&self) -> TapSwitches {
         self.taps.switches()

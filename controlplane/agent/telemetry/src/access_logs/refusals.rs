@@ -27,6 +27,10 @@ const ALL_PAIRS_MAX: usize = 5000;
 /// The maximum number of metric series. The refusals of further pairs are counted in one series with empty labels.
 const SERIES_MAX: usize = 1000;
 
+/// How long a series outlasts its last refusal while there is room. Prometheus cannot compute a rate from the first value
+/// of a series, so it would never show rare refusals if their series ended sooner.
+const SERIES_KEPT: Duration = Duration::from_secs(48 * 3600);
+
 pub(super) struct RefusalTable {
     services: BTreeMap<ServiceName, OfService>,
     /// The numbers of pairs and of recent refusals of all services.
@@ -37,7 +41,12 @@ pub(super) struct RefusalTable {
     omitted: Counts,
     expired_at: Timestamp,
     metrics: Arc<Metrics>,
-    series: BTreeMap<Option<RefusedPair>, Counter>,
+    series: BTreeMap<Option<RefusedPair>, Series>,
+}
+
+struct Series {
+    counter: Counter,
+    last: Timestamp,
 }
 
 #[derive(Default)]
@@ -102,7 +111,7 @@ impl RefusalTable {
     /// Counts a refusal. If a line in the agent's log is due, returns the number of the pair's refusals since the last one.
     pub(super) fn add(&mut self, refusal: Refusal, now: Timestamp) -> Option<u64> {
         self.expire(now);
-        self.counter(&refusal.pair).increment();
+        self.counter(&refusal.pair, now).increment();
         let due = self.count(&refusal, now);
         self.keep(refusal);
         due
@@ -150,10 +159,10 @@ impl RefusalTable {
         }
     }
 
-    fn counter(&mut self, pair: &RefusedPair) -> &Counter {
+    fn counter(&mut self, pair: &RefusedPair, now: Timestamp) -> &Counter {
         let key = Some(pair.clone());
         let key = if self.series.len() < SERIES_MAX || self.series.contains_key(&key) { key } else { None };
-        self.series.entry(key).or_insert_with_key(|pair| {
+        let series = self.series.entry(key).or_insert_with_key(|pair| {
             let label =
                 |text: fn(&RefusedPair) -> Option<&str>| pair.as_ref().and_then(text).unwrap_or_default().to_owned();
             let labels = vec![
@@ -162,15 +171,19 @@ impl RefusalTable {
                 ("destination", label(|pair| Some(pair.to.as_str()))),
                 ("rule", label(|pair| Some(&pair.rule))),
             ];
-            self.metrics.counter("mesh.refusals", labels)
-        })
+            Series { counter: self.metrics.counter("mesh.refusals", labels), last: now }
+        });
+        series.last = now;
+        &series.counter
     }
 
     /// Removes what is older than an hour, once in each step.
-    fn expire(&mut self, now: Timestamp) {
+    pub(super) fn expire(&mut self, now: Timestamp) {
         if step(std::mem::replace(&mut self.expired_at, now)) == step(now) {
             return;
         }
+        self.expire_series(now);
+
         let start = now.minus(KEPT);
         self.omitted.keep_since(start);
         self.services.retain(|_, service| {
@@ -185,6 +198,13 @@ impl RefusalTable {
         }
         self.pairs = self.of_callers.values().sum();
         self.recent = self.services.values().map(|service| service.recent.len()).sum();
+    }
+
+    fn expire_series(&mut self, now: Timestamp) {
+        let kept = if self.series.len() < SERIES_MAX { SERIES_KEPT } else { KEPT };
+        for (_, series) in self.series.extract_if(.., |_, series| now.since(series.last) > kept) {
+            self.metrics.remove(&series.counter);
+        }
     }
 
     pub(super) fn select(&self, query: &RefusalQuery, now: Timestamp) -> Refusals {

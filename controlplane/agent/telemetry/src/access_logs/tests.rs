@@ -81,6 +81,24 @@ fn floods_of_refusals_are_bounded_and_do_not_displace_those_of_other_services() 
     assert_eq!(refuse(&mut table, "caller-1199", "api", 3700), Some(1));
 }
 
+#[test]
+fn the_series_of_old_refusals_end_and_make_room() {
+    let metrics = Arc::new(weft_metrics::Metrics::default());
+    let series = |label: &str| metrics.prometheus(&Default::default(), Vec::new()).matches(label).count();
+    let mut table = RefusalTable::new(Arc::clone(&metrics));
+    for caller in 0..1200 {
+        refuse(&mut table, &format!("job-{caller}"), "api", 0);
+    }
+    assert_eq!(series("source="), 1001);
+
+    refuse(&mut table, "web", "api", 3700);
+    table.expire(at(86_400));
+    assert_eq!((series("source="), series("source=\"web\"")), (1, 1));
+
+    table.expire(at(3 * 86_400));
+    assert_eq!(series("source="), 0);
+}
+
 fn query() -> TapQuery {
     let service = "api".into();
     let path_prefix = "/orders".to_owned();
