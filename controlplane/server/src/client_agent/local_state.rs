@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use weft_access::Acl;
+use weft_base::recent::Recent;
 use weft_base::secret_file::Durability;
 use weft_host::now;
 use weft_model::acl::SecretHash;
@@ -36,6 +37,9 @@ const RESULTS_AFTER: Duration = Duration::from_secs(1);
 /// The most writes to a client agent's local state that are saved to disk together.
 const BATCH_MAX: usize = 256;
 
+/// How many current and replaced tokens of its services a machine remembers.
+const ISSUED_MAX: usize = 16_384;
+
 /// The tokens that services and checks were registered with. Clones share their state.
 #[derive(Clone, Default)]
 pub(super) struct Tokens {
@@ -43,17 +47,20 @@ pub(super) struct Tokens {
     /// The registrations whose token was replaced and is not saved yet.
     replaced: Arc<Mutex<BTreeSet<Key>>>,
     /// The tokens that the servers have issued for the services of this machine.
-    issued: Arc<Mutex<BTreeSet<SecretHash>>>,
+    issued: Arc<Mutex<Recent<SecretHash, (), ISSUED_MAX>>>,
 }
 
 impl Tokens {
     pub(super) fn issued(&self, tokens: impl Iterator<Item = Secret>) {
-        self.issued.lock().extend(tokens.map(|token| secret_hash(&token)));
+        let mut issued = self.issued.lock();
+        for token in tokens {
+            issued.insert(secret_hash(&token), ());
+        }
     }
 
     pub(super) fn record(&self, registration: &Registration, token: &Secret) {
         // An issued token may be replaced, and the machine's own token has its permissions too.
-        let token = if self.issued.lock().contains(&secret_hash(token)) { &Secret::default() } else { token };
+        let token = if self.issued.lock().get(&secret_hash(token)).is_some() { &Secret::default() } else { token };
         let services = registration.services.iter().map(|service| Key::Service(service.service.id.clone()));
         let checks = registration.checks.iter().map(Key::of);
         let mut tokens = self.registered.lock();
@@ -157,6 +164,8 @@ pub(super) struct LocalStateWriter {
     due: Option<Instant>,
     /// Whether the last attempt to write files has failed. Only the first of such failures is logged.
     has_failed: bool,
+    /// The registrations that were refused after their tokens had been recorded.
+    refused: BTreeSet<Key>,
 }
 
 impl LocalStateWriter {
@@ -208,6 +217,7 @@ impl LocalStateWriter {
             results: BTreeSet::new(),
             due: None,
             has_failed: false,
+            refused: BTreeSet::new(),
         };
         Ok((local, writer))
     }
@@ -297,6 +307,9 @@ impl LocalStateWriter {
 
             self.state = Arc::new(outcome.state);
             changed.extend(keys.iter().filter(|key| self.tokens.replaced.lock().remove(key)).cloned());
+            if outcome.reply.is_err() {
+                self.refused.extend(keys.iter().cloned());
+            }
             if outcome.reply.is_ok() && !outcome.changed.0.is_empty() {
                 if is_check_result { self.results.extend(keys) } else { changed.extend(keys) }
             }
@@ -311,6 +324,7 @@ impl LocalStateWriter {
             }
             return;
         }
+        self.forget_refused();
         if !self.results.is_empty() && self.due.is_none() {
             self.due = Some(Instant::now() + RESULTS_AFTER);
         }
@@ -318,6 +332,23 @@ impl LocalStateWriter {
         for (reply, index, outcome, state, changes) in waiting {
             self.store.publish(state, &changes);
             answer(reply, Ok(Committed { index, reply: outcome }));
+        }
+    }
+
+    /// Forgets the tokens of refused registrations, unless a waiting write may be another attempt with the same ID.
+    fn forget_refused(&mut self) {
+        if !self.proposals.is_empty() {
+            return;
+        }
+        let view = StateView::new(&self.state);
+        for key in std::mem::take(&mut self.refused) {
+            let exists = match &key {
+                Key::Service(id) => view.service(&self.node, id).is_some(),
+                Key::Check(id) => view.check(&self.node, id).is_some(),
+            };
+            if !exists {
+                self.tokens.forget(&key);
+            }
         }
     }
 

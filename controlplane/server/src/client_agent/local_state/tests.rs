@@ -36,6 +36,27 @@ async fn synced() -> LocalState {
 }
 
 #[tokio::test]
+async fn a_refused_registration_leaves_no_token() {
+    let tokens = Tokens::default();
+    let files = RegistrationFiles::open(None).unwrap();
+    let (local, writer) = LocalStateWriter::open(&node(), files, tokens.clone()).unwrap();
+    weft_tasks::spawn(writer.run());
+
+    let check = weft_model::health::Check {
+        node: node().name,
+        id: "alive".into(),
+        service_id: "missing".into(),
+        ..Default::default()
+    };
+    let registration = Registration { node: node(), checks: vec![check], ..Registration::default() };
+    tokens.record(&registration, &"secret".into());
+    assert_eq!(tokens.registered.lock().len(), 1);
+
+    local.store.propose(Command::Register(Box::new(registration))).await.unwrap_err();
+    assert!(tokens.registered.lock().is_empty());
+}
+
+#[tokio::test]
 async fn an_adoption_changes_only_the_tags_and_is_not_written_back() {
     let local = synced().await;
     local.adopt_tags(vec![Service { port: 1, ..tagged("theirs") }]).await;
