@@ -34,11 +34,15 @@ impl Files {
     /// Opens the first log file.
     pub(super) fn open(settings: &LogFile) -> io::Result<Self> {
         let (directory, name) = parts(&settings.path);
-        let open = match create(&directory, &name) {
-            Err(error) if is_no_space(&error) => Mutex::new(None),
-            created => Mutex::new(Some(created?)),
+        let files = Self { settings: settings.clone(), directory, name, open: Mutex::new(None) };
+        // An agent that restarts often never rotates. An old file that cannot be deleted must not prevent the start.
+        drop(files.prune());
+
+        *files.open.lock() = match create(&files.directory, &files.name) {
+            Err(error) if is_no_space(&error) => None,
+            created => Some(created?),
         };
-        Ok(Self { settings: settings.clone(), directory, name, open })
+        Ok(files)
     }
 
     fn is_full(&self, open: &Open) -> bool {
@@ -211,5 +215,15 @@ mod tests {
         (&files).write_all(b"one\n").unwrap();
         (&files).write_all(b"two\n").unwrap();
         assert_eq!(texts(&dir), ["two\n"]);
+    }
+
+    #[test]
+    fn restarts_keep_the_limit_of_files() {
+        let dir = TempDir::new().unwrap();
+        for line in ["one\n", "two\n", "three\n"] {
+            let files = Files::open(&settings(dir.path().join("a.log"), None, KeptFiles::Newest(1))).unwrap();
+            (&files).write_all(line.as_bytes()).unwrap();
+        }
+        assert_eq!(texts(&dir), ["two\n", "three\n"]);
     }
 }
