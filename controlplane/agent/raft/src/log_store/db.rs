@@ -254,6 +254,9 @@ fn options(create: bool) -> Options {
 
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(4);
+    // By default, RocksDB's own log grows until a restart, and its manifest until it has 1 GB.
+    options.set_max_log_file_size(1 << 20);
+    options.set_max_manifest_file_size(1 << 20);
     options.set_stats_dump_period_sec(0);
     options
 }
