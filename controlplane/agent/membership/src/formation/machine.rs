@@ -32,6 +32,9 @@ const PRESENT: Duration = Duration::from_secs(6);
 /// detected.
 const COUNT_EVERY: Duration = Duration::from_secs(60);
 
+/// How long a silent server is still contacted at an address that neither Raft nor `retry_join` has.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(72 * 3600);
+
 /// The properties of this server that stay the same while its process runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LocalServer {
@@ -124,7 +127,8 @@ pub(crate) struct Machine {
     own_addresses: BTreeSet<String>,
     /// Whether an operator has asked this server to join a cluster, or another server to join this one.
     invited: bool,
-    known_addresses: BTreeSet<String>,
+    /// The addresses that other servers or an operator have named, each with the last time.
+    known_addresses: BTreeMap<String, Duration>,
     /// Addresses where a server refuses this one because they do not belong to the same cluster, with the reason.
     refusals: BTreeMap<String, String>,
     /// The servers that have accepted this one since its start.
@@ -149,7 +153,7 @@ impl Machine {
             peers: BTreeMap::new(),
             own_addresses: BTreeSet::new(),
             invited: false,
-            known_addresses: BTreeSet::new(),
+            known_addresses: BTreeMap::new(),
             refusals: BTreeMap::new(),
             accepted_by: BTreeSet::new(),
             pledged: BTreeSet::new(),
@@ -195,7 +199,7 @@ impl Machine {
     pub(crate) fn targets(&self) -> BTreeSet<String> {
         let peers = self.peers.values().map(|peer| &peer.hello.server.address);
         let members = self.view.members.values().map(|member| &member.server.address);
-        let all = self.local.retry_join.iter().chain(&self.known_addresses).chain(peers).chain(members);
+        let all = self.local.retry_join.iter().chain(self.known_addresses.keys()).chain(peers).chain(members);
         let own = |address: &String| *address == self.local.server.address || self.own_addresses.contains(address);
         all.filter(|address| !own(address) && !address.is_empty()).cloned().collect()
     }
@@ -259,7 +263,7 @@ impl Machine {
         }
 
         let addresses = answer.known.iter().filter(|(id, _)| **id != self.identity.raft_id);
-        self.known_addresses.extend(addresses.map(|(_, server)| server.address.clone()));
+        self.known_addresses.extend(addresses.map(|(_, server)| (server.address.clone(), now.monotonic)));
 
         match &answer.outcome {
             JoinProgress::NotPledged => self.abandon_attempt(now),
@@ -276,7 +280,7 @@ impl Machine {
     pub(super) fn receive_invited(&mut self, address: &str, answer: &Answer, now: Now) -> Vec<Action> {
         let ours = self.hello(now);
         if !matches!(answer.verdict, Verdict::Refused(_)) && admission::compatible(&answer.hello, &ours).is_ok() {
-            self.known_addresses.insert(address.to_owned());
+            self.known_addresses.insert(address.to_owned(), now.monotonic);
             self.invited = true;
         }
         self.receive_answer(address, answer, now)
@@ -396,6 +400,15 @@ impl Machine {
         });
     }
 
+    fn forget_former_servers(&mut self, now: Duration) {
+        let is_recent = |heard: Duration| now.saturating_sub(heard) < FORGOTTEN_AFTER;
+        self.known_addresses.retain(|_, named| is_recent(*named));
+        self.peers.retain(|id, peer| is_recent(peer.heard) || self.view.members.contains_key(id));
+
+        let targets = self.targets();
+        self.refusals.retain(|address, _| targets.contains(address));
+    }
+
     fn may_open(&self) -> bool {
         let own = self.identity.raft_id;
         let voters: BTreeSet<_> =
@@ -410,6 +423,7 @@ impl Machine {
         if self.open && now.saturating_sub(self.counted) >= COUNT_EVERY {
             self.identity.count += 1;
             self.counted = now;
+            self.forget_former_servers(now);
         }
 
         if !self.view.leads || self.view.changing {

@@ -325,3 +325,26 @@ fn a_leaving_server_accepts_its_removal() {
 fn calls_keep_their_wire_format() {
     super::JOIN.assert_wire_format();
 }
+
+#[test]
+fn the_address_of_a_former_server_is_not_contacted_for_ever() {
+    let mut net = Net::new(7, 3, 3);
+    net.run(Duration::from_secs(10));
+    let members = net.servers[0].machine.targets();
+    let mut now = net.now();
+
+    let mut answer = net.answer(1);
+    let former = net.stranger("n8").hello(now);
+    answer.verdict = Verdict::Fine;
+    answer.known.insert(former.raft_id, former.server);
+    let machine = &mut net.servers[0].machine;
+    machine.receive_answer(&answer.hello.server.address, &answer, now);
+
+    now.monotonic += Duration::from_secs(71 * 3600);
+    machine.poll(now);
+    assert!(machine.targets().contains("x:1"));
+
+    now.monotonic += Duration::from_secs(2 * 3600);
+    machine.poll(now);
+    assert_eq!(machine.targets(), members);
+}
