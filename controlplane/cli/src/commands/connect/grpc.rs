@@ -54,6 +54,9 @@ impl Grpc {
             return Err(Failure::new(format!("{id} is a gateway, and a gRPC program can replace only a sidecar")));
         }
         let path = self.state_dir.clone().unwrap_or_else(|| default_dir(env, &id));
+        if self.state_dir.is_none() {
+            super::abandoned_dirs::delete_beside(&path);
+        }
         weft_launcher::grpc::run(&path, node(&resolved), &proxy::control_plane_connection(&resolved, env)?).await
     }
 }

@@ -1,5 +1,6 @@
 //! `weft connect`: sidecar proxies, gateways, and the certificate authority that issues their certificates.
 
+mod abandoned_dirs;
 mod ca;
 mod client_limits;
 mod control_plane;

@@ -134,6 +134,10 @@ impl Proxy {
         let known = path.is_dir().then(|| open_state(&path));
         let (resolved, source) = self.resolve(env, known.as_ref().and_then(Option::as_ref)).await?;
 
+        if self.state_dir.is_none() {
+            super::abandoned_dirs::delete_beside(&path);
+        }
+
         // The state directory is created only now, so that an ID that the agent does not know leaves no directory
         // behind.
         let state = known.unwrap_or_else(|| if path.as_os_str().is_empty() { None } else { open_state(&path) });

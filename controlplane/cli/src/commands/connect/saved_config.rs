@@ -12,7 +12,7 @@ use weft_proxy_lite::StateDir;
 use super::sidecar::ResolvedProxy;
 
 /// The file with the saved registration, in the proxy's state directory.
-const FILE: &str = "registration";
+pub(super) const FILE: &str = "registration";
 
 /// The directory for the state of proxies, below a user's state directory.
 const USER_DIR: &str = "weft/proxy";
