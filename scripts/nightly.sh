@@ -14,10 +14,10 @@ form=${1:-}
 case $form in
     nightly)
         stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams kubernetes conformance conformance-node
-            conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
+            conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery year selftest compare)
         ;;
     soak)
-        stages=(build release clients ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults selftest
+        stages=(build release clients ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults year selftest
             compare)
         ;;
     *) echo "$form: expected nightly or soak" >&2; exit 2 ;;
@@ -28,6 +28,7 @@ shift
 size() { if [ "$form" = nightly ]; then echo "$1"; else echo "$2"; fi; }
 
 measuring='test(/(^|::)alone::/)'
+year='test(/^year::/)'
 longest='test(/the_log_equals_its_model_with_many_seeds|thousands_of_long_lists/)'
 
 run() {
@@ -43,7 +44,7 @@ run() {
         real-servers)
             scripts/setup.sh haproxy && WEFT_PYTHON=$(scripts/venv.sh websockets==17.4)/python shipped make ui SCRIPT=real-servers.js
             ;;
-        slow-tests) export_programs && $(size shipped '') ignored_tests "not $measuring$(size " and not $longest" '')" ;;
+        slow-tests) export_programs && $(size shipped '') ignored_tests "not $measuring and not $year$(size " and not $longest" '')" ;;
         measuring-tests) shipped ignored_tests "$measuring" --no-capture ;;
         deadlines) WEFT_DEADLINES=1 shipped scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
         gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
@@ -53,6 +54,7 @@ run() {
         jepsen) make jepsen ;;
         wan-outage | recovery) make jepsen ONLY="$1" ;;
         enforced) make jepsen ONLY=enforced DURATION="$(size 240 '')" ;;
+        year) YEAR_NAMES=$(size 300000 1000000) YEAR_DAYS=$(size 120 365) shipped ignored_tests "$year" --no-capture ;;
         random-faults) make random-faults ;;
         sim) make sim SEEDS="$(size 0..200 '')" INSTALLING="$(size 0..20 '')" ;;
         selftest) make selftest QUICK="$(size 1 '')" ;;

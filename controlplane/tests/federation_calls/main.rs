@@ -12,3 +12,4 @@ mod enforced;
 mod failover;
 mod names;
 mod operations;
+mod year;

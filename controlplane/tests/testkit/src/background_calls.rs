@@ -53,24 +53,29 @@ impl CallResults {
 impl BackgroundCalls {
     /// Starts continuous TCP calls to a sidecar's local port, each on a new connection.
     pub fn tcp(port: u16) -> Self {
-        Self::start(|_| Caller::Tcp(port))
+        Self::start(PACE, |_| Caller::Tcp(port))
     }
 
     /// Starts continuous HTTP calls to a sidecar's local port. Half of the worker tasks reuse their connection, the
     /// others open one for each call.
     pub fn http(port: u16) -> Self {
-        Self::start(|worker| Caller::Http { client: Http1::to(port), reuses_connection: worker % 2 == 0 })
+        Self::http_every(PACE, port)
+    }
+
+    /// Like [`Self::http`], with this interval between the calls of each worker task.
+    pub fn http_every(pace: Duration, port: u16) -> Self {
+        Self::start(pace, |worker| Caller::Http { client: Http1::to(port), reuses_connection: worker % 2 == 0 })
     }
 
     /// Starts continuous unary gRPC calls to a sidecar's local port, each on a new connection.
     pub fn grpc(port: u16) -> Self {
-        Self::start(|_| Caller::Grpc(port))
+        Self::start(PACE, |_| Caller::Grpc(port))
     }
 
-    fn start(caller: impl Fn(usize) -> Caller) -> Self {
+    fn start(pace: Duration, caller: impl Fn(usize) -> Caller) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let ended = Arc::new(AtomicUsize::new(0));
-        let work = |worker| tokio::spawn(work(caller(worker), Arc::clone(&stop), Arc::clone(&ended)));
+        let work = |worker| tokio::spawn(work(caller(worker), pace, Arc::clone(&stop), Arc::clone(&ended)));
         let workers = (0..WORKERS).map(work).collect();
         Self { stop, ended, workers }
     }
@@ -122,9 +127,9 @@ impl Caller {
     }
 }
 
-async fn work(mut caller: Caller, stop: Arc<AtomicBool>, ended: Arc<AtomicUsize>) -> CallResults {
+async fn work(mut caller: Caller, pace: Duration, stop: Arc<AtomicBool>, ended: Arc<AtomicUsize>) -> CallResults {
     let mut results = CallResults::default();
-    let mut pace = tokio::time::interval(PACE);
+    let mut pace = tokio::time::interval(pace);
     while !stop.load(Ordering::SeqCst) {
         pace.tick().await;
         results.record(caller.call().await);

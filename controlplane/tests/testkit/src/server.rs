@@ -65,7 +65,7 @@ impl Setup {
 pub struct Server {
     pub setup: Setup,
     logs: PathBuf,
-    pub(crate) process: Process,
+    pub process: Process,
     api: Api,
 }
 

@@ -1,0 +1,108 @@
+//! The daily sizes of each process, and their comparison between the middle and the end of the run.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+
+use weft_testkit::Api;
+
+use super::mesh::{Mesh, send};
+
+const COLUMNS: [&str; 4] = ["memory KiB", "disk KiB", "snapshot KiB", "series"];
+const GROWTH_MAX: f64 = 0.1;
+
+/// One value for each of the `COLUMNS`.
+type Sample = [f64; 4];
+
+/// The samples of each process, one for each day.
+#[derive(Default)]
+pub(super) struct Sizes(BTreeMap<String, Vec<Sample>>);
+
+/// The means of the third and of the last fifth of the run. Single days differ too much, because logs are compacted and
+/// memory is returned in steps.
+struct Trend {
+    middle: f64,
+    end: f64,
+}
+
+impl Sizes {
+    pub(super) async fn measure(&mut self, mesh: &Mesh) {
+        for datacenter in &mesh.datacenters {
+            for agent in datacenter.cluster.servers.iter().chain([&datacenter.agent]) {
+                let metrics = send(agent, "GET", "/v1/agent/metrics?format=prometheus", "").await.text();
+                let name = format!("{} agent {}", datacenter.name, agent.setup.name);
+                self.add(name, agent.process.memory(), &agent.setup.data_dir, &metrics);
+            }
+            for proxy in &datacenter.proxies {
+                let metrics = Api::at(&proxy.sidecar.admin_address()).ok("GET", "/stats/prometheus", "").await.unwrap();
+                self.add(proxy.name.clone(), proxy.sidecar.memory(), &proxy.state_dir, &metrics);
+            }
+        }
+    }
+
+    fn add(&mut self, process: String, memory: u64, dir: &Path, metrics: &str) {
+        let disk: u64 = file_sizes(dir).iter().sum();
+        let snapshot = file_sizes(&dir.join("snapshots")).into_iter().max().unwrap_or(0);
+        let series = metrics.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).count();
+        let sample = [memory as f64, disk as f64 / 1024.0, snapshot as f64 / 1024.0, series as f64];
+        self.0.entry(process).or_default().push(sample);
+    }
+
+    /// The sizes that have grown by more than `GROWTH_MAX`, each with its process.
+    pub(super) fn grown(&self) -> Vec<String> {
+        let mut grown = Vec::new();
+        for (process, samples) in &self.0 {
+            for (column, title) in COLUMNS.iter().enumerate() {
+                let Trend { middle, end } = Trend::of(samples, column);
+                if end > middle * (1.0 + GROWTH_MAX) {
+                    grown.push(format!("{title} of {process}"));
+                }
+            }
+        }
+        grown
+    }
+}
+
+impl fmt::Display for Sizes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "| middle → end | {} |\n|---|---|---|---|---|", COLUMNS.join(" | "))?;
+        for (process, samples) in &self.0 {
+            let cells: Vec<_> = (0..COLUMNS.len()).map(|column| Trend::of(samples, column).to_string()).collect();
+            writeln!(f, "| {process} | {} |", cells.join(" | "))?;
+        }
+        Ok(())
+    }
+}
+
+impl Trend {
+    fn of(samples: &[Sample], column: usize) -> Self {
+        let fifth = samples.len().div_ceil(5);
+        let mean =
+            |first: usize| samples[first..][..fifth].iter().map(|sample| sample[column]).sum::<f64>() / fifth as f64;
+        Self { middle: mean((samples.len() - fifth) / 2), end: mean(samples.len() - fifth) }
+    }
+}
+
+impl fmt::Display for Trend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { middle, end } = self;
+        if middle + end == 0.0 {
+            return Ok(());
+        }
+        write!(f, "{middle:.0} → {end:.0} ({:+.1} %)", (end / middle - 1.0) * 100.0)
+    }
+}
+
+/// The sizes of all files below a directory. Its process may delete some meanwhile.
+fn file_sizes(dir: &Path) -> Vec<u64> {
+    let mut sizes = Vec::new();
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let Ok(metadata) = entry.metadata() else { continue };
+        if metadata.is_dir() {
+            sizes.extend(file_sizes(&entry.path()));
+        } else {
+            sizes.push(metadata.len());
+        }
+    }
+    sizes
+}
