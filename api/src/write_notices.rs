@@ -54,6 +54,7 @@ pub(crate) fn subjects(command: &Command) -> Vec<Written> {
         | Command::LockDelayOver { .. }
         | Command::Timekeeper(_)
         | Command::KvReap { .. }
+        | Command::Prune
         | Command::AutopilotSet { .. }
         | Command::Acl(_)
         | Command::Retire(_)

@@ -93,7 +93,7 @@ pub(crate) async fn stream(call: ApiCall) -> ApiResult {
     let watched: BTreeSet<Topic> = topics.iter().flat_map(|topic| topic.of_state.clone()).collect();
     let changes = store.subscribe(watched.clone());
     let state = store.current();
-    let missed = watched.into_iter().filter(|topic| state.touched_at(topic) > since).collect();
+    let missed = watched.into_iter().filter(|topic| state.changed_at(topic) > since).collect();
     let interval = if topics.iter().any(|topic| topic.ticks) { TICK } else { HEARTBEAT };
     let events = Events { call, topics, changes, interval, due: Instant::now() + interval, _permit: permit };
 

@@ -207,7 +207,7 @@ impl Handler {
         let begun = Instant::now();
         let response = cache.get(request, |basis| {
             let state = source.store.current();
-            basis.is_unchanged(state.touched_at(&basis.topic), &self.context(source, &state))
+            basis.is_unchanged(state.changed_at(&basis.topic), &self.context(source, &state))
         })?;
         if let Some(metrics) = &self.metrics {
             metrics.name(begun.elapsed());
@@ -464,7 +464,7 @@ impl Handler {
 
         // An answer that depends on a single topic (a part of the state) can be cached until that topic changes.
         let basis = reply.source.map(|(topic, is_random)| {
-            let changed = state.touched_at(&topic);
+            let changed = state.changed_at(&topic);
             Basis { context, topic, changed, is_random }
         });
         Response { message, lists_instances: reply.lists_instances, basis, failover: reply.failover }

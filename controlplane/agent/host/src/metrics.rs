@@ -88,6 +88,7 @@ pub fn area(command: &Command) -> Option<usize> {
         | Command::LockDelayOver { .. }
         | Command::Timekeeper(_)
         | Command::KvReap { .. }
+        | Command::Prune
         | Command::AutopilotSet { .. }
         | Command::CoordinatesUpdate(_)
         | Command::VirtualIpsAssign { .. }

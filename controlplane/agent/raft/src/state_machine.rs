@@ -85,8 +85,8 @@ impl StateMachine {
     fn apply_envelope(&mut self, index: u64, envelope: &Envelope, changes: &mut Changes) -> io::Result<ApplyResult> {
         // Only the first entry since the state was published copies it.
         let state = Arc::make_mut(&mut self.state);
-        let (reply, changed) = if matches!(envelope.command, Command::RestoreCommit { .. }) {
-            // A restore replaces the whole state, which takes too long to block the runtime.
+        let (reply, changed) = if matches!(envelope.command, Command::RestoreCommit { .. } | Command::Prune) {
+            // These commands visit the whole state, which takes too long to block the runtime.
             in_place(|| apply_in_place(state, index, envelope))
         } else {
             apply_in_place(state, index, envelope)

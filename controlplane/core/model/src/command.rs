@@ -181,6 +181,8 @@ pub enum Command {
     ConnectionsCut(Vec<ServiceName>),
     /// Replaces the token of a prepared query by its sealed form, if the query's modify index is still the expected one.
     QueryReseal { id: Uuid, expected_modify_index: u64, token: Secret },
+    /// Ends a retention period, and drops what is left of the objects that were deleted before it began.
+    Prune,
 }
 
 /// What a [`Command::Deregister`] removes.
@@ -319,6 +321,7 @@ impl Command {
             Self::TrialEnd(_) => "TrialEnd",
             Self::ConnectionsCut(_) => "ConnectionsCut",
             Self::QueryReseal { .. } => "QueryReseal",
+            Self::Prune => "Prune",
         }
     }
 

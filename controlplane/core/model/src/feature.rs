@@ -146,6 +146,9 @@ pub(crate) const VERSION_0_4: u32 = 13;
 /// The feature level from which the state may contain `cluster-defaults`, and apply accepts all spellings of a setting.
 pub const SETTINGS: u32 = VERSION_0_4;
 
+/// The feature level from which the state drops what is left of deleted objects.
+pub const PRUNING: u32 = VERSION_0_4;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -294,6 +297,11 @@ pub const FEATURES: &[Feature] = &[
         level: SETTINGS,
         name: "the cluster-defaults entry",
         is_written_by: |command| names_kind(command, Kind::ClusterDefaults),
+    },
+    Feature {
+        level: PRUNING,
+        name: "pruning of deleted names",
+        is_written_by: |command| matches!(command, Command::Prune),
     },
 ];
 
@@ -451,7 +459,7 @@ mod tests {
         `LockDelayOver`, `Timekeeper`, `Txn`, `KvReap`, `AutopilotSet`, `QueryCreate`, `QueryUpdate`, `QueryDelete`, \
         `CoordinatesUpdate`, `VirtualIpsAssign`, `EventFire`, `Acl`, `Retire`, `RestoreChunk`, `RestoreCommit`, \
         `Once`, `Mark`, `Verify`, `Level`, `DefaultPolicySet`, `JwtKeysSet`, `Federation`, `TrialStart`, `TrialEnd`, \
-        `ConnectionsCut`, `QueryReseal`";
+        `ConnectionsCut`, `QueryReseal`, `Prune`";
 
     #[test]
     fn every_command_is_known_to_all_servers_or_belongs_to_a_feature() {

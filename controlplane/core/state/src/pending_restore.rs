@@ -52,6 +52,11 @@ impl PendingRestore {
         Ok(staged)
     }
 
+    /// The ID of the restore, and the number of chunks that have arrived.
+    pub(crate) fn progress(&self) -> (Uuid, usize) {
+        (self.id, self.chunks.len())
+    }
+
     /// The bytes of the restored snapshot, if all chunks have arrived and the checksum matches.
     pub(crate) fn complete(&self, id: Uuid, chunks: u32, sha256: &[u8; 32]) -> Result<Vec<u8>, String> {
         if self.id != id || self.chunks.len() != chunks as usize {

@@ -113,6 +113,18 @@ impl Requests {
         self.origins.values().map(|origin| origin.answers.len()).sum::<usize>() + self.clients.len()
     }
 
+    /// Drops what restores below the feature level `PRUNING` have left: answers with the indexes of a log that is longer
+    /// than `index`, and those beyond the limits.
+    pub(crate) fn drop_foreign(&mut self, index: u64) {
+        let mut origins = Vec::from_iter(self.origins.clone().into_iter().filter(|(_, origin)| origin.newest <= index));
+        origins.sort_by_key(|(_, origin)| origin.newest);
+        self.origins = origins.into_iter().rev().take(Self::ORIGINS).collect();
+
+        self.client_order = self.client_order.range(..=index).map(|(at, id)| (*at, *id)).collect();
+        let ordered = self.client_order.values().filter_map(|id| Some((*id, self.clients.get(id)?.clone())));
+        self.clients = ordered.collect();
+    }
+
     /// Adds the stored answers to write requests from another state.
     pub(crate) fn add(&mut self, other: &Self) {
         for (number, theirs) in &other.origins {

@@ -30,6 +30,7 @@ use crate::narrow_topics::{self, NarrowTopics};
 use crate::pending_restore::PendingRestore;
 use crate::recovery::Recovery;
 use crate::requests::Requests;
+use crate::retention::Retention;
 use crate::settings::FirstLevel;
 use crate::transparent_topics::TransparentIndexes;
 use crate::virtual_ips::VirtualIps;
@@ -46,9 +47,12 @@ pub struct State {
     pub(crate) ca: Option<Indexed<CaState>>,
     /// The last certificate serial number that was reserved.
     pub(crate) serial: u64,
-    /// Log index of the last change to each topic. Removals count as changes too, so that an index never decreases.
+    /// Log index of the last change to each topic. The row of a removed object stays until it is pruned.
     pub(crate) touched: OrdMap<Topic, u64>,
     pub(crate) requests: Requests,
+    /// Not encoded below its feature level, because older servers must get the same bytes and hashes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) retention: Retention,
     pub(crate) kv: KvTable,
     pub(crate) sessions: OrdMap<SessionId, Indexed<Session>>,
     /// The lock delays of KV keys. The leader's timers end them with
@@ -145,7 +149,8 @@ impl State {
         self.index
     }
 
-    /// The log index at which the data of `topic` last changed; 0 if they never did.
+    /// The log index at which the data of `topic` last changed; 0 if they never did, or were deleted long ago. Caches
+    /// need [`State::changed_at`].
     #[must_use]
     pub fn touched_at(&self, topic: &Topic) -> u64 {
         let recorded_in = |table: &OrdMap<Topic, u64>| table.get(topic).copied().unwrap_or(0);
@@ -232,7 +237,8 @@ impl State {
         if let Topic::KvPrefix(prefix) = topic {
             return self.kv.prefix_indexes(prefix);
         }
-        let changed_at = self.touched_at(topic);
+        let changed_at =
+            if let Topic::Transparent(_) = topic { self.changed_at(topic) } else { self.touched_at(topic) };
         let wider = if let Topic::Session(_) = topic { Some(Topic::Sessions) } else { narrow_topics::wider(topic) };
         (changed_at, wider.map_or(changed_at, |wider| self.touched_at(&wider)))
     }

@@ -29,6 +29,8 @@ const SOURCES_MAX: usize = 1000;
 pub(crate) struct TransparentIndexes {
     /// The index of all other topics: that of the snapshot from which the state comes.
     floor: u64,
+    /// The highest index that was dropped from `changed`.
+    pruned: u64,
     changed: OrdMap<TransparentTopic, u64>,
     /// The sources of the `Callable` topics, by the index of their last change.
     sources: OrdSet<(u64, ServiceName)>,
@@ -63,11 +65,24 @@ impl TransparentIndexes {
         self.changed.get(topic).copied().unwrap_or(self.floor)
     }
 
+    /// See [`State::changed_at`].
+    pub(crate) fn changed_at(&self, topic: &TransparentTopic) -> u64 {
+        self.of(topic).max(self.pruned)
+    }
+
+    /// Drops the changes up to a log index.
+    pub(crate) fn prune(&mut self, upto: u64) {
+        self.pruned = self.changed.values().copied().filter(|index| *index <= upto).fold(self.pruned, u64::max);
+        self.changed = self.changed.clone().into_iter().filter(|(_, index)| *index > upto).collect();
+        self.sources = self.sources.iter().filter(|(index, _)| *index > upto).cloned().collect();
+    }
+
     /// The changed topics. Each plan that reads any of these topics reads `Outside`, which thus stands for all after a
     /// snapshot.
     pub(crate) fn since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = Topic> {
         let changed = differences(&older.changed, &self.changed).map(|(topic, ..)| topic.clone());
-        changed.chain((self.floor != older.floor).then_some(TransparentTopic::Outside)).map(Topic::Transparent)
+        let has_gap = self.floor != older.floor || self.pruned != older.pruned;
+        changed.chain(has_gap.then_some(TransparentTopic::Outside)).map(Topic::Transparent)
     }
 }
 
@@ -150,8 +165,8 @@ impl State {
     /// The sources that have gained or lost a destination at or after a log index; `None` if that is not known.
     #[must_use]
     pub fn sources_changed_since(&self, index: u64) -> Option<impl Iterator<Item = &ServiceName>> {
-        let TransparentIndexes { floor, sources, .. } = &self.transparent_indexes;
-        (*floor < index).then(|| sources.range((index, ServiceName::default())..).map(|(_, source)| source))
+        let TransparentIndexes { floor, pruned, sources, .. } = &self.transparent_indexes;
+        (*floor.max(pruned) < index).then(|| sources.range((index, ServiceName::default())..).map(|(_, source)| source))
     }
 
     /// The sources in the grants and intentions of one destination, with the action of each, and whether it needs a JWT.

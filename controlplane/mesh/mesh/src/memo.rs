@@ -126,7 +126,7 @@ impl<V> Derived<V> {
     /// Whether the inputs of the derived value are unchanged in `state`. A later change to any of them has a higher
     /// index than the highest one at the time of the computation.
     fn is_valid(&self, state: &State) -> bool {
-        let newest = self.reads.topics.iter().map(|topic| state.touched_at(topic)).max();
+        let newest = self.reads.topics.iter().map(|topic| state.changed_at(topic)).max();
         newest.unwrap_or(0) == self.reads.changed_at
     }
 }

@@ -280,6 +280,8 @@ impl LocalStateWriter {
     /// Applies a batch of commands, and saves the changed registrations before publishing the state and replying.
     /// If saving fails, the whole batch is rolled back. Check results are saved later.
     async fn apply_batch(&mut self, batch: Vec<Proposal>, origin: Origin) {
+        self.prune();
+
         let mut waiting = Vec::new();
         let mut changed = BTreeSet::new();
         let state_before = Arc::clone(&self.state);
@@ -349,6 +351,14 @@ impl LocalStateWriter {
             if !exists {
                 self.tokens.forget(&key);
             }
+        }
+    }
+
+    /// Drops what is left of deregistered services, as the leader does for the servers. Readers see no difference.
+    fn prune(&mut self) {
+        if self.state.is_prune_due(now()) {
+            self.sequence += 1;
+            self.state = Arc::new(apply(&self.state, self.sequence, &envelope(self.sequence, Command::Prune)).state);
         }
     }
 

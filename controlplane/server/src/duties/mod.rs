@@ -70,6 +70,10 @@ const DUTIES: &[Duty] = &[
     Duty { name: "seal the CA's private keys", plan: ca::seal_keys },
     Duty { name: "replace an ageing root", plan: ca::replace_ageing },
     Duty { name: "prune old roots", plan: ca::prune },
+    Duty {
+        name: "prune deleted names",
+        plan: |state, context| Ok(state.is_prune_due(context.now).then_some(Command::Prune)),
+    },
     Duty { name: "end a trial of intentions", plan: trial::end },
 ];
 

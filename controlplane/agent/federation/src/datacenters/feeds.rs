@@ -83,7 +83,7 @@ impl Datacenters {
             // Planning reads all proxies, so it gets at most a tenth of a core.
             sleep(planning_time * 9).await;
             let current = store.current();
-            if topics.iter().any(|topic| current.touched_at(topic) > state.index()) {
+            if topics.iter().any(|topic| current.changed_at(topic) > state.index()) {
                 continue;
             }
 

@@ -111,7 +111,7 @@ impl Peerings {
 
             read_at = state.index();
             drop(state);
-            let is_newer = |topic: &Topic| store.current().touched_at(topic) > read_at;
+            let is_newer = |topic: &Topic| store.current().changed_at(topic) > read_at;
             if !is_idle || topics.iter().any(is_newer) {
                 continue;
             }

@@ -59,7 +59,7 @@ impl<S: Selection> Export for InstanceExport<S> {
         let mut changes = Vec::new();
         for listing in listings {
             let mut list = previously_sent.remove(&listing).unwrap_or_default();
-            if list.topics.is_empty() || list.topics.iter().any(|topic| state.touched_at(topic) > self.read_at) {
+            if list.topics.is_empty() || list.topics.iter().any(|topic| state.changed_at(topic) > self.read_at) {
                 let view = StateView::new(state);
                 let instances = self.selection.instances(&view, &listing).into_iter();
                 let rows: Vec<_> = instances.map(|instance| Row::Instance(listing.clone(), instance)).collect();

@@ -121,7 +121,7 @@ impl<E: Export> Sender<E> {
         let Update { changes, index, topics } = self.export.update(&state)?;
         self.subscription.watch(topics.clone());
         let current = self.store.current();
-        self.is_outdated = topics.iter().any(|topic| current.touched_at(topic) > state.index());
+        self.is_outdated = topics.iter().any(|topic| current.changed_at(topic) > state.index());
         self.next_update = Instant::now() + E::PAUSE;
         if self.index.replace(index) != Some(index) || !changes.is_empty() {
             let frames = batches(changes, index).into_iter().map(|(changes, index)| Frame::Changes { changes, index });

@@ -94,7 +94,7 @@ pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bo
         change.revision(state).map(|revision| revision.subjects().flat_map(topics).collect());
     move |topic| match &known {
         // The history does not say which of these a revision has changed.
-        _ if matches!(topic, Topic::Transparent(_)) => state.touched_at(topic) >= change.since,
+        _ if matches!(topic, Topic::Transparent(_)) => state.changed_at(topic) >= change.since,
         Some(known) => known.contains(topic),
         // A peer waits until the proxies here have its roots.
         None => (is_policy(topic) || *topic == Topic::Peerings) && state.touched_at(topic) >= change.since,

@@ -293,7 +293,7 @@ impl ProxyStream {
             return;
         }
         let missed =
-            topics.iter().chain(&*self.permissions).filter(|topic| newest.touched_at(topic) > compiled.index());
+            topics.iter().chain(&*self.permissions).filter(|topic| newest.changed_at(topic) > compiled.index());
         self.changed_topics.extend(missed.cloned());
         if !self.changed_topics.is_empty() {
             self.compile_at = Some(self.earliest_compile);

@@ -18,6 +18,7 @@ mod jwt_keys;
 mod kv;
 mod peering;
 mod prepared_query;
+mod prune;
 mod rebuild;
 mod replication;
 mod restore;
@@ -31,7 +32,7 @@ mod virtual_ips;
 use std::collections::BTreeSet;
 
 use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
-use weft_model::feature::{PEER_ROUTES, RECOVERY, REVISIONS, REVOCATIONS, SETTINGS};
+use weft_model::feature::{PEER_ROUTES, PRUNING, RECOVERY, REVISIONS, REVOCATIONS, SETTINGS};
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Command, Envelope, Reply, Timestamp, Topic};
 
@@ -109,6 +110,7 @@ fn in_transaction(before: &State, index: u64, envelope: &Envelope) -> Applied {
     // the deleted or revived rules and credentials, and the revision in the policy history.
     after.record_topic_indexes(&changed);
     after.record_narrow_topics(before, &mut changed);
+    after.inherit_dropped_cuts(before, &changed);
     after.record_revocations(before);
     after.record_deletions(before, txn.revives, envelope.at);
     after.record_revision(before, envelope, &changed);
@@ -172,6 +174,7 @@ impl Txn {
             Command::Timekeeper(keeper) => Ok(self.timekeeper(*keeper)),
             Command::Txn(ops) => Ok(self.transaction(ops)),
             Command::KvReap { upto } => Ok(self.kv_reap(*upto)),
+            Command::Prune => Ok(self.prune()),
             Command::AutopilotSet { config, cas } => Ok(self.autopilot_set(config, *cas)),
             Command::Acl(op) => self.acl(op),
             Command::Retire(servers) => Ok(self.retire(servers)),
@@ -208,6 +211,9 @@ impl Txn {
         }
         if enables(PEER_ROUTES) && !self.state.federation.peerings.is_empty() {
             self.touch(Topic::Peerings);
+        }
+        if enables(PRUNING) {
+            self.begin_period();
         }
         if enables(RECOVERY) {
             self.state.recovery.has_older_peerings = self.state.touched_at(&Topic::Peerings) > 0;

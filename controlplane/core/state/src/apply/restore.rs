@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use uuid::Uuid;
 use weft_model::catalog::Indexed;
 use weft_model::datacenter::OtherDatacenter;
-use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS, RECOVERY, REVISIONS};
+use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS, PRUNING, RECOVERY, REVISIONS};
 use weft_model::mutant::{self, Mutant};
 use weft_model::{ApplyError, Reply, Topic};
 
@@ -162,9 +162,16 @@ impl State {
         self.level = former.level;
         self.keeper = former.keeper;
         self.serial = self.serial.max(former.serial);
-        self.requests.add(&former.requests);
         self.retired = former.retired.clone();
+        self.retention = former.retention.clone();
         self.staged = None;
+
+        // Answers are dropped in the order of their indexes, so those from a longer log would displace all new ones.
+        if former.level >= PRUNING {
+            self.requests = former.requests.clone();
+        } else {
+            self.requests.add(&former.requests);
+        }
 
         // A join token that is unused in the snapshot may have been used since.
         self.acl.machine_grants = former.acl.machine_grants.clone();

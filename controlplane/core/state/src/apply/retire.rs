@@ -4,13 +4,28 @@
 use std::collections::BTreeSet;
 
 use weft_model::Reply;
+use weft_model::feature::PRUNING;
 
 use super::Txn;
 use crate::state::State;
 
+/// The number of IDs that are kept. The leader still refuses an older server, which has a log but is not a member.
+const RETIRED_MAX: usize = 1024;
+
 impl Txn {
     pub(super) fn retire(&mut self, servers: &BTreeSet<u64>) -> Reply {
-        self.state.retired.extend(servers.iter().copied());
+        let State { retired, retention, level, .. } = &mut self.state;
+        for server in servers {
+            if retired.insert(*server).is_none() && *level >= PRUNING {
+                retention.retired.push_back(*server);
+            }
+        }
+
+        while retention.retired.len() > RETIRED_MAX
+            && let Some(oldest) = retention.retired.pop_front()
+        {
+            retired.remove(&oldest);
+        }
         Reply::Done
     }
 }

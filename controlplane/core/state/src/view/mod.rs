@@ -53,7 +53,7 @@ pub fn count_queries<T>(work: impl FnOnce() -> T) -> (T, u64) {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reads {
     pub topics: BTreeSet<Topic>,
-    /// The highest log index at which one of the answer's topics changed; 0 if none ever did.
+    /// The highest log index at which one of the answer's topics [may have changed](State::changed_at).
     pub changed_at: u64,
     /// The index to report to the client with the answer. This is `changed_at`, or the index of the whole table for
     /// missing keys and for objects that never existed. It is never 0.
@@ -111,22 +111,26 @@ impl<'a> StateView<'a> {
         let topics = self.topics.borrow().clone();
         let mut changed_at = 0;
         let mut index = 0;
+        let mut floor = 0;
         for topic in &topics {
             let (topic_changed_at, topic_index) = self.state.indexes_of(topic);
             changed_at = changed_at.max(topic_changed_at);
             index = index.max(topic_index);
+            if topic_changed_at == 0 {
+                floor = floor.max(self.state.retention.floor(topic));
+            }
         }
 
-        // None of the objects has ever existed, so report the index of their tables.
+        // None of the objects has an index, so report the index of their tables.
         if index == 0 {
             index = topics.iter().filter_map(table).map(|table| self.state.touched_at(&table)).max().unwrap_or(0);
         }
-        Reads { topics, changed_at, index: index.max(1) }
+        Reads { topics, changed_at: changed_at.max(floor), index: index.max(floor).max(1) }
     }
 }
 
 /// The topic of the table that contains the object of `topic`: for a node, the topic of all nodes.
-fn table(topic: &Topic) -> Option<Topic> {
+pub(crate) fn table(topic: &Topic) -> Option<Topic> {
     match topic {
         Topic::Node(_) => Some(Topic::Nodes),
         Topic::Instance(..) | Topic::Service(_) | Topic::Connect(_) => Some(Topic::Services),

@@ -40,7 +40,9 @@ impl TopicSet {
             highest: indexes.highest.max(at),
             checksum: indexes.checksum.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(at),
         };
-        let indexes = self.topics.iter().map(|topic| state.touched_at(topic)).fold(Indexes::default(), add);
+        // Pruning can hide a change, so it changes the checksum. It must not raise `highest`, because it wakes no stream.
+        let start = Indexes { highest: 0, checksum: state.retained_since() };
+        let indexes = self.topics.iter().map(|topic| state.touched_at(topic)).fold(start, add);
         *last = Some((state.index(), indexes));
         indexes
     }

@@ -50,7 +50,7 @@ impl Txn {
         Ok(Reply::Done)
     }
 
-    fn touch_acl(&mut self, table: AclTable) {
+    pub(super) fn touch_acl(&mut self, table: AclTable) {
         self.state.acl.changed_at = self.index;
         self.touch(Topic::Acl(table));
     }
