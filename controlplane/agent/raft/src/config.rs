@@ -27,6 +27,8 @@ pub struct Config {
     pub snapshot_after: u64,
     /// The number of entries below a raft snapshot that stay in the log, for followers that lag.
     pub log_kept: u64,
+    /// The disk space for the log. It overrides the two numbers of entries.
+    pub log_bytes_max: u64,
     /// How often the leader makes all servers compare the hashes of their states.
     pub verify_every: Duration,
     /// How long a proposal waits for the election of a leader before it fails as not applied.
@@ -45,6 +47,7 @@ impl Default for Config {
             election_timeout: Duration::from_millis(400),
             snapshot_after: 16_384,
             log_kept: LOG_KEPT,
+            log_bytes_max: 256 << 20,
             verify_every: Duration::from_secs(300),
             leader_timeout: Duration::from_secs(5),
             propose_timeout: Duration::from_secs(10),
@@ -52,10 +55,7 @@ impl Default for Config {
     }
 }
 
-/// openraft's core panics when a purge has removed the next entry to apply (openraft issue 2116).
-/// The state machine is never this many entries behind, so keeping them prevents the panic. A raft
-/// snapshot from a leader purges all entries below it; `inbound/snapshot.rs` delays it until that
-/// is safe.
+/// A follower that lags by fewer entries needs no raft snapshot.
 const LOG_KEPT: u64 = 50_000;
 
 impl Config {

@@ -17,6 +17,7 @@ mod queue;
 mod reader;
 mod recover;
 mod reopening;
+mod sizes;
 mod torn_writes;
 mod watermark;
 mod write_group;
@@ -49,6 +50,7 @@ pub(crate) use offline::{ends, entry_record, log_membership, purged_record, skip
 use queue::Queue;
 pub(crate) use recover::{Recovered, log_id_text};
 pub(crate) use reopening::ReopeningDb;
+pub(crate) use sizes::Sizes;
 use watermark::{Mark, Watermark};
 use write_group::DelayedWrites;
 use writer::{Job, Writer};
@@ -115,6 +117,10 @@ impl LogStore {
     pub(crate) fn ends(&self) -> (Option<LogId>, Option<LogId>) {
         let cache = self.inner.cache.lock();
         (cache.last, cache.purged)
+    }
+
+    pub(crate) fn sizes(&self) -> Sizes {
+        self.inner.cache.lock().sizes.clone()
     }
 
     /// Rewrites the files of the log without the purged entries.
@@ -272,7 +278,9 @@ impl RaftLogStorage<Types> for LogStore {
             let mut cache = self.inner.cache.lock();
             // While entries wait for their commit, `save_committed` leaves the commit index to this write.
             let committed = if cache.committed < cache.last { cache.committed } else { None };
-            cache.append(&entries);
+            if cache.append(&entries) {
+                self.inner.progress.log_grown.notify_one();
+            }
             committed
         };
         self.inner.queue.submit(Job::Append { entries, committed, done: callback }).await

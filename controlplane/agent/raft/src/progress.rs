@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use weft_state::{Changes, State, Store};
 
 use crate::space::Space;
@@ -17,12 +17,15 @@ use crate::types::{LogId, StoredMembership, Types};
 #[derive(Default)]
 pub(crate) struct Progress {
     pub(crate) space: Arc<Space>,
+    /// Notified whenever the log has grown by some hundred kilobytes.
+    pub(crate) log_grown: Notify,
     published: Mutex<Published>,
     applied: watch::Sender<u64>,
     applied_from_log: AtomicU64,
     syncs: AtomicU64,
     snapshot_transfers: AtomicUsize,
     snapshot_requested: AtomicBool,
+    snapshot_urgent: AtomicBool,
     /// The end that the log had before it was cut at a gap, until the log has reached that end again.
     former_log_end: Mutex<Option<LogId>>,
 }
@@ -95,6 +98,15 @@ impl Progress {
 
     pub(crate) fn take_snapshot_request(&self) -> bool {
         self.snapshot_requested.swap(false, Ordering::Relaxed)
+    }
+
+    /// Sets whether the next raft snapshot is written even while another one is being sent.
+    pub(crate) fn set_snapshot_urgent(&self, is_urgent: bool) {
+        self.snapshot_urgent.store(is_urgent, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_snapshot_urgency(&self) -> bool {
+        self.snapshot_urgent.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn former_log_end(&self) -> Option<LogId> {

@@ -30,6 +30,7 @@ use crate::full_disk::{self, Reports, mirror, quorum_read, shorten};
 use crate::inbound::PeerHandler;
 use crate::last_contact::LastContact;
 use crate::leader_calls::{self, EncodedCall};
+use crate::log_limit;
 use crate::member::Server;
 use crate::member_calls;
 use crate::membership::{self, Change};
@@ -71,7 +72,7 @@ struct Running {
     _watch: AbortOnDropHandle<()>,
     _read_rounds: AbortOnDropHandle<()>,
     _verifier: AbortOnDropHandle<()>,
-    _disk: [AbortOnDropHandle<()>; 3],
+    _disk: [AbortOnDropHandle<()>; 4],
 }
 
 impl Raft {
@@ -144,12 +145,13 @@ impl Raft {
 
         let watch = spawn_owned(watch(Arc::clone(&core)));
         let is_only_voter = is_only_voter(&core).await?;
-        // These tasks handle a lack of disk space: they watch the disk, keep the state current in memory while it is
+        // These tasks look after the disk space: they watch the disk, keep the state current in memory while it is
         // full, and purge the log early.
         let disk_tasks = [
             spawn_owned(full_disk::run(Arc::clone(&core))),
             spawn_owned(mirror::run(Arc::clone(&core))),
             spawn_owned(shorten::run(Arc::clone(&core))),
+            spawn_owned(log_limit::run(Arc::clone(&core))),
         ];
 
         // The only voter needs no other server, so it applies its whole log before it serves reads and writes.

@@ -173,10 +173,11 @@ impl RaftStateMachine<Types> for StateMachine {
 
     /// Creates no raft snapshot if nothing has been applied, unless openraft insists. It also creates none
     /// while another one is being sent: the log could then be purged beyond the one being sent, and its
-    /// receiver would need the next one at once, and so on forever.
+    /// receiver would need the next one at once, and so on forever. Only the log's limit in bytes overrides that.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         let wanted = self.progress.take_snapshot_request() || self.is_worth_a_snapshot();
-        let allowed = self.applied.is_some() && self.progress.snapshot_transfers() == 0;
+        let is_urgent = self.progress.take_snapshot_urgency();
+        let allowed = self.applied.is_some() && (is_urgent || self.progress.snapshot_transfers() == 0);
         if force || (wanted && allowed) { Some(self.get_snapshot_builder().await) } else { None }
     }
 

@@ -94,6 +94,7 @@ pub(super) struct Draft {
     pub(super) raft_multiplier: Option<i64>,
     pub(super) raft_snapshot_threshold: Option<i64>,
     pub(super) raft_trailing_logs: Option<u64>,
+    pub(super) raft_log_max_bytes: Option<u64>,
     pub(super) disable_coordinates: bool,
     pub(super) leave_on_terminate: Option<bool>,
     pub(super) skip_leave_on_interrupt: Option<bool>,

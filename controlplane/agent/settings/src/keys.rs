@@ -212,6 +212,7 @@ const KEYS: &[(&str, Read)] = &[
     ("primary_token_file", |draft, value| token_file(&mut draft.primary_token_file, value)),
     // `protocol` has no effect: the protocol between agents has only one version.
     ("protocol", |_, value| read::integer(value).map(drop)),
+    ("raft_log_max_bytes", |draft, value| set(&mut draft.raft_log_max_bytes, read::number(value))),
     ("raft_snapshot_threshold", |draft, value| set(&mut draft.raft_snapshot_threshold, read::integer(value))),
     ("raft_trailing_logs", |draft, value| set(&mut draft.raft_trailing_logs, read::number(value))),
     ("read_replica", |draft, value| set(&mut draft.read_replica, read::boolean(value))),

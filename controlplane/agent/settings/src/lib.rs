@@ -161,6 +161,8 @@ pub struct ClusterConfig {
     pub snapshot_after: u64,
     /// `raft_trailing_logs`: the minimum number of log entries to keep after a snapshot, if above the built-in one.
     pub log_kept: u64,
+    /// `raft_log_max_bytes`: the disk space for the Raft log.
+    pub log_bytes_max: Option<u64>,
     /// Whether the agent leaves the cluster on SIGTERM, and on SIGINT.
     pub leave_on_terminate: bool,
     pub leave_on_interrupt: bool,

@@ -41,6 +41,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const SNAPSHOT_AFTER: u64 = 16_384;
 
+/// RocksDB's write-ahead logs and buffers would exceed a lower `raft_log_max_bytes`.
+const LOG_BYTES_MIN: u64 = 64 << 20;
+
 /// The final configuration of the agent, or `None` if errors leave it incomplete.
 pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> Option<Config> {
     let dev = draft.dev == Some(true);
@@ -294,6 +297,10 @@ fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
         faults.say(format!("performance.raft_multiplier = {multiplier}: expected 1 to 10"));
     }
 
+    if let Some(bytes) = draft.raft_log_max_bytes.filter(|bytes| *bytes < LOG_BYTES_MIN) {
+        faults.say(format!("raft_log_max_bytes = {bytes}: expected at least {LOG_BYTES_MIN} (64 MiB)"));
+    }
+
     let snapshot_after = u64::try_from(draft.raft_snapshot_threshold.unwrap_or(0)).unwrap_or(0);
     ClusterConfig {
         expect,
@@ -302,6 +309,7 @@ fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
         raft_multiplier: raft_multiplier.unwrap_or(1),
         snapshot_after: if snapshot_after == 0 { SNAPSHOT_AFTER } else { snapshot_after },
         log_kept: draft.raft_trailing_logs.unwrap_or(0),
+        log_bytes_max: draft.raft_log_max_bytes,
         leave_on_terminate: draft.leave_on_terminate.unwrap_or_default(),
         // As with Consul, only client agents leave on Ctrl-C by default: an interrupted client agent rarely returns
         // soon.

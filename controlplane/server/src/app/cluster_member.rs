@@ -158,6 +158,8 @@ fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: b
     let default = weft_raft::Config::default();
     // Development builds, which alone unwind, accept a shorter log, so that tests reach its purges.
     let kept_min = if cfg!(panic = "unwind") && config.cluster.log_kept > 0 { 0 } else { default.log_kept };
+    // An operator who asks for more entries gets them, unless the configuration also limits the bytes.
+    let default_bytes = if config.cluster.log_kept > default.log_kept { u64::MAX } else { default.log_bytes_max };
 
     let config = weft_raft::Config {
         data_dir: config.data_dir.clone(),
@@ -165,6 +167,7 @@ fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: b
         address: addresses.server.clone(),
         snapshot_after: config.cluster.snapshot_after,
         log_kept: config.cluster.log_kept.max(kept_min),
+        log_bytes_max: config.cluster.log_bytes_max.unwrap_or(default_bytes),
         propose_timeout: ANSWER_MAX,
         ..default.with_multiplier(f64::from(config.cluster.raft_multiplier))
     };

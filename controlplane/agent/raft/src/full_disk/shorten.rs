@@ -1,7 +1,6 @@
 //! Shortens the log while the disk lacks space.
 //!
-//! The log is otherwise limited by its number of entries, so large values that are written again and again can fill a
-//! disk although the state is small. A raft snapshot replaces these entries, if it fits.
+//! The disk may have less space than the log's limit allows. A raft snapshot replaces the entries, if it fits.
 
 use std::io;
 use std::sync::Arc;
@@ -68,6 +67,5 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// The bytes that a purge of the whole log would free, and the size of the newest raft snapshot. Blocks.
 fn sizes(storage: &Storage) -> io::Result<(u64, u64)> {
-    let snapshot_bytes = storage.snapshots.current()?.map_or(Ok(0), |(_, file)| file.length())?;
-    Ok((storage.log.purgeable_bytes()?, snapshot_bytes))
+    Ok((storage.log.purgeable_bytes()?, storage.snapshots.current_bytes()?))
 }

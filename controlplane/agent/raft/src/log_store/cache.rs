@@ -6,6 +6,7 @@ use openraft::EntryPayload;
 
 use super::gap::Gap;
 use super::recover::Recovered;
+use super::sizes::Sizes;
 use crate::types::{Entry, LogId, Vote};
 
 /// The total size above which durable log entries leave memory. The entries in memory serve the state machine and
@@ -21,6 +22,7 @@ pub(super) struct LogCache {
     pub(super) committed: Option<LogId>,
     /// The gap that the log has on the disk, until it is repaired.
     pub(super) gap: Option<Gap>,
+    pub(super) sizes: Sizes,
     /// The last log entry that is durable.
     durable: Option<LogId>,
     /// The index of the first entry that the log still has.
@@ -37,6 +39,7 @@ impl LogCache {
             vote: recovered.vote,
             committed: recovered.committed,
             gap: recovered.gap,
+            sizes: recovered.sizes,
             durable: recovered.last,
             first: next(recovered.purged),
             recent: VecDeque::new(),
@@ -57,16 +60,21 @@ impl LogCache {
         (first, self.recent.iter().skip(skip).take(take).cloned().collect())
     }
 
-    pub(super) fn append(&mut self, entries: &[Entry]) {
+    /// Returns whether the log has grown enough to compare its size with the limit again.
+    pub(super) fn append(&mut self, entries: &[Entry]) -> bool {
         let (first, next) = self.bounds();
         if let (true, Some(entry)) = (first == next, entries.first()) {
             self.first = entry.log_id.index;
         }
+
+        let mut has_grown = false;
         for entry in entries {
+            has_grown |= self.sizes.append(entry.log_id.index, size(entry) as u64);
             self.last = Some(entry.log_id);
             self.recent_bytes += size(entry);
             self.recent.push_back(entry.clone());
         }
+        has_grown
     }
 
     pub(super) fn last_durable(&self) -> Option<LogId> {
@@ -87,6 +95,7 @@ impl LogCache {
                 self.recent_bytes -= size(&entry);
             }
         }
+        self.sizes.truncate(next(last));
         self.last = self.last.min(last);
         self.durable = self.durable.min(last);
     }
@@ -95,6 +104,7 @@ impl LogCache {
         while self.recent.front().is_some_and(|entry| entry.log_id.index <= upto.index) {
             self.drop_first();
         }
+        self.sizes.purge(upto.index);
         self.purged = Some(upto);
         self.first = upto.index + 1;
         self.last = self.last.max(Some(upto));

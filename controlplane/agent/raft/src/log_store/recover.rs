@@ -4,6 +4,7 @@ use std::io;
 
 use super::codec;
 use super::gap::Gap;
+use super::sizes::Sizes;
 use super::watermark::Watermark;
 use crate::disk::Records;
 use crate::error::StartError;
@@ -24,6 +25,7 @@ pub(crate) struct Recovered {
     /// The last log entry, or the last purged entry if the log is empty.
     pub(crate) last: Option<LogId>,
     pub(crate) gap: Option<Gap>,
+    pub(super) sizes: Sizes,
 }
 
 /// Reads the whole Raft log once. This verifies every checksum, and finds missing entries now, not when a follower asks
@@ -37,6 +39,7 @@ pub(super) fn recover(records: &dyn Records, watermark: &Watermark) -> Result<Re
         purged,
         last: purged,
         gap: None,
+        sizes: Sizes::default(),
     };
     scan(records, &mut recovered).map_err(damaged)?;
 
@@ -79,6 +82,7 @@ fn scan(records: &dyn Records, recovered: &mut Recovered) -> io::Result<()> {
             return Err(io::Error::other(format!("entry {next} follows {}", log_id_text(last))));
         }
         recovered.last = Some(next);
+        recovered.sizes.append(index, value.len() as u64);
         Ok(())
     })
 }

@@ -5,6 +5,7 @@ mod faults;
 mod forwarding;
 mod gap;
 mod kill;
+mod log_limit;
 mod members;
 mod reading;
 mod restart;

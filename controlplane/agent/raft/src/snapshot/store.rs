@@ -140,6 +140,11 @@ impl SnapshotStore {
         current.as_ref().map(|(meta, name)| Ok((meta.clone(), SnapshotFile(self.files.open(name)?)))).transpose()
     }
 
+    /// The size of the newest raft snapshot; 0 if there is none. Blocks.
+    pub(crate) fn current_bytes(&self) -> io::Result<u64> {
+        self.current()?.map_or(Ok(0), |(_, file)| file.length())
+    }
+
     /// The last log entry that the newest raft snapshot covers.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.current.lock().as_ref().and_then(|(meta, _)| meta.last_log_id)
