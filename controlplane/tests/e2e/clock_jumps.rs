@@ -89,6 +89,42 @@ async fn wefts_proxy_closes_the_connections_of_a_grant_that_has_ended_meanwhile(
 }
 
 #[tokio::test]
+async fn deleted_names_are_pruned_while_connections_stay_open() {
+    let Some(clock) = Clock::in_own_process() else { return };
+    let mesh = Plan::of(Protocol::Tcp).with_built_in(BuiltInProxy::Caller).start().await;
+    let agent = &mesh.agent;
+    let index_of = async |path: &str| -> u64 {
+        agent.send("GET", path, "").await.header("x-consul-index").unwrap().parse().unwrap()
+    };
+
+    agent.register(&json!({"Name": "job"})).await;
+    let registered = index_of("/v1/catalog/service/job").await;
+    for action in ["allow", "deny"] {
+        agent.intend("web", "job", action).await;
+    }
+    agent.forget_intention("web", "job").await;
+    agent.deregister("job").await;
+    let deleted = index_of("/v1/catalog/service/job").await;
+    let of_api = index_of("/v1/catalog/service/api").await;
+    let mut open = Line::open(mesh.upstream).await.unwrap();
+    open.exchange("one").await.unwrap();
+    let listener_updates = mesh.api.envoy.stat("listener_manager.listener_modified").await;
+
+    for periods in 1..=2 {
+        clock.set_offset(periods * 2 * HOUR);
+        let has_pruned = async || agent.log().matches("prune deleted names").count() as i64 >= periods;
+        until("the leader has pruned", 5 * SECOND, has_pruned).await;
+    }
+    assert!(index_of(&format!("/v1/catalog/service/job?index={registered}&wait=10m")).await > deleted);
+    assert_eq!(index_of("/v1/catalog/service/api").await, of_api);
+
+    // This write builds Envoy's listener again, from the pruned state.
+    assert_eq!(weft(&mesh, "intention create --wait other api").await.0, 0);
+    assert_eq!(mesh.api.envoy.stat("listener_manager.listener_modified").await, listener_updates);
+    open.exchange("two").await.unwrap();
+}
+
+#[tokio::test]
 #[ignore = "starts six proxies"]
 async fn gateways_and_a_secondary_datacenter_follow_the_clock() {
     let Some(clock) = Clock::in_own_process() else { return };
