@@ -67,6 +67,7 @@ pub(crate) fn subjects(command: &Command) -> Vec<Written> {
         | Command::EventFire(_)
         | Command::RestoreChunk { .. }
         | Command::RestoreCommit { .. }
+        | Command::Edges(_)
         | Command::Mark
         | Command::Verify { .. }
         | Command::Level(_)

@@ -72,7 +72,15 @@ pub(super) async fn start(call: &ApiCall, before: Arc<State>, after: State) -> A
     }
 
     let since = weft_host::now();
-    let trial = Trial { services, default_policy, outside, based_on, since, until: since.plus(duration + GRACE) };
+    let trial = Trial {
+        services,
+        default_policy,
+        outside,
+        remembered: None,
+        based_on,
+        since,
+        until: since.plus(duration + GRACE),
+    };
     require(call, &trial, AccessLevel::Write)?;
     call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
 

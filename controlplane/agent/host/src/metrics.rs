@@ -96,6 +96,7 @@ pub fn area(command: &Command) -> Option<usize> {
         | Command::Retire(_)
         | Command::RestoreChunk { .. }
         | Command::RestoreCommit { .. }
+        | Command::Edges(_)
         | Command::Mark
         | Command::Verify { .. }
         | Command::Level(_)

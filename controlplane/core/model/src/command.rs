@@ -25,6 +25,7 @@ use crate::kv::{Key, KvOp};
 use crate::names::{CheckId, NodeName, ServiceId, ServiceName};
 use crate::prepared_query::PreparedQuery;
 use crate::registration::Registration;
+use crate::remembered::EdgesOp;
 use crate::secret::Secret;
 use crate::session::{Session, SessionId};
 use crate::time::Timestamp;
@@ -183,6 +184,8 @@ pub enum Command {
     QueryReseal { id: Uuid, expected_modify_index: u64, token: Secret },
     /// Ends a retention period, and drops what is left of the objects that were deleted before it began.
     Prune,
+    /// Changes the remembered edges.
+    Edges(EdgesOp),
 }
 
 /// What a [`Command::Deregister`] removes.
@@ -319,6 +322,7 @@ impl Command {
             Self::Federation(_) => "Federation",
             Self::TrialStart(_) => "TrialStart",
             Self::TrialEnd(_) => "TrialEnd",
+            Self::Edges(_) => "Edges",
             Self::ConnectionsCut(_) => "ConnectionsCut",
             Self::QueryReseal { .. } => "QueryReseal",
             Self::Prune => "Prune",

@@ -149,6 +149,9 @@ pub const SETTINGS: u32 = VERSION_0_4;
 /// The feature level from which the state drops what is left of deleted objects.
 pub const PRUNING: u32 = VERSION_0_4;
 
+/// The feature level from which the state remembers who has called whom.
+pub const REMEMBERED_EDGES: u32 = VERSION_0_4;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -292,6 +295,14 @@ pub const FEATURES: &[Feature] = &[
         level: VERSION_0_3,
         name: "the templated policy weft/tap",
         is_written_by: |command| matches!(command, Command::Acl(op) if op.has_tap()),
+    },
+    Feature {
+        level: REMEMBERED_EDGES,
+        name: "remembered edges",
+        is_written_by: |command| {
+            matches!(command, Command::Edges(_))
+                || matches!(command, Command::TrialStart(trial) if trial.remembered.is_some())
+        },
     },
     Feature {
         level: SETTINGS,
@@ -459,7 +470,7 @@ mod tests {
         `LockDelayOver`, `Timekeeper`, `Txn`, `KvReap`, `AutopilotSet`, `QueryCreate`, `QueryUpdate`, `QueryDelete`, \
         `CoordinatesUpdate`, `VirtualIpsAssign`, `EventFire`, `Acl`, `Retire`, `RestoreChunk`, `RestoreCommit`, \
         `Once`, `Mark`, `Verify`, `Level`, `DefaultPolicySet`, `JwtKeysSet`, `Federation`, `TrialStart`, `TrialEnd`, \
-        `ConnectionsCut`, `QueryReseal`, `Prune`";
+        `ConnectionsCut`, `QueryReseal`, `Prune`, `Edges`";
 
     #[test]
     fn every_command_is_known_to_all_servers_or_belongs_to_a_feature() {

@@ -37,6 +37,7 @@ pub mod prepared_query;
 pub mod re2;
 pub mod regexp;
 pub mod registration;
+pub mod remembered;
 pub mod replication;
 pub mod secret;
 pub mod session;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::intention::{DefaultPolicy, Intention};
+use crate::remembered::Losses;
 use crate::{ServiceName, Timestamp};
 
 /// The trial of a datacenter. Its ID is the log index at which it has started.
@@ -18,6 +19,9 @@ pub struct Trial {
     /// The transparent callers that would get other rules for hosts outside the mesh, with the text of these rules.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outside: BTreeMap<ServiceName, String>,
+    /// The remembered edges that the candidate would refuse. They are found at the start, while the candidate exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remembered: Option<Losses>,
     /// The log index of the state from which the candidate was made.
     pub based_on: u64,
     pub since: Timestamp,

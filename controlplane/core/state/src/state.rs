@@ -21,6 +21,7 @@ use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, Sessio
 
 use crate::acl::AclTables;
 use crate::derived::Derived;
+use crate::edge_memory::EdgeMemory;
 use crate::federation::FederationTables;
 use crate::history::History;
 use crate::kv::KvTable;
@@ -104,6 +105,9 @@ pub struct State {
     /// `None` is not encoded, because older servers must get the same bytes and hashes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) trial: Option<Indexed<Trial>>,
+    /// An empty table is not encoded, for the same reason.
+    #[serde(skip_serializing_if = "EdgeMemory::is_empty")]
+    pub(crate) edge_memory: EdgeMemory,
     /// The trials that have started while one of other namespaces was running, by their IDs.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) further_trials: OrdMap<u64, Indexed<Trial>>,

@@ -28,6 +28,7 @@ pub fn summary(state: &State) -> Vec<Table> {
         table("PreparedQueries", state.queries.len(), &state.queries),
         table("Coordinates", state.coordinates.len(), &state.coordinates),
         table("Events", state.events.len(), &state.events),
+        table("RememberedEdges", state.edge_memory.edges().count(), &state.edge_memory),
         table("Autopilot", usize::from(state.autopilot.is_some()), &state.autopilot),
         table("ACLTokens", state.acl.tokens.len(), &state.acl.tokens),
         table("ACLPolicies", state.acl.policies.len(), &state.acl.policies),

@@ -74,6 +74,7 @@ const DUTIES: &[Duty] = &[
         name: "prune deleted names",
         plan: |state, context| Ok(state.is_prune_due(context.now).then_some(Command::Prune)),
     },
+    Duty { name: "forget old edges", plan: |state, context| Ok(state.expired_edges(context.now)) },
     Duty { name: "end a trial of intentions", plan: trial::end },
 ];
 

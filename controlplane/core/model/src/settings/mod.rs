@@ -21,7 +21,7 @@ pub use release::Release;
 pub use resolve::{Inputs, Resolved, Source};
 pub use table::*;
 pub use values::{
-    CallerAddress, Destinations, DirectCalls, Networks, PerSecond, ProxyProgram, ReportInterval, SettingValue,
+    CallerAddress, Days, Destinations, DirectCalls, Networks, PerSecond, ProxyProgram, ReportInterval, SettingValue,
 };
 
 use crate::catalog::is_same_setting;

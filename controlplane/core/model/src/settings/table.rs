@@ -1,8 +1,8 @@
 //! The table of settings. A release that changes a default adds to `later_defaults`, and never edits an earlier value.
 
 use super::{
-    About, Adoption, CallerAddress, Destinations, DirectCalls, Field, Networks, PerSecond, Protection, ProxyProgram,
-    Release, ReportInterval, Row, Scope, Setting,
+    About, Adoption, CallerAddress, Days, Destinations, DirectCalls, Field, Networks, PerSecond, Protection,
+    ProxyProgram, Release, ReportInterval, Row, Scope, Setting,
 };
 
 /// Declares a constant for each row, and lists them all in `TABLE`, so that no row can be missing there.
@@ -180,6 +180,35 @@ table! {
         },
         first_default: ReportInterval::Millis(ReportInterval::USUAL_MS),
         later_defaults: &[(Release::V0_3, ReportInterval::Auto)],
+        consul_default: None,
+        protection: None,
+    };
+
+    EDGE_RETENTION: Days = Setting {
+        about: About {
+            key: "edge_retention_days",
+            scope: Scope::Cluster,
+            summary: "Chooses how long the servers remember an edge after its last call. 0 forgets all edges.",
+            page: "remembered-edges.md",
+            adoption: Adoption::Safe,
+        },
+        first_default: Days(90),
+        later_defaults: &[],
+        consul_default: None,
+        protection: None,
+    };
+
+    USE_REMEMBERED_EDGES: bool = Setting {
+        about: About {
+            key: "use_remembered_edges",
+            scope: Scope::Cluster,
+            summary: "Without a window, suggestions, trials and the search for unused intentions use all remembered \
+                edges, instead of the last hour.",
+            page: "remembered-edges.md",
+            adoption: Adoption::Caution("A trial then fails if its change would refuse a remembered caller."),
+        },
+        first_default: false,
+        later_defaults: &[(Release::V0_4, true)],
         consul_default: None,
         protection: None,
     };

@@ -159,6 +159,29 @@ impl SettingValue for ReportInterval {
     }
 }
 
+/// A time in whole days.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Days(pub u32);
+
+impl Days {
+    const MAX: u32 = 3650;
+}
+
+impl SettingValue for Days {
+    fn expected() -> String {
+        format!("a whole number from 0 to {}", Self::MAX)
+    }
+
+    fn parse(written: &Value) -> Option<Self> {
+        let days = u32::try_from(as_whole_number(written)?).ok()?;
+        (days <= Self::MAX).then_some(Self(days))
+    }
+
+    fn to_json(self) -> Value {
+        self.0.into()
+    }
+}
+
 /// A rate limit; 0 means that there is none.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PerSecond(pub f64);

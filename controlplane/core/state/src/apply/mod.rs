@@ -196,6 +196,10 @@ impl Txn {
             Command::DefaultPolicySet { policy, cas } => Ok(self.default_policy_set(*policy, *cas)),
             Command::JwtKeysSet { provider, fetched } => Ok(self.jwt_keys_set(provider, fetched)),
             Command::Federation(op) => self.federation(op),
+            Command::Edges(op) => {
+                self.state.edge_memory.apply(op);
+                Ok(Reply::Done)
+            }
             Command::TrialStart(trial) => self.trial_start(trial),
             Command::TrialEnd(id) => Ok(self.trial_end(*id)),
             Command::ConnectionsCut(services) => Ok(self.connections_cut(services)),

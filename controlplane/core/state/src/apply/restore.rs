@@ -8,11 +8,12 @@ use imbl::OrdMap;
 use uuid::Uuid;
 use weft_model::catalog::Indexed;
 use weft_model::datacenter::OtherDatacenter;
-use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS, PRUNING, RECOVERY, REVISIONS};
+use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS, PRUNING, RECOVERY, REMEMBERED_EDGES, REVISIONS};
 use weft_model::mutant::{self, Mutant};
 use weft_model::{ApplyError, Reply, Topic};
 
 use super::Txn;
+use crate::edge_memory::EdgeMemory;
 use crate::lock_delay::LockDelay;
 use crate::pending_restore::PendingRestore;
 use crate::recovery::Revives;
@@ -146,6 +147,9 @@ impl State {
         if level < DEFAULT_POLICY {
             self.default_policy = None;
         }
+        if level < REMEMBERED_EDGES {
+            self.edge_memory = EdgeMemory::default();
+        }
         if level < ENTRY_ADDITIONS {
             // The leader fetches these keys again.
             self.jwt_keys.clear();
@@ -165,6 +169,7 @@ impl State {
         self.retired = former.retired.clone();
         self.retention = former.retention.clone();
         self.staged = None;
+        self.edge_memory.keep(&former.edge_memory);
 
         // Answers are dropped in the order of their indexes, so those from a longer log would displace all new ones.
         if former.level >= PRUNING {

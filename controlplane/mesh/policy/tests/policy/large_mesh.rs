@@ -190,6 +190,7 @@ fn a_trial_waits_until_an_idle_caller_has_reported_after_its_beginning() {
     let denial = json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]});
     let at = |second| Timestamp(0).plus(Duration::from_secs(second));
     let trial = Trial {
+        remembered: None,
         services: trial::services(&state, &after(&state, [entry(denial)])).unwrap(),
         default_policy: None,
         outside: Default::default(),

@@ -27,6 +27,8 @@ const RELEASED_DEFAULTS: &str = r#"
     transparent_networks "wide" "wide" "narrow" "narrow"
     protocol_detection false false true true
     report_interval_ms 5000 5000 "auto" "auto"
+    edge_retention_days 90 90 90 90
+    use_remembered_edges false false false true
     allow_long_responses false false true true
     connect_retries false false true true
     keep_promoted_canaries false false true true
