@@ -14,7 +14,7 @@ use weft_host::{PLAIN_CALLERS, REFUSALS};
 use weft_mesh::plan::is_permissive;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
-use weft_model::{NodeName, ServiceName, Timestamp, rfc3339};
+use weft_model::{NodeName, ServiceName, rfc3339};
 use weft_policy::observed::{
     PlainCaller, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
 };
@@ -79,17 +79,23 @@ pub(crate) async fn plain_callers(call: ApiCall) -> ApiResult {
     });
 
     // Add up what the servers know about each service and address.
-    let mut sums = BTreeMap::<_, (u64, Timestamp)>::new();
-    for PlainCaller { to, address, connections, last } in answers.into_iter().flat_map(|answer| answer.callers) {
-        if shows(&to) {
-            let (total, latest) = sums.entry((to, address)).or_default();
-            *total += connections;
-            *latest = last.max(*latest);
-        }
+    let mut sums = BTreeMap::new();
+    for caller in answers.into_iter().flat_map(|answer| answer.callers).filter(|caller| shows(&caller.to)) {
+        let empty = || PlainCaller { connections: 0, ..caller.clone() };
+        let sum = sums.entry((caller.to.clone(), caller.address)).or_insert_with(empty);
+        sum.connections += caller.connections;
+        sum.called.extend(caller.called);
+        sum.last = sum.last.max(caller.last);
     }
 
-    let row = |((to, address), (connections, last))| PlainCallerRow { address, to, connections, last: rfc3339(last) };
-    let callers = sums.into_iter().map(row).collect();
+    let row = |PlainCaller { to, address, called, connections, last }| PlainCallerRow {
+        address,
+        to,
+        called,
+        connections,
+        last: rfc3339(last),
+    };
+    let callers = sums.into_values().map(row).collect();
     let other_datacenters = state.other_members();
     Ok(Answer::json(PlainCallersAnswer { servers, callers, not_known, other_datacenters }))
 }

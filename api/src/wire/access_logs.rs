@@ -56,6 +56,7 @@ pub struct PlainCallersAnswer {
 pub struct PlainCallerRow {
     pub address: Option<std::net::IpAddr>,
     pub to: ServiceName,
+    pub called: BTreeSet<std::net::SocketAddr>,
     pub connections: u64,
     pub last: String,
 }

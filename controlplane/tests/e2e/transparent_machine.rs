@@ -212,7 +212,8 @@ impl Machine {
             until_answered(&self.stranger, url, address).await;
         }
         assert_eq!(call(&self.stranger, "10.79.0.1:7000").await, "", "it listens on 127.0.0.1 only");
-        self.until_printed("edges --plain", &["10.79.0.2", "fd79::2", "blog", "may be missing"]).await;
+        self.until_printed("edges --plain", &["10.79.0.2", "fd79::2", "10.79.0.1:5432", "blog", "may be missing"])
+            .await;
         until("all sidecars have reported for the window", 20 * SECOND, async || {
             self.agent.get("/v1/weft/plain-callers?window=10s").await["NotKnown"] == json!([])
         })

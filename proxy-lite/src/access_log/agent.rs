@@ -156,13 +156,19 @@ pub(crate) fn refused_connection(entry: &Entry<'_>) {
 }
 
 /// Reports a connection without TLS now, and every minute for as long as it is polled.
-pub(crate) async fn plain_caller(remote: SocketAddr) {
+pub(crate) async fn plain_caller(remote: SocketAddr, called: SocketAddr) {
     let mut kind = AccessLogType::TcpUpstreamConnected;
     loop {
         let common = || common(&Entry { remote: Some(&NetAddr::Ip(remote)), ..Entry::begun(SystemTime::now()) });
         queue(
             |queues| &queues.plain_callers,
-            || of_connection(AccessLogCommon { access_log_type: kind.into(), ..common() }),
+            || {
+                of_connection(AccessLogCommon {
+                    access_log_type: kind.into(),
+                    downstream_local_address: Some(socket(&called)),
+                    ..common()
+                })
+            },
         );
         kind = AccessLogType::TcpPeriodic;
         sleep(REPORT_AGAIN).await;

@@ -81,7 +81,7 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         return tokio::select! {
             biased;
             // Reports the plaintext caller to the agent, now and every minute. It never returns.
-            () = crate::access_log::agent::plain_caller(remote) => {}
+            () = crate::access_log::agent::plain_caller(remote, called.unwrap_or(ends.1)) => {}
             () = serve(Conn::of_client(Stream::Tcp(stream), ends, called), None, None, accepted, pools) => {}
             () = until_only_tls(&current) => {}
         };

@@ -101,12 +101,13 @@ impl Edges {
 
         let rows = callers.iter().map(|caller| {
             let from = caller.address.map_or_else(|| "(further addresses)".to_owned(), |address| address.to_string());
-            [from, caller.to.to_string(), caller.connections.to_string(), crate::changes::time(&caller.last)]
+            let called = if caller.called.is_empty() { "-".to_owned() } else { output::joined(&caller.called, ",") };
+            [from, caller.to.to_string(), caller.connections.to_string(), crate::changes::time(&caller.last), called]
         });
         let text = if callers.is_empty() {
             "No proxy has reported a caller without TLS.\n".to_owned()
         } else {
-            output::table_with_heading(["From", "To", "Connections", "Last"], rows)
+            output::table_with_heading(["From", "To", "Connections", "Last", "Called"], rows)
         };
 
         let has_fault = !callers.is_empty() || !servers.unreported.is_empty() || !not_known.is_empty();

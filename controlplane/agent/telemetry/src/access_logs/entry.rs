@@ -51,6 +51,16 @@ struct Caller {
     trust_domain: String,
 }
 
+/// A connection without TLS.
+#[derive(Clone, Copy)]
+pub(super) struct PlainConnection {
+    pub(super) from: IpAddr,
+    /// The called address, with the port of the application.
+    pub(super) called: Option<SocketAddr>,
+    /// Whether this is the first report of the connection.
+    pub(super) is_new: bool,
+}
+
 impl<'a> Reader<'a> {
     pub(super) fn new(
         mesh: &'a Mesh,
@@ -119,6 +129,25 @@ impl<'a> Reader<'a> {
         let caller =
             Caller { service: self.service.clone(), peer: None, trust_domain: self.view.trust_domain()?.to_owned() };
         Some(self.refusal(common, to, Some(caller), rule.as_deref().unwrap_or(UNKNOWN_RULE)))
+    }
+
+    pub(super) fn plain_connection(&self, entry: &TcpAccessLogEntry) -> Option<PlainConnection> {
+        let common = entry.common_properties.as_ref()?;
+        let local = socket(common.downstream_local_address.as_ref());
+        Some(PlainConnection {
+            from: socket(common.downstream_remote_address.as_ref())?.ip().to_canonical(),
+            called: local.map(|local| SocketAddr::new(local.ip().to_canonical(), self.application_port(local.port()))),
+            is_new: common.access_log_type() == AccessLogType::TcpUpstreamConnected,
+        })
+    }
+
+    /// A proxy reports its own port if the kernel has redirected the connection, and otherwise that of the application.
+    fn application_port(&self, reported: u16) -> u16 {
+        let Some(sidecar) = self.view.own_service(&self.proxy.node, &self.proxy.id.as_str().into()) else {
+            return reported;
+        };
+        let mut ports = self.view.sidecar_ports(&self.proxy.node, &sidecar.value).into_iter();
+        ports.find(|(_, of_sidecar)| *of_sidecar == reported).map_or(reported, |(of_application, _)| of_application)
     }
 
     /// Converts an access log entry to the request that a tap shows. Returns `None` if the entry is incomplete.
@@ -199,13 +228,6 @@ impl<'a> Reader<'a> {
         let started = common.start_time.and_then(|time| nanoseconds(time.seconds, time.nanos)).map(Timestamp);
         started.filter(|time| (self.now.minus(SKEW_MAX)..=self.now).contains(time)).unwrap_or(self.now)
     }
-}
-
-/// The address of a caller without TLS, and whether the entry is the first one of its connection.
-pub(super) fn plain_caller(entry: &TcpAccessLogEntry) -> Option<(IpAddr, bool)> {
-    let common = entry.common_properties.as_ref()?;
-    let is_new = common.access_log_type() == AccessLogType::TcpUpstreamConnected;
-    Some((socket(common.downstream_remote_address.as_ref())?.ip(), is_new))
 }
 
 /// Whether a CA of the mesh has signed the client's certificate. A proxy also reports the names in a forged certificate;

@@ -1,25 +1,41 @@
 //! The callers of the last hour that have reached a permissive service without TLS, by their address. Without IO.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use weft_model::{ServiceName, Timestamp};
 use weft_policy::observed::{PlainCaller, RefusalQuery};
 
+use super::entry::PlainConnection;
 use super::expiring_table::ExpiringTable;
+
+/// The number of called addresses that are kept for a caller.
+const CALLED_MAX: usize = 4;
 
 #[derive(Default)]
 pub(super) struct PlainCallerTable {
-    /// The number of connections from each address.
-    rows: ExpiringTable<IpAddr, u64>,
+    rows: ExpiringTable<IpAddr, Connections>,
+}
+
+#[derive(Default)]
+struct Connections {
+    count: u64,
+    /// When each address was last called. The one called longest ago makes room.
+    called: Vec<(SocketAddr, Timestamp)>,
 }
 
 impl PlainCallerTable {
-    /// Notes a connection that is open now, and counts it if it `is_new`.
-    pub(super) fn add(&mut self, to: &ServiceName, address: IpAddr, is_new: bool, now: Timestamp) {
-        let connections = &mut self.rows.touch(to, address.to_canonical(), now).value;
+    /// Notes a connection that is open now, and counts it if it is new.
+    pub(super) fn add(&mut self, to: &ServiceName, connection: PlainConnection, now: Timestamp) {
+        let connections = &mut self.rows.touch(to, connection.from, now).value;
         // A connection that was opened before the row existed counts once.
-        if is_new || *connections == 0 {
-            *connections += 1;
+        if connection.is_new || connections.count == 0 {
+            connections.count += 1;
+        }
+
+        if let Some(called) = connection.called {
+            connections.called.retain(|(known, _)| *known != called);
+            connections.called.truncate(CALLED_MAX - 1);
+            connections.called.insert(0, (called, now));
         }
     }
 
@@ -36,7 +52,15 @@ impl PlainCallerTable {
             }
             for (&address, row) in rows {
                 if now.since(row.updated_at) <= query.window {
-                    callers.push(PlainCaller { to: to.clone(), address, connections: row.value, last: row.updated_at });
+                    let in_window = row.value.called.iter().filter(|(_, last)| now.since(*last) <= query.window);
+                    let called = in_window.map(|(called, _)| *called).collect();
+                    callers.push(PlainCaller {
+                        to: to.clone(),
+                        address,
+                        called,
+                        connections: row.value.count,
+                        last: row.updated_at,
+                    });
                 }
             }
         }
@@ -55,15 +79,27 @@ mod tests {
     fn strangers_cannot_fill_the_table_or_hide_that_they_call() {
         let mut table = PlainCallerTable::default();
         let start = Timestamp(1 << 60);
+        let [own, floating] = [1, 100].map(|host| SocketAddr::from(([10, 0, 0, host], 5432)));
         for number in 0..1000_u32 {
-            table.add(&"db".into(), std::net::Ipv4Addr::from(number).into(), true, start);
+            let from = std::net::Ipv4Addr::from(number).into();
+            table.add(&"db".into(), PlainConnection { from, called: Some(own), is_new: true }, start);
         }
         let later = Timestamp(start.0 + 3_000_000_000_000);
-        table.add(&"db".into(), [0, 0, 0, 7].into(), false, later);
+        table.add(
+            &"db".into(),
+            PlainConnection { from: [0, 0, 0, 7].into(), called: Some(floating), is_new: false },
+            later,
+        );
         let query = |seconds| RefusalQuery { window: Duration::from_secs(seconds), ..RefusalQuery::default() };
         let all = table.select(&query(3600), later);
         assert_eq!((all.len(), all[0].address, all[0].connections), (OF_SERVICE_MAX + 1, None, 800));
-        let open = PlainCaller { to: "db".into(), address: Some([0, 0, 0, 7].into()), connections: 1, last: later };
+        let open = PlainCaller {
+            to: "db".into(),
+            address: Some([0, 0, 0, 7].into()),
+            called: [floating].into(),
+            connections: 1,
+            last: later,
+        };
         assert_eq!(table.select(&query(60), later), [open]);
     }
 }

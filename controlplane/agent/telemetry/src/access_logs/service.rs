@@ -20,7 +20,7 @@ use weft_xds::authenticator::{Authenticator, node_name};
 use weft_xds::resources::agent_log;
 
 use super::LocalAccessLogs;
-use super::entry::{Reader, plain_caller};
+use super::entry::Reader;
 
 /// The size limit of a message in bytes. Envoy sends 16 KiB and one more entry, and 60 KB about itself.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
@@ -137,10 +137,10 @@ impl Receiver {
             (Log::PlainCallers, Some(LogEntries::TcpLogs(logs))) => {
                 let is_tried = |trial: &Trial| trial.services.get(&service).is_some_and(|tried| tried.becomes_strict);
                 let trial = view.trial_of(&service).filter(|trial| is_tried(&trial.value));
-                for (address, is_new) in logs.log_entry.iter().filter_map(plain_caller) {
-                    self.logs.plain_callers.lock().add(&service, address, is_new, weft_host::now());
+                for connection in logs.log_entry.iter().filter_map(|entry| reader.plain_connection(entry)) {
+                    self.logs.plain_callers.lock().add(&service, connection, weft_host::now());
                     if let Some(trial) = &trial {
-                        self.logs.trial.lock().add_plain(trial.create_index, &service, is_new);
+                        self.logs.trial.lock().add_plain(trial.create_index, &service, connection.is_new);
                     }
                 }
             }

@@ -91,6 +91,9 @@ pub struct PlainCaller {
     pub to: ServiceName,
     /// `None`: further callers, for whose addresses a server has no room.
     pub address: Option<std::net::IpAddr>,
+    /// The addresses that it has called, with the ports of the application.
+    #[serde(default)]
+    pub called: BTreeSet<std::net::SocketAddr>,
     /// The number of connections since the caller last made a pause of an hour.
     pub connections: u64,
     /// When it last had an open connection.
