@@ -56,6 +56,8 @@ pub struct TrafficStatsRow {
     pub figures: TrafficStats,
     state: Option<Health>,
     used: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    port_states: BTreeMap<String, Health>,
 }
 
 impl TrafficStatsRow {
@@ -78,7 +80,8 @@ impl TrafficStatsRow {
 
 impl From<TrafficStats> for TrafficStatsRow {
     fn from(figures: TrafficStats) -> Self {
-        Self { state: Some(Health::of_calls(figures.error_rate)), used: unused::is_used(&figures), figures }
+        let port_states = figures.ports.iter().map(|(name, port)| (name.clone(), Health::of_traffic(port))).collect();
+        Self { state: Some(Health::of_traffic(&figures)), used: unused::is_used(&figures), port_states, figures }
     }
 }
 

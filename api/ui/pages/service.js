@@ -23,6 +23,7 @@ import {
   coveredText,
   currentWindow,
   missingMetrics,
+  portTable,
   readMesh,
   subsetTable,
   windowChoice,
@@ -107,6 +108,7 @@ function traffic(name) {
       ${canaryNote(name)} ${missingMetrics(edges)} ${edges.value ? silence(own) : nothing}
       ${own.row?.Mesh && !isGateway(own.row) && own.row.Protocol === 'tcp' ? note('', html`<p>${protocolNote(own)}</p>`) : nothing}
       ${edges.value ? signalSection(own, coveredText(edges.value)) : nothing}
+      ${own.metrics?.Ports ? section('Ports', portTable(own.metrics), windowText()) : nothing}
       ${own.metrics?.Subsets ? section('Subsets', subsetTable(own.metrics.Subsets), windowText()) : nothing}
       ${
         near.calls.length

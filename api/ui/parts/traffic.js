@@ -113,6 +113,17 @@ export function subsetTable(subsets) {
   return table('Subsets', columns, Object.entries(subsets));
 }
 
+/** @param {any} metrics of a service with several ports */
+export function portTable({ Ports, PortStates }) {
+  const rows = Object.entries(Ports).map(([Name, port]) => ({ ...port, Name, State: PortStates[Name] }));
+  const columns = [
+    textColumn('Port', (port) => port.Name || '(default)'),
+    { name: 'State', cell: (port) => mark(port.State) },
+    ...metricColumns((port) => port),
+  ];
+  return table('Ports', columns, rows);
+}
+
 /**
  * @param {string} label
  * @param {import('../mesh.js').Call[]} calls

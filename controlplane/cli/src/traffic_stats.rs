@@ -33,6 +33,11 @@ pub(crate) fn subset(service: &str, subset: &str) -> String {
     format!("{service}[{subset}]")
 }
 
+/// The name in the row of a port.
+pub(crate) fn port(service: &str, port: &str) -> String {
+    format!("{service}:{}", if port.is_empty() { "(default)" } else { port })
+}
+
 /// Formats a number, or `-` if it is unknown.
 fn known<T>(value: Option<T>, format: impl Fn(T) -> String) -> String {
     value.map_or_else(|| "-".to_owned(), format)

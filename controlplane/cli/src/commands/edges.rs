@@ -206,13 +206,14 @@ fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
             None => "-".to_owned(),
         };
 
-        // An edge has one row for all of its calls, and one for each subset.
+        // An edge has one row for all of its calls, and one for each subset and port.
         let whole = std::iter::once((to.clone(), calls));
+        let ports = Vec::from_iter(calls.ports.iter().map(|(port, calls)| (traffic_stats::port(&to, port), calls)));
         let subsets = calls
             .subsets
             .iter()
             .map(move |(subset, calls)| (traffic_stats::subset(&to, connection.subset(subset)), calls));
-        whole.chain(subsets).map(move |(to, calls)| {
+        whole.chain(subsets).chain(ports).map(move |(to, calls)| {
             let p95 = traffic_stats::latency(calls.p95);
             let open = traffic_stats::connections(calls);
             [from.clone(), to, traffic_stats::rate(calls), traffic_stats::errors(calls), p95, open, rule.clone()]

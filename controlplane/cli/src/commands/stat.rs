@@ -244,6 +244,9 @@ fn listing(services: &[&Row], connection: &Connection) -> String {
             let label = traffic_stats::subset(name, connection.subset(subset));
             rows.push(row(label, Health::of_calls(calls.error_rate), ["-"; 2], calls));
         }
+        for (port, calls) in &calls.ports {
+            rows.push(row(traffic_stats::port(name, port), Health::of_traffic(calls), ["-"; 2], calls));
+        }
     }
     output::table_with_heading(heading, rows.into_iter())
 }

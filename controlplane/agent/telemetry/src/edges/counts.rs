@@ -86,6 +86,7 @@ impl Counts {
             retries: self[Count::Retries],
             timeouts: self[Count::Timeouts],
             subsets: BTreeMap::new(),
+            ports: BTreeMap::new(),
         }
     }
 

@@ -31,6 +31,8 @@ pub(super) struct Sum {
     last_call: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     subsets: BTreeMap<String, Counts>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    ports: BTreeMap<String, Counts>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     detected: BTreeSet<PortProtocol>,
     /// The requests of the callers with long intervals, and their rate in the time that these callers have reported.
@@ -65,9 +67,10 @@ impl Sum {
             *own = (own.0.saturating_add(requests), own.1 + rate);
         }
         other.subsets.iter().for_each(|(name, more)| *self.subsets.entry(name.clone()).or_default() += more);
+        other.ports.iter().for_each(|(name, more)| *self.ports.entry(name.clone()).or_default() += more);
     }
 
-    /// The statistics of this sum and of its subsets in the window of the question.
+    /// The statistics of this sum and of its subsets and ports in the window of the question.
     fn figures(&self, question: &Question, open: Option<u64>) -> TrafficStats {
         let seconds = self.coverage.within(question.start..question.now.seconds() + 1);
         let total = self.counts[Count::Requests];
@@ -88,7 +91,11 @@ impl Sum {
         };
 
         let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), stats_of(counts, None)));
-        TrafficStats { subsets: subsets.collect(), ..stats_of(&self.counts, open) }
+        let mut stats = TrafficStats { subsets: subsets.collect(), ..stats_of(&self.counts, open) };
+        if self.ports.keys().any(|name| !name.is_empty()) {
+            stats.ports = self.ports.iter().map(|(name, counts)| (name.clone(), stats_of(counts, None))).collect();
+        }
+        stats
     }
 }
 
@@ -104,6 +111,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
     let mut total = Sum::default();
     called.values().for_each(|sum| total.add(sum));
     total.subsets.clear();
+    total.ports.clear();
 
     let service = |(name, sum): (&ServiceName, Sum)| {
         let Heard { first, reporting, until, .. } = heard.get(name).copied().unwrap_or_default();
@@ -196,8 +204,10 @@ pub(super) fn edges<'a>(
     for answer in answers {
         for edge in &answer.edges {
             let subsets = edge.subsets.clone();
+            let ports = edge.ports.clone();
             let detected = edge.detected.clone();
-            let sum = Sum { counts: edge.counts, last_call: edge.last_call, subsets, detected, ..Sum::default() };
+            let sum =
+                Sum { counts: edge.counts, last_call: edge.last_call, subsets, ports, detected, ..Sum::default() };
             edges.entry((&edge.from, &edge.to)).or_default().add(&sum);
         }
         for (service, proxies) in &answer.proxies {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use weft_host::TableSizes;
 use weft_mesh::ProxyId;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::cluster_name::{is_of_service, split_statistic};
@@ -18,7 +19,7 @@ const KEPT: Duration = Duration::from_secs(300);
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
 
 /// The number of clusters that a server keeps, and of those of one service's proxies, so that one token cannot fill the table.
-const CLUSTERS_MAX: usize = 50_000;
+const CLUSTERS_MAX: usize = TableSizes::MAX.samples;
 const OF_SERVICE_MAX: usize = 5000;
 const NAME_BYTES_MAX: usize = 512;
 
@@ -179,6 +180,11 @@ impl OutcomeTable {
                 cluster.add(Sample { age: Duration::ZERO, since, until, counts }, port, now);
             }
         }
+    }
+
+    pub(super) fn size(&mut self, now: Timestamp) -> usize {
+        self.sweep(now);
+        self.size
     }
 
     fn sweep(&mut self, now: Timestamp) {

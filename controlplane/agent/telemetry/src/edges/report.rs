@@ -22,6 +22,9 @@ use super::otlp::{Histogram, Number, Point};
 
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 
+/// The length limit of the name of a cluster, which the tables keep.
+const NAME_BYTES_MAX: usize = 2048;
+
 /// The gauge that a proxy sends in each report, also without traffic.
 const HEARTBEAT: &str = "server.live";
 
@@ -120,7 +123,7 @@ impl Report {
         if let Some(known) = self.clusters.get_mut(cluster) {
             return add(known, last_label);
         }
-        let (cluster, stat) = split_statistic(metric)?;
+        let (cluster, stat) = split_statistic(metric).filter(|(cluster, _)| cluster.len() <= NAME_BYTES_MAX)?;
         add(self.clusters.entry(cluster.to_owned()).or_default(), stat)
     }
 
@@ -218,6 +221,11 @@ fn is_of_destination(subset: &str) -> bool {
 
 /// The named port to which a cluster leads; empty for the default port.
 pub(super) fn port_in(cluster: &str) -> String {
+    // Most clusters have no port, and need not be parsed again.
+    if !cluster.contains('_') {
+        return String::new();
+    }
+
     let Ok(ClusterName { prefixes, labels, .. }) = cluster.parse() else { return String::new() };
     let named = prefixes.into_iter().find_map(|prefix| if let Prefix::Port(port) = prefix { Some(port) } else { None });
     named.unwrap_or(labels.port)

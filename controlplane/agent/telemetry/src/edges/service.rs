@@ -1,6 +1,6 @@
 //! OTLP's gRPC service for metrics, to which proxies send their reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::sync::Arc;
@@ -169,6 +169,7 @@ impl Receiver {
 
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
         let mut subsets = BTreeMap::<_, Counts>::new();
+        let mut ports = BTreeMap::<_, Counts>::new();
         let mut targets = Vec::new();
         let mut detected = Vec::new();
         let callee_of = if kind == Some(ServiceKind::MeshGateway) { Callee::of_mesh_gateway } else { Callee::in_state };
@@ -181,6 +182,9 @@ impl Receiver {
             if let Some(subset) = &subset {
                 *subsets.entry((callee.clone(), subset.clone())).or_default() += &cluster.counts;
             }
+            if !cluster.counts.is_empty() || cluster.open > 0 {
+                *ports.entry((callee.clone(), report::port_in(name))).or_default() += &cluster.counts;
+            }
             if callee.peer.is_empty() {
                 targets.push((Version { service: callee.service.clone(), subset }, cluster));
             }
@@ -188,6 +192,13 @@ impl Receiver {
             *counts += &cluster.counts;
             *open = open.saturating_add(cluster.open);
         }
+
+        // The counts of a service's only port would repeat those of its edge.
+        let named = ports.keys().filter(|(_, port)| !port.is_empty());
+        let with_named_port: BTreeSet<_> = named.map(|(callee, _)| callee.clone()).collect();
+        ports.retain(|(callee, _), _| {
+            with_named_port.contains(callee) || !view.mesh_destination(&callee.service).ports.is_empty()
+        });
 
         // The refusals of a denied caller say nothing about a version, and its reports must not decide about one.
         let is_allowed = |to: &ServiceName| {
@@ -201,6 +212,9 @@ impl Receiver {
         let id = proxy.clone();
         let digest = Sha256::digest(proxy.to_string());
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
-        (Calls { proxy, id, caller, interval: report.interval(), next: None, callees, subsets, detected }, is_in_canary)
+        (
+            Calls { proxy, id, caller, interval: report.interval(), next: None, callees, subsets, ports, detected },
+            is_in_canary,
+        )
     }
 }

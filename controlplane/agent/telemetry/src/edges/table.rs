@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weft_host::TableSizes;
 use weft_mesh::ProxyId;
 use weft_mesh::report_interval::{LONGEST_INTERVAL, USUAL_INTERVAL};
 use weft_model::config_entry::canary::Version;
@@ -18,12 +19,15 @@ use super::report::Callee;
 use super::series::{COARSE, Coverage, FINE, Series, floor};
 
 /// The number of edges that a server keeps, and of those of one caller, so that one token cannot fill the table.
-pub(super) const EDGES_MAX: usize = 30_000;
+pub(super) const EDGES_MAX: usize = TableSizes::MAX.edges;
 pub(super) const CALLEES_MAX: usize = 1000;
 
 /// The number of subsets that a server keeps for all edges, and for one edge, where the least recently called one makes room.
-pub(super) const SUBSETS_MAX: usize = 5000;
+pub(super) const SUBSETS_MAX: usize = TableSizes::MAX.subsets;
 pub(super) const EDGE_SUBSETS_MAX: usize = 8;
+
+/// The number of ports of one edge that have their own counts.
+const EDGE_PORTS_MAX: usize = 16;
 
 /// The number of detected protocols of one edge, at all its ports.
 const DETECTED_MAX: usize = 16;
@@ -44,9 +48,10 @@ pub(super) struct Table {
     callers: BTreeMap<ServiceName, Caller>,
     /// The callers of each service, in any cluster.
     called_by: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
-    /// The number of edges of all callers, and of their subsets.
+    /// The number of edges of all callers, and of their subsets and ports.
     edges: usize,
     subsets: usize,
+    ports: usize,
     /// When each edge without room in the table was last reported, by its hash.
     omitted: HashMap<u64, i64>,
     /// The minute in which old entries were last removed.
@@ -74,6 +79,8 @@ struct Edge {
     detected: BTreeMap<PortProtocol, i64>,
     /// The part of the calls that went to each subset.
     subsets: BTreeMap<String, Edge>,
+    /// The same for each port, if the service has several. The default port has the empty name.
+    ports: BTreeMap<String, Edge>,
 }
 
 /// The last report of a proxy. `E` identifies an edge.
@@ -111,6 +118,8 @@ pub(super) struct Calls {
     pub(super) callees: BTreeMap<Callee, (Counts, u64)>,
     /// The part of these counts that belongs to each subset.
     pub(super) subsets: BTreeMap<(Callee, String), Counts>,
+    /// The same for each port with calls or open connections.
+    pub(super) ports: BTreeMap<(Callee, String), Counts>,
     pub(super) detected: Vec<(Callee, PortProtocol)>,
 }
 
@@ -154,6 +163,8 @@ pub(super) struct EdgeSum {
     pub(super) last_call: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) subsets: BTreeMap<String, Counts>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) ports: BTreeMap<String, Counts>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) detected: BTreeSet<PortProtocol>,
 }
@@ -215,6 +226,16 @@ impl Question {
         }
         sums
     }
+
+    /// The sum of each port of an edge that has had traffic or open connections in the window.
+    fn ports(&self, edge: &Edge) -> BTreeMap<String, Counts> {
+        let mut sums = BTreeMap::<_, Counts>::new();
+        for (name, port) in edge.ports.iter().filter(|(_, port)| port.last_used >= self.start) {
+            let sum = sums.entry(name.clone()).or_default();
+            self.points(port).for_each(|(_, point)| *sum += &point);
+        }
+        sums
+    }
 }
 
 impl Edge {
@@ -260,6 +281,7 @@ impl Table {
             called_by: BTreeMap::new(),
             edges: 0,
             subsets: 0,
+            ports: 0,
             omitted: HashMap::new(),
             swept: 0,
         }
@@ -267,6 +289,11 @@ impl Table {
 
     pub(super) const fn edges(&self) -> usize {
         self.edges
+    }
+
+    pub(super) fn sizes(&mut self, now: Timestamp) -> TableSizes {
+        self.sweep(now.seconds());
+        TableSizes { edges: self.edges, subsets: self.subsets, ports: self.ports, ..TableSizes::default() }
     }
 
     /// Adds a report that has arrived now.
@@ -303,6 +330,17 @@ impl Table {
             }
         }
 
+        for ((callee, name), counts) in calls.ports {
+            let Some(Edge { ports, .. }) = caller.edges.get_mut(&callee) else { continue };
+            if !ports.contains_key(&name) {
+                if ports.len() >= EDGE_PORTS_MAX || self.ports >= TableSizes::MAX.ports {
+                    continue;
+                }
+                self.ports += 1;
+            }
+            ports.entry(name).or_default().add(seconds.clone(), counts, now);
+        }
+
         for (callee, protocol) in calls.detected {
             let Some(Edge { detected, .. }) = caller.edges.get_mut(&callee) else { continue };
             detected.retain(|_, last| *last >= COARSE.oldest(now.seconds()));
@@ -332,7 +370,10 @@ impl Table {
         self.omitted.retain(|_, last| *last >= oldest);
         self.callers.retain(|_, caller| {
             caller.edges.retain(|_, edge| edge.last_used >= oldest);
-            caller.edges.values_mut().for_each(|edge| edge.subsets.retain(|_, subset| subset.last_used >= oldest));
+            for edge in caller.edges.values_mut() {
+                edge.subsets.retain(|_, subset| subset.last_used >= oldest);
+                edge.ports.retain(|_, port| port.last_used >= oldest);
+            }
             caller.proxies.retain(|_, proxy| proxy.heard.seconds() >= oldest);
             caller.ids.retain(|proxy, _| caller.proxies.contains_key(proxy));
             !caller.proxies.is_empty()
@@ -342,9 +383,11 @@ impl Table {
             callers.retain(|name| self.callers.get(name).is_some_and(has_edge));
             !callers.is_empty()
         });
-        self.edges = self.callers.values().map(|caller| caller.edges.len()).sum();
-        self.subsets =
-            self.callers.values().flat_map(|caller| caller.edges.values()).map(|edge| edge.subsets.len()).sum();
+
+        let edges = self.callers.values().flat_map(|caller| caller.edges.values());
+        self.edges = edges.clone().count();
+        self.subsets = edges.clone().map(|edge| edge.subsets.len()).sum();
+        self.ports = edges.map(|edge| edge.ports.len()).sum();
     }
 
     /// What is known about the versions of a canary when a step begins.
@@ -400,6 +443,7 @@ impl Table {
                     counts,
                     last_call,
                     subsets,
+                    ports: question.ports(edge),
                     detected,
                 });
             }

@@ -10,6 +10,7 @@ use weft_model::config_entry::ServiceResolver;
 use weft_model::intention::DefaultPolicy::Deny;
 use weft_model::{Command, ServiceName, Timestamp};
 use weft_policy::observed::{EdgeQuery, EdgeSummary};
+use weft_policy::verdicts::Health;
 use weft_state::{State, StateView};
 
 use super::counts::{Count, Counts};
@@ -40,6 +41,7 @@ fn calls(from: &str, to: impl IntoIterator<Item = String>, requests: u64, millis
         next: None,
         callees,
         subsets: BTreeMap::new(),
+        ports: BTreeMap::new(),
         detected: Vec::new(),
     }
 }
@@ -119,6 +121,32 @@ fn subsets_have_their_own_figures_and_history() {
     }
     let question = Question::new(EdgeQuery { subset: Some("v2".into()), ..last(15) }, at(15));
     assert_eq!(rates(&tables[0], &question), [Some(3.0)]);
+}
+
+#[test]
+fn the_errors_of_one_port_do_not_fail_a_service_whose_default_port_works() {
+    let state_with = |ports: &[(&str, u64, u64)]| {
+        let mut table = Table::new(at(0));
+        for (port, requests, errors) in ports {
+            let mut calls = to_api(*requests, 1.0);
+            for (to, (counts, _)) in &mut calls.callees {
+                counts.count(Count::Errors, *errors);
+                calls.ports.insert((to.clone(), (*port).to_owned()), *counts);
+            }
+            table.record(calls, at(5));
+        }
+        assert_eq!(table.sizes(at(5)).ports, ports.len());
+
+        let tables = &mut [table];
+        let stats = summary(tables, last(60), 10).services.remove(0).stats;
+        assert_eq!(tables[0].sizes(at(4000)), weft_host::TableSizes::default());
+        (Health::of_traffic(&stats), Vec::from_iter(stats.ports.values().map(|port| port.error_rate)))
+    };
+
+    assert_eq!(state_with(&[("", 0, 0), ("rest", 100, 50)]), (Health::Degraded, vec![None, Some(0.5)]));
+    assert_eq!(state_with(&[("", 2, 2), ("rest", 1000, 0)]), (Health::Failing, vec![Some(1.0), Some(0.0)]));
+    assert_eq!(state_with(&[("rest", 100, 50)]), (Health::Failing, vec![Some(0.5)]));
+    assert_eq!(state_with(&[("", 5, 0)]), (Health::Healthy, vec![]));
 }
 
 #[test]

@@ -67,6 +67,9 @@ pub struct TrafficStats {
     /// The part of the calls that went to each subset of the service.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub subsets: BTreeMap<String, TrafficStats>,
+    /// The same for each port in use, if a named one is among them. The default port has the empty name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ports: BTreeMap<String, TrafficStats>,
 }
 
 /// The sums of edges in a window.

@@ -6,6 +6,8 @@ pub mod unused;
 use serde::{Deserialize, Serialize};
 use weft_model::health::CheckStatus;
 
+use crate::observed::TrafficStats;
+
 /// From this share of errors on, calls are failing. `deploy/grafana/queries.toml` repeats it for Prometheus.
 const FAILING: f64 = 0.05;
 /// From this share of errors on, calls are degraded.
@@ -31,6 +33,28 @@ impl Health {
             Some(FAILING..) => Self::Failing,
             Some(DEGRADED..) => Self::Degraded,
             Some(_) => Self::Healthy,
+        }
+    }
+
+    /// The state of the calls to a service. Each port is judged alone, because the requests to one and the connections to
+    /// another have no common error rate. A named port that fails while another one works only degrades the service.
+    #[must_use]
+    pub fn of_traffic(stats: &TrafficStats) -> Self {
+        let of_port = |port: &TrafficStats| Self::of_calls(port.error_rate);
+        // An older server counts no ports. Small differences come from the rounding at the start of the window.
+        let errors_of_ports = stats.ports.values().map(|port| port.errors).fold(0, u64::saturating_add);
+        if stats.ports.is_empty() || errors_of_ports < stats.errors - stats.errors / 10 {
+            return of_port(stats);
+        }
+
+        let states = Vec::from_iter(stats.ports.values().map(of_port));
+        if stats.ports.get("").map(of_port) == Some(Self::Failing) || states.iter().all(|state| *state == Self::Failing)
+        {
+            Self::Failing
+        } else if states.contains(&Self::Failing) || states.contains(&Self::Degraded) {
+            Self::Degraded
+        } else {
+            of_port(stats)
         }
     }
 
