@@ -151,7 +151,8 @@ impl Machine {
         let tried = self.weft("operator policy set-outside deny --trial 1s --min-requests 1", 2).await;
         assert!(tried.contains(&format!("web -> {host}:443")) && tried.contains("web -> [fd79::2]:80"), "{tried}");
         self.weft(&format!("intention suggest --outside --out {}", self.path("outside")), 0).await;
-        self.weft(&format!("apply -f {} --wait", self.path("outside")), 0).await;
+        let plan = self.weft(&format!("apply -f {} --wait", self.path("outside")), 0).await;
+        assert!(!plan.contains("Envoy cannot"), "only the built-in proxy has reported names: {plan}");
         let tried = self.weft("operator policy set-outside deny --trial 1s --min-requests 1", 2).await;
         assert!(tried.contains("0 more would be refused") && tried.contains("not known"), "{tried}");
 

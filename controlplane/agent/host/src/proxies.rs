@@ -53,6 +53,9 @@ pub struct ServiceImpact {
     pub listeners: BTreeSet<String>,
     /// The new notices of the proxies, about settings that they omit or replace.
     pub notices: BTreeSet<String>,
+    /// Those of `notices` that the built-in proxy would not get.
+    #[serde(skip)]
+    pub envoy_notices: BTreeSet<String>,
 }
 
 /// The server has not made a plan in time.

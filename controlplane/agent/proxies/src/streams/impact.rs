@@ -45,6 +45,7 @@ struct Effect {
     is_changed: bool,
     listeners: Vec<String>,
     notices: Vec<String>,
+    envoy_notices: Vec<String>,
 }
 
 impl Planner {
@@ -197,8 +198,26 @@ impl<'a> Comparison<'a> {
         let is_changed = before.resources != after.resources || listeners.has_other_destination_mode;
 
         let known = BTreeSet::from_iter(old.notices());
-        let notices = new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
-        Effect { is_changed, listeners: listeners.closed, notices }
+        let notices: Vec<_> =
+            new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
+        let envoy_notices = self.only_for_envoy(proxy, notices.clone());
+        Effect { is_changed, listeners: listeners.closed, notices, envoy_notices }
+    }
+
+    /// Removes the notices that the built-in proxy would get too.
+    fn only_for_envoy(&self, proxy: &ProxyId, mut notices: Vec<String>) -> Vec<String> {
+        if notices.is_empty() {
+            return notices;
+        }
+
+        let [_, (state, shared)] = &self.0;
+        let mut compiler =
+            ProxyCompiler::new(Arc::clone(shared), proxy.clone()).with_listeners(ListenerForm::BuiltInProxy);
+        let _ = compiler.update(state, &BTreeSet::new());
+
+        let common: BTreeSet<_> = compiler.notices().iter().map(ToString::to_string).collect();
+        notices.retain(|notice| !common.contains(notice));
+        notices
     }
 }
 
@@ -259,5 +278,6 @@ impl Effect {
         row.reconnecting += usize::from(!self.listeners.is_empty());
         row.listeners.extend(self.listeners.iter().take(LISTENERS_MAX.saturating_sub(row.listeners.len())).cloned());
         row.notices.extend(self.notices.iter().cloned());
+        row.envoy_notices.extend(self.envoy_notices.iter().cloned());
     }
 }

@@ -34,10 +34,10 @@ pub struct LedgerView {
 }
 
 impl LedgerView {
-    /// Removes the closed connections of the services that are known to have no Envoy. The built-in proxy keeps its own.
+    /// Removes Envoy's closed connections and notices from the services that are known to have no Envoy.
     async fn only_for_envoy(&self, mut services: Vec<ServiceImpact>) -> Vec<ServiceImpact> {
-        let closing = services.iter().filter(|row| !row.listeners.is_empty());
-        let names: BTreeSet<_> = closing.map(|row| row.service.clone()).collect();
+        let concerned = services.iter().filter(|row| !row.listeners.is_empty() || !row.envoy_notices.is_empty());
+        let names: BTreeSet<_> = concerned.map(|row| row.service.clone()).collect();
         if names.is_empty() {
             return services;
         }
@@ -53,6 +53,7 @@ impl LedgerView {
             if servers.unreported.is_empty() && !has_envoy.get(&Some(row.service.clone())).unwrap_or(&by_default) {
                 row.reconnecting = 0;
                 row.listeners.clear();
+                row.notices.retain(|notice| !row.envoy_notices.contains(notice));
             }
         }
         services
