@@ -19,6 +19,7 @@ use weft_proxies::streams::{LedgerView, Proxies};
 use weft_settings::Config;
 use weft_telemetry::access_logs::{self, LocalAccessLogs, TapSessions};
 use weft_telemetry::edges::{self, ClusterEdges, LocalEdges};
+use weft_telemetry::recorder::Recorder;
 use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
@@ -43,6 +44,7 @@ pub(super) struct Components {
     pub(super) peerings: Peerings,
     pub(super) authority: LocalAuthority,
     pub(super) access_logs: LocalAccessLogs,
+    pub(super) recorder: Recorder,
     pub(super) runner: weft_checks::Runner,
     pub(super) reloader: Reloader,
     pub(super) grpc: Routes,
@@ -80,6 +82,7 @@ impl Components {
 
         // Telemetry, certificates and xDS resources for proxies.
         let edges = LocalEdges::default();
+        let recorder = Recorder::new(Arc::clone(&store));
         let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&common.metrics));
         let authority = authority(config, cluster, rollouts.clone(), &datacenters);
         let sidecar_checks = common.checks.clone();
@@ -112,9 +115,20 @@ impl Components {
 
         // The gRPC services that proxies call.
         let planner = proxies.planner();
-        let reports = edges::service(edges.clone(), proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
-        let logs =
-            access_logs::service(access_logs.clone(), proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
+        let reports = edges::service(
+            edges.clone(),
+            recorder.clone(),
+            proxies.authenticator(),
+            Arc::clone(&store),
+            Arc::clone(&mesh),
+        );
+        let logs = access_logs::service(
+            access_logs.clone(),
+            recorder.clone(),
+            proxies.authenticator(),
+            Arc::clone(&store),
+            Arc::clone(&mesh),
+        );
         let certificates = proxies.certificates();
         let ads = Ads::new(proxies, ledger.clone(), ads::Config::default());
         let grpc = Routes::new(ads.clone())
@@ -149,6 +163,7 @@ impl Components {
             peerings,
             authority,
             access_logs,
+            recorder,
             runner,
             reloader,
             grpc,

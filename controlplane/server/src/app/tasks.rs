@@ -23,6 +23,7 @@ pub(super) fn before_registration(components: &Components, member: &ClusterMembe
     let Components { host, datacenters, peerings, authority, access_logs, .. } = components;
     vec![
         always("trials", access_logs.clone().follow_trials()),
+        always("remembered edges", components.recorder.clone().run()),
         always("staged CA roots", authority.clone().activate_staged_roots(Arc::clone(&member.cluster.raft))),
         always("Vault", authority.clone().renew_with_vault(Arc::clone(&member.cluster.raft))),
         optional("span export", span_export::start(host)),

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use weft_model::remembered::Counterpart;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::outside::{HOST_TAG, host_name};
 use weft_policy::observed::{OutsideCall, RefusalQuery};
@@ -79,17 +80,25 @@ pub(super) struct OutsideTable {
 }
 
 impl OutsideTable {
-    pub(super) fn read(&mut self, from: &ServiceName, entry: &TcpAccessLogEntry, now: Timestamp) {
-        let Some(common) = &entry.common_properties else { return };
+    /// Counts the connection of an entry, and returns its host with the called address.
+    pub(super) fn read(
+        &mut self,
+        from: &ServiceName,
+        entry: &TcpAccessLogEntry,
+        now: Timestamp,
+    ) -> Option<(Counterpart, IpAddr)> {
+        let common = entry.common_properties.as_ref()?;
+        let called = super::entry::socket(common.downstream_local_address.as_ref())?;
+        let address = called.ip().to_canonical();
         // A virtual address without a service is no host.
-        let is_virtual = |called: &SocketAddr| matches!(called.ip(), IpAddr::V4(ip) if ip.octets()[0] >= 240);
-        let Some(called) = super::entry::socket(common.downstream_local_address.as_ref()) else { return };
-        if is_virtual(&called) {
-            return;
+        if matches!(address, IpAddr::V4(ip) if ip.octets()[0] >= 240) {
+            return None;
         }
 
         let name = common.custom_tags.get(HOST_TAG).and_then(|name| host_name(name));
+        let host = name.clone().unwrap_or_else(|| address.to_string());
         self.add(from, name, called, common.access_log_type(), now);
+        Some((Counterpart::Host { host, port: called.port() }, address))
     }
 
     fn add(

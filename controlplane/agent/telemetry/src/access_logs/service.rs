@@ -9,6 +9,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 use weft_mesh::Mesh;
 use weft_model::catalog::Indexed;
+use weft_model::remembered::Counterpart;
 use weft_model::trial::Trial;
 use weft_policy::observed::{Refusal, ReportingProxy, TappedRequest, TrialPair};
 use weft_proto::envoy::access_log_entry::HttpAccessLogEntry;
@@ -21,6 +22,7 @@ use weft_xds::resources::agent_log;
 
 use super::LocalAccessLogs;
 use super::entry::Reader;
+use crate::recorder::Recorder;
 
 /// The size limit of a message in bytes. Envoy sends 16 KiB and one more entry, and 60 KB about itself.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
@@ -33,6 +35,7 @@ pub type ProxyAccessLogs = InterceptedService<AccessLogServiceServer<Receiver>, 
 
 pub struct Receiver {
     logs: LocalAccessLogs,
+    recorder: Recorder,
     authenticator: Authenticator,
     store: Arc<Store>,
     mesh: Arc<Mesh>,
@@ -40,11 +43,13 @@ pub struct Receiver {
 
 pub fn service(
     logs: LocalAccessLogs,
+    recorder: Recorder,
     authenticator: Authenticator,
     store: Arc<Store>,
     mesh: Arc<Mesh>,
 ) -> ProxyAccessLogs {
-    let server = AccessLogServiceServer::new(Receiver { logs, authenticator: authenticator.clone(), store, mesh });
+    let server =
+        AccessLogServiceServer::new(Receiver { logs, recorder, authenticator: authenticator.clone(), store, mesh });
     InterceptedService::new(server.max_decoding_message_size(MESSAGE_BYTES_MAX), authenticator)
 }
 
@@ -139,6 +144,12 @@ impl Receiver {
                 let trial = view.trial_of(&service).filter(|trial| is_tried(&trial.value));
                 for connection in logs.log_entry.iter().filter_map(|entry| reader.plain_connection(entry)) {
                     self.logs.plain_callers.lock().add(&service, connection, weft_host::now());
+                    let (called, port) = connection.called.map(|called| (called.ip(), called.port())).unzip();
+                    self.recorder.note_connection(
+                        &service,
+                        Counterpart::Plain { address: connection.from, port },
+                        called,
+                    );
                     if let Some(trial) = &trial {
                         self.logs.trial.lock().add_plain(trial.create_index, &service, connection.is_new);
                     }
@@ -147,7 +158,9 @@ impl Receiver {
             (Log::Outside, Some(LogEntries::TcpLogs(logs))) => {
                 let mut table = self.logs.outside.lock();
                 for entry in &logs.log_entry {
-                    table.read(&service, entry, weft_host::now());
+                    if let Some((host, address)) = table.read(&service, entry, weft_host::now()) {
+                        self.recorder.note_connection(&service, host, Some(address));
+                    }
                 }
             }
             (Log::Tap, Some(LogEntries::TcpLogs(_)))

@@ -20,6 +20,7 @@ use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::canary::Version;
 use weft_model::intention::Action;
+use weft_model::remembered::Counterpart;
 use weft_names::stats::{REPORT_INTERVAL_ATTRIBUTE, REPORT_INTERVAL_HEADER};
 use weft_proto::otlp::collector::metrics::v1::metrics_service_server::SERVICE_NAME;
 use weft_proto::otlp::collector::metrics::v1::{ExportMetricsPartialSuccess, ExportMetricsServiceResponse};
@@ -31,6 +32,7 @@ use super::otlp::ResourceMetrics;
 use super::report::{self, Callee, Report};
 use super::table::Calls;
 use super::{LocalEdges, failover, outcomes};
+use crate::recorder::Recorder;
 
 /// The size limit of a report in bytes. A busy upstream takes about 1.5 KB.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
@@ -46,13 +48,20 @@ pub type ProxyMetrics = InterceptedService<Receiver, Authenticator>;
 #[derive(Clone)]
 pub struct Receiver {
     edges: LocalEdges,
+    recorder: Recorder,
     proxies: Authenticator,
     store: Arc<Store>,
     mesh: Arc<Mesh>,
 }
 
-pub fn service(edges: LocalEdges, proxies: Authenticator, store: Arc<Store>, mesh: Arc<Mesh>) -> ProxyMetrics {
-    InterceptedService::new(Receiver { edges, proxies: proxies.clone(), store, mesh }, proxies)
+pub fn service(
+    edges: LocalEdges,
+    recorder: Recorder,
+    proxies: Authenticator,
+    store: Arc<Store>,
+    mesh: Arc<Mesh>,
+) -> ProxyMetrics {
+    InterceptedService::new(Receiver { edges, recorder, proxies: proxies.clone(), store, mesh }, proxies)
 }
 
 /// `ExportMetricsServiceRequest` with its resources still encoded.
@@ -152,8 +161,8 @@ impl Receiver {
         Ok(response)
     }
 
-    /// Adds up the clusters of a report by the called service, and counts them for the running canaries. Also returns
-    /// whether a canary waits for the reports of the proxy.
+    /// Adds up the clusters of a report by the called service, for the tables, the recorder and the running canaries.
+    /// Also returns whether a canary waits for the reports of the proxy.
     fn calls(
         &self,
         view: &StateView<'_>,
@@ -199,6 +208,16 @@ impl Receiver {
         ports.retain(|(callee, _), _| {
             with_named_port.contains(callee) || !view.mesh_destination(&callee.service).ports.is_empty()
         });
+
+        // A mesh gateway forwards the calls of others, whose own datacenters remember them.
+        if kind != Some(ServiceKind::MeshGateway) {
+            let used = callees.iter().filter(|(_, (counts, open))| !counts.is_empty() || *open > 0);
+            let used = used.map(|(callee, _)| {
+                let Callee { service: name, datacenter, peer } = callee.clone();
+                Counterpart::Service { name, datacenter, peer }
+            });
+            self.recorder.note_report(&caller, used);
+        }
 
         // The refusals of a denied caller say nothing about a version, and its reports must not decide about one.
         let is_allowed = |to: &ServiceName| {
