@@ -8,6 +8,7 @@ use weft_policy::lint::side_effects;
 use weft_state::State;
 
 use crate::call::ApiCall;
+use crate::v1::remembered::losses;
 
 /// Adds the side effects of the write of policy at the log index `index`. `before` is a state from before its proposal.
 pub(crate) async fn note_of_entries(call: &ApiCall, before: &State, index: u64) {
@@ -21,6 +22,7 @@ pub(crate) async fn note_of_entries(call: &ApiCall, before: &State, index: u64) 
             None => [before, &*current],
         };
         call.notices.extend(side_effects::of_entries(call.host.mesh.scope(), states, &|need| filter.allows(need)));
+        call.notices.extend(losses::of_write(call, states, &filter));
     };
     Queue::Notices.run(find).await;
 }

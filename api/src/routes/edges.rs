@@ -2,12 +2,12 @@
 
 use weft_state::Rows;
 
-use super::{FROM, LOCAL, NEEDS, SERVICE, TO, param, task};
+use super::{FROM, LOCAL, NEEDS, REMEMBERED_WINDOW, SERVICE, TO, param, task};
 use crate::namespace::Namespaces::FullNames;
-use crate::route::Access::ServiceRead;
-use crate::route::Verb::Get;
+use crate::route::Access::{OperatorWrite, ServiceRead};
+use crate::route::Verb::{Delete, Get};
 use crate::route::{Form, Param, Route};
-use crate::v1::edges;
+use crate::v1::{edges, remembered};
 
 const SUBSET: Param = param("subset", Form::Text, "Only calls to this subset of the called service.");
 
@@ -47,4 +47,21 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Anything")
         .about("Return the raw counts of the calls to another datacenter, which adds them to its own"),
+    Route::act(Get, "/v1/weft/edges/remembered", ServiceRead, FullNames, task!(remembered::list))
+        .scans_all(Rows::Mesh)
+        .params(&[REMEMBERED_WINDOW, SERVICE, FROM, TO, LOCAL, NEEDS])
+        .answers("RememberedEdges")
+        .about("Show who has called whom in the last months, with the first and the last call"),
+    Route::act(Delete, "/v1/weft/edges/remembered", OperatorWrite, FullNames, task!(remembered::forget))
+        .params(&[
+            param("kind", Form::Text, "`service` (the default), `host`, or `plain` for callers without TLS."),
+            FROM,
+            TO,
+        ])
+        .answers("Bool")
+        .about("Forget remembered edges of a service; false if it has none"),
+    Route::act(Get, "/v1/weft/edges/remembered/raw", ServiceRead, FullNames, task!(remembered::raw))
+        .scans_all(Rows::Mesh)
+        .answers("Anything")
+        .about("Return the remembered edges for another datacenter, which adds them to its own"),
 ];

@@ -73,6 +73,8 @@ const SERVICE: Param = param("service", Form::Text, "Only calls from or to this 
 const FROM: Param = param("from", Form::Text, "Only calls from this service.").names(Named::Service);
 const LOCAL: Param = param("local", Form::Flag, "Do not ask the other datacenters of the federation.");
 const NEEDS: Param = param("needs", Form::Flag, "Tell for each pair of services whether it needs a new intention.");
+const REMEMBERED_WINDOW: Param =
+    param("window", Form::Text, "Only the remembered edges with a call in this time, such as `12h` or `30d`.");
 const TO: Param = param("to", Form::Text, "Only calls to this service.").names(Named::Service);
 
 /// The rows of the route table, by area of the API.

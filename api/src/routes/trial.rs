@@ -2,7 +2,7 @@
 
 use weft_state::Rows;
 
-use super::{param, task};
+use super::{REMEMBERED_WINDOW, param, task};
 use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{IntentionRead, IntentionWrite, OperatorWrite};
 use crate::route::Verb::{Delete, Get, Post};
@@ -20,6 +20,7 @@ pub(super) const ROUTES: &[Route] = &[
     .scans_all(Rows::Mesh)
     .params(&[
         param("trial", Form::Duration, "How long the policy is tried on live traffic."),
+        REMEMBERED_WINDOW,
         param("primary-only", Form::Bool, "Start the trial although it judges no call in secondary datacenters."),
     ])
     .body("DefaultPolicy")

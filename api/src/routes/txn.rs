@@ -1,6 +1,6 @@
 //! Routes: transactions.
 
-use super::{DRY_RUN, param, task};
+use super::{DRY_RUN, REMEMBERED_WINDOW, param, task};
 use crate::limits::BodyLimit;
 use crate::namespace::Namespaces::Catalog;
 use crate::route::Access::Transaction;
@@ -13,6 +13,7 @@ pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", Transaction, Ca
     .params(&[
         DRY_RUN,
         param("trial", Form::Duration, "Write nothing, and try the intentions on live traffic for this time."),
+        REMEMBERED_WINDOW,
         param("primary-only", Form::Bool, "Start the trial although it judges no call in secondary datacenters."),
         param(
             "mark",

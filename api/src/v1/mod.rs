@@ -40,6 +40,7 @@ pub(crate) mod provenance;
 pub(crate) mod proxies;
 pub(crate) mod query;
 mod question;
+pub(crate) mod remembered;
 pub(crate) mod revisions;
 pub(crate) mod revived;
 pub(crate) mod rollback;

@@ -8,6 +8,7 @@ use weft_model::acl::{AccessLevel, Permission};
 use weft_model::{ServiceName, rfc3339};
 use weft_names::outside::{Called, host_name};
 use weft_policy::observed::{OutsideCall, OutsideCalls};
+use weft_policy::remembered::has_joined;
 use weft_state::StateView;
 
 use super::edges;
@@ -85,7 +86,7 @@ fn asked(from: ServiceName, text: &str) -> Option<OutsideCall> {
 }
 
 /// The row of each called host: whether the current rules allow the connection, and which rule decides.
-fn rows(
+pub(super) fn rows(
     call: &ApiCall,
     view: &StateView<'_>,
     filter: &AclFilter<'_>,
@@ -120,7 +121,20 @@ fn rows(
 
         let destination = destination.filter(may_read);
         let last = (connections + refused > 0).then(|| rfc3339(last));
-        OutsideRow { from, host, port, addresses, connections, refused, last, destination, allowed: is_allowed, rule }
+        let joined = has_joined(view, addresses.iter().copied(), port);
+        OutsideRow {
+            from,
+            host,
+            port,
+            addresses,
+            connections,
+            refused,
+            last,
+            destination,
+            allowed: is_allowed,
+            rule,
+            joined,
+        }
     };
     calls.into_iter().map(row).collect()
 }

@@ -8,7 +8,7 @@ use weft_mesh::call::GATEWAY_KINDS;
 use weft_mesh::{Mesh, Scope, Written, review};
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
-use weft_model::config_entry::{Calls, Invariant};
+use weft_model::config_entry::{Calls, Invariant, Kind};
 use weft_policy::defaults::lost_protections;
 use weft_policy::lint::side_effects;
 use weft_policy::prove::{access_changes, unknown_names};
@@ -20,9 +20,11 @@ use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
+use crate::v1::remembered::{self, OfOthers, losses};
 use crate::v1::{conditions, overwritten, revisions};
 use crate::wire::plan::{Plan, PlannedChange, PlannedProxies};
 use crate::wire::prove::AccessRow;
+use crate::wire::remembered::LossesRow;
 use crate::wire::revision::{ChangeRow, RevisionRow, SubjectRow};
 
 /// The largest number of changes of access in a plan.
@@ -54,6 +56,7 @@ pub(super) async fn answer(call: &ApiCall, before: Arc<State>, after: State) -> 
         Ok::<_, ApiError>(of_policy(&before, &after, call.host.mesh.scope(), &allows, &shows))
     });
     let plan = plan.await??;
+    let remembered = lost_edges(call, [&*before, &after], &plan).await?;
 
     // The totals count all proxies, but only readable services are listed.
     let impact = call.host.server()?.proxies.impact(Arc::clone(&before), after).await;
@@ -62,7 +65,8 @@ pub(super) async fn answer(call: &ApiCall, before: Arc<State>, after: State) -> 
     let reconnecting = services.iter().map(|service| service.reconnecting).sum();
     let acl_filter = call.acl_filter(&before)?;
     acl_filter.retain(&mut services, |row| access::service(&row.service, AccessLevel::Read));
-    let proxies = PlannedProxies { changed, reconnecting, services, other_datacenters: before.other_members() };
+    let proxies =
+        PlannedProxies { changed, reconnecting, services, other_datacenters: before.other_members(), remembered };
 
     // List the stored entries that carry the request's mark, so that the client can prune them.
     let marked = conditions::mark(call).map(|mark| {
@@ -72,6 +76,22 @@ pub(super) async fn answer(call: &ApiCall, before: Arc<State>, after: State) -> 
         shown.map(|(kind, name)| SubjectRow::from(&Subject::Entry(kind, name.to_owned()))).collect()
     });
     Ok(Answer::json(Plan { index: Some(index), proxies, marked, ..plan }))
+}
+
+/// The remembered edges that a change would refuse; `None` if it restricts no call.
+async fn lost_edges(call: &ApiCall, states: [&State; 2], plan: &Plan) -> Result<Option<LossesRow>, ApiError> {
+    let window = remembered::window(call)?;
+    let restricts_access =
+        plan.has_more_access || plan.access.iter().any(|row| row.newly_refused.is_some() || row.unknown.is_some());
+
+    // The changes of access tell nothing about egress, or about permissive services of other datacenters.
+    let further_kinds = [Kind::Mesh, Kind::ProxyDefaults, Kind::ServiceDefaults];
+    let has_further_kind =
+        plan.changes.iter().any(|row| further_kinds.iter().any(|kind| row.change.subject.kind == kind.as_str()));
+    let others = if restricts_access || has_further_kind { remembered::of_others(call).await } else { OfOthers::new() };
+
+    let losses = prove_for_read(|| losses::of_candidate(call, states, others, window)).await??;
+    Ok(losses.filter(|losses| restricts_access || !losses.lost.is_empty()).map(LossesRow::from))
 }
 
 /// Adds the notices that the write would get about its own entries.

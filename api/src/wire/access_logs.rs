@@ -85,6 +85,9 @@ pub struct OutsideRow {
     pub destination: Option<ServiceName>,
     pub allowed: bool,
     pub rule: String,
+    /// Whether the host has joined the mesh since, so that new connections reach its sidecar.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub joined: bool,
 }
 
 impl OutsideRow {

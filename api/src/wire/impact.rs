@@ -41,7 +41,7 @@ pub(crate) struct KnownCalls {
 pub struct KnownCall {
     pub from: CallEnd,
     pub to: CallEnd,
-    /// `None`: no proxy has reported such a call in the last hour.
+    /// `None`: no proxy has reported such a call.
     pub last_call: Option<String>,
 }
 

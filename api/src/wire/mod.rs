@@ -30,6 +30,7 @@ pub mod peering;
 pub mod plan;
 pub(crate) mod prepared_query;
 pub mod prove;
+pub mod remembered;
 pub mod revision;
 pub mod revocation;
 pub mod rotation;

@@ -5,6 +5,7 @@ use weft_host::ServiceImpact;
 use weft_model::Datacenter;
 
 use super::prove::AccessRow;
+use super::remembered::LossesRow;
 use super::revision::{ChangeRow, RevisionRow, SubjectRow};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -47,4 +48,8 @@ pub struct PlannedProxies {
     /// The other datacenters that get the change. Their proxies are not counted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_datacenters: Vec<Datacenter>,
+    /// The calls that proxies have reported and that the write would refuse. Their times change, and released commands
+    /// compare each new field of [`Plan`] itself with the saved plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remembered: Option<LossesRow>,
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use weft_model::ServiceName;
 
 use super::OpenEnum;
+use super::remembered::LossesRow;
 
 /// The counts of a trial so far, and whether they keep its budget.
 #[derive(Default, Serialize, Deserialize)]
@@ -25,6 +26,9 @@ pub struct TrialReport {
     /// Whether the result may become known when proxies that have started during the trial report.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_new_proxies: bool,
+    /// The remembered edges that the candidate would refuse, and that the trial has not seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remembered: Option<LossesRow>,
 }
 
 /// The calls between two services that the candidate would decide otherwise.

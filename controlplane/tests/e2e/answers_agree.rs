@@ -76,7 +76,7 @@ async fn rounds(count: usize, seed: u64) -> Confirmed {
         let changed = policy.changed(&mut draw);
         eprintln!("round {round}: {}\nchanges to {}", policy.transaction(), changed.transaction());
         let plan = world.transact("?dry-run", &changed).await;
-        let first = world.transact("?trial=1h", &changed).await;
+        let first = world.transact("?trial=1h&window=0", &changed).await;
         let has_passed = first.is_null() || end_trial(&world, &first).await["Result"] == "passed";
         let after = observe(&world, &changed, &mut confirmed).await;
         let mut regressions = Vec::new();
@@ -212,7 +212,7 @@ fn check_plan(
 
 /// Checks that a trial finds calls which its candidate refuses, although it needs no minimum of calls.
 async fn check_trial(world: &World, candidate: &Policy, regressions: &[&Probe]) {
-    let first = world.transact("?trial=1h", candidate).await;
+    let first = world.transact("?trial=1h&window=0", candidate).await;
     world.until_in_force(&first["ID"]).await;
     let path = format!("/v1/weft/trial/{}?min-requests=0", first["ID"]);
     until("all sidecars report", 10 * SECOND, async || {

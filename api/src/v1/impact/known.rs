@@ -1,4 +1,4 @@
-//! The calls that a dry run judges: those of the last hour, declared upstreams, and what intentions allow to peers.
+//! The calls that a dry run judges: the observed ones, declared upstreams, and what intentions allow to peers.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,16 @@ use weft_mesh::Mesh;
 use weft_mesh::call::CallView;
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
+use weft_model::remembered::{Counterpart, EdgeKind};
 use weft_model::{Datacenter, ServiceName, rfc3339};
-use weft_policy::observed::ObservedEdge;
+use weft_policy::remembered::Remembered;
 use weft_policy::topology::{self, Pair, Reason};
 use weft_state::StateView;
 
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::members::ask;
-use crate::v1::edges;
+use crate::v1::{edges, remembered};
 use crate::wire::impact::{CallEnd, Impact, KnownCall, KnownCalls, StoppedCall};
 
 impl KnownCalls {
@@ -32,15 +33,26 @@ impl KnownCalls {
 
         // Start with the declared calls, and add the observed ones with the time of their last call.
         let mut last_calls: BTreeMap<_, _> = Declared::of(mesh, &followed).working().map(|ends| (ends, None)).collect();
-        let is_denied = |edge: &ObservedEdge| {
-            edge.peer.is_empty()
-                && !topology::is_unguarded(&view, &edge.to)
-                && followed.ruling(&edge.from, &edge.to).action == Some(Action::Deny)
+        let is_denied = |from: &ServiceName, to: &ServiceName, peer: &str| {
+            peer.is_empty()
+                && !topology::is_unguarded(&view, to)
+                && followed.ruling(from, to).action == Some(Action::Deny)
         };
+        if remembered::is_default(&state) {
+            for edge in Remembered::of(&view, weft_host::now(), &|_, other, _| other.kind() == EdgeKind::Service).edges
+            {
+                if let Counterpart::Service { name, datacenter, peer } = edge.counterpart
+                    && !is_denied(&edge.service, &name, &peer)
+                {
+                    last_calls
+                        .insert(ends(local, edge.service, name, datacenter, peer), Some(rfc3339(edge.seen.span.last)));
+                }
+            }
+        }
         for edge in summary.edges {
             // A mesh gateway forwards the calls of others.
             let is_forwarded = gateways.iter().any(|gateway| gateway.service.value.name == edge.from);
-            if edge.last_call.is_some() && !is_forwarded && !is_denied(&edge) {
+            if edge.last_call.is_some() && !is_forwarded && !is_denied(&edge.from, &edge.to, &edge.peer) {
                 let ends = ends(local, edge.from, edge.to, edge.datacenter, edge.peer);
                 last_calls.insert(ends, edge.last_call.map(rfc3339));
             }

@@ -6,7 +6,7 @@ use weft_host::pool::Queue;
 use weft_mesh::Mesh;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::Kind;
-use weft_model::{TxnError, TxnOp};
+use weft_model::{TxnError, TxnOp, rfc3339};
 use weft_policy::lint::{self, Catalog, Code, Finding, OtherCatalogs};
 use weft_policy::observed::EdgeQuery;
 use weft_policy::verdicts::unused;
@@ -18,7 +18,7 @@ use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::connect::revocation::unrevocable_until;
 use crate::v1::edges::WINDOW_MAX;
-use crate::v1::txn;
+use crate::v1::{remembered, txn};
 use crate::{candidate, invariants, members};
 
 /// Without this permission nothing would be checked, which must not look like a result without findings.
@@ -42,6 +42,8 @@ pub(crate) async fn lint(call: ApiCall) -> ApiResult {
     let query = EdgeQuery { window: WINDOW_MAX, ..EdgeQuery::default() };
     let edges = call.host.server()?.edges.summary(query.clone()).await;
     let others = members::ask_all(&call, SERVICES).await;
+    let uses_memory = remembered::is_default(&call.host.store.current());
+    let edges_of_others = if uses_memory { Some(remembered::of_others(&call).await) } else { None };
 
     in_pool(move || {
         let state = call.host.store.current();
@@ -49,9 +51,18 @@ pub(crate) async fn lint(call: ApiCall) -> ApiResult {
         let acl_filter = call.acl_filter(&state)?;
         let view = StateView::new(&state);
 
-        let unused = unused::intentions(&view, &query, &edges, weft_host::now(), &|need| acl_filter.allows(need));
+        let allows = |need: &Permission| acl_filter.allows(need);
+        let memory = edges_of_others.map(|others| remembered::read(&state, &acl_filter, others, &|_, _, _| true));
+        let unused = match &memory {
+            Some(memory) => unused::by_memory(&view, memory, None, weft_host::now(), &allows),
+            None => unused::intentions(&view, &query, &edges, weft_host::now(), &allows),
+        };
         findings.extend(unused.unwrap_or_default().into_iter().filter_map(|intention| {
-            let message = format!("{} may call {}, but has not in the last hour", intention.from, intention.to);
+            let since = memory
+                .as_ref()
+                .and_then(|memory| memory.period.since.max(memory.reporting.get(&intention.from).copied()));
+            let period = since.map_or("in the last hour".to_owned(), |since| format!("since {:.10}", rfc3339(since)));
+            let message = format!("{} may call {}, but has not {period}", intention.from, intention.to);
             Code::UnusedIntention
                 .in_entry(&view.config_entry(Kind::ServiceIntentions, intention.to.as_str())?.value, message)
         }));

@@ -21,7 +21,9 @@ use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
 use crate::query::go_uint;
+use crate::v1::remembered::{self, losses};
 use crate::wire::intention::DefaultPolicyDocument;
+use crate::wire::trial::TrialReport;
 
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -37,6 +39,7 @@ const BYTES_MAX: usize = 1 << 20;
 pub(super) async fn start(call: &ApiCall, before: Arc<State>, after: State) -> ApiResult {
     let duration = duration(call.query.text("trial"))?;
     let budget = report::budget(call)?;
+    let window = remembered::window(call)?;
     let based_on = before.index();
     if let Some(reason) = budget.unjudged_datacenters(&before) {
         return Err(ApiError::bad_request(reason));
@@ -47,6 +50,9 @@ pub(super) async fn start(call: &ApiCall, before: Arc<State>, after: State) -> A
         .default_policy()
         .filter(|tried| Some(*tried) != StateView::new(&before).default_policy());
     call.check_invariants(&before, &after).await?;
+
+    let others = remembered::of_others(call).await;
+    let remembered = prove_for_read(|| losses::of_candidate(call, [&*before, &*after], others, window)).await??;
 
     // Find what the trial has to try, and what it cannot.
     let reader = call.clone();
@@ -65,22 +71,22 @@ pub(super) async fn start(call: &ApiCall, before: Arc<State>, after: State) -> A
         return Ok(Answer::json(report::not_started(unjudged)));
     }
     if services.is_empty() && outside.is_empty() {
-        return Ok(Answer::json(Value::Null));
+        // A job that runs once a month may have no proxy now.
+        let Some(reason) = remembered.as_ref().and_then(weft_policy::trial::objection) else {
+            return Ok(Answer::json(Value::Null));
+        };
+        return Ok(Answer::json(TrialReport {
+            remembered: remembered.map(Into::into),
+            ..report::not_started(vec![reason])
+        }));
     }
     if !weft_codec::json::to_vec(&(&services, &outside)).is_ok_and(|json| json.len() <= BYTES_MAX) {
         return Err(ApiError::bad_request("the intentions of the trial's services exceed 1 MiB: try a smaller change"));
     }
 
     let since = weft_host::now();
-    let trial = Trial {
-        services,
-        default_policy,
-        outside,
-        remembered: None,
-        based_on,
-        since,
-        until: since.plus(duration + GRACE),
-    };
+    let trial =
+        Trial { services, default_policy, outside, remembered, based_on, since, until: since.plus(duration + GRACE) };
     require(call, &trial, AccessLevel::Write)?;
     call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
 

@@ -8,6 +8,7 @@ use weft_model::acl::AccessLevel;
 use weft_model::rfc3339;
 use weft_model::trial::Trial;
 use weft_policy::observed::{EdgeQuery, JudgedRequests, TrialPair};
+use weft_policy::remembered::is_readable;
 use weft_policy::trial::{self, Budget, Judgement, Limit, Reports};
 use weft_state::{State, StateView};
 
@@ -57,7 +58,7 @@ pub(super) async fn report(
     let edges = if has_tcp { Some(server.edges.summary(past).await) } else { None };
     let reports = Reports { counts, outside, edges, now: weft_host::now() };
 
-    let Judgement { pairs, total, proxies, reporting, excess, gaps, awaits_new_proxies } =
+    let Judgement { pairs, total, proxies, reporting, excess, gaps, awaits_new_proxies, mut idle } =
         trial::judge(&call.calls(&StateView::new(state)), trial, &coverage, budget, reports);
     let (result, reasons) = match excess {
         Some(excess) => (TrialResult::Exceeded, vec![excess]),
@@ -66,6 +67,11 @@ pub(super) async fn report(
     };
 
     let acl_filter = call.acl_filter(state)?;
+    if let Some(idle) = &mut idle {
+        // Another token may have started the trial.
+        idle.lost
+            .retain(|lost| is_readable(&lost.edge.service, &lost.edge.counterpart, &|need| acl_filter.allows(need)));
+    }
     let changed = pairs.iter().filter(|(_, judged, _)| judged.refused + judged.allowed > 0);
     let rows: Vec<_> = changed.map(|(pair, judged, protocol)| row(pair, judged, protocol, &acl_filter)).collect();
     Ok(TrialReport {
@@ -79,6 +85,7 @@ pub(super) async fn report(
         allowed: total.allowed,
         pairs: rows,
         awaits_new_proxies: awaits_new_proxies && result == TrialResult::Unknown,
+        remembered: idle.map(Into::into),
         result: result.into(),
         reasons,
     })

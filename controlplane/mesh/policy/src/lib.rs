@@ -23,6 +23,7 @@ pub mod patch;
 pub mod policy_document;
 pub mod prove;
 pub mod provenance;
+pub mod remembered;
 pub mod suggest;
 pub mod topology;
 pub mod trial;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use weft_calls::ServersAsked;
 use weft_mesh::call::{CallView, Caller};
+use weft_model::remembered::Losses;
 use weft_model::trial::{Trial, TrialService};
 use weft_model::{ServiceName, Timestamp};
 use weft_state::StateView;
@@ -45,6 +46,8 @@ pub struct Judgement {
     pub gaps: Vec<String>,
     /// Whether reports are missing while proxies have been registered during the trial, so that waiting may close the gaps.
     pub awaits_new_proxies: bool,
+    /// The remembered edges that the candidate would refuse, and that the trial has not seen.
+    pub idle: Option<Losses>,
 }
 
 /// What all servers have received.
@@ -106,6 +109,9 @@ pub fn judge(
         observed.gaps.push(format!("{} calls were judged, and {} are needed", total.requests, budget.requests_min));
     }
 
+    let idle = trial.remembered.as_ref().map(|losses| super::remembered::idle(losses, &pairs));
+    observed.gaps.extend(idle.as_ref().and_then(trial::objection));
+
     // If proxies have been registered since the trial began, waiting may still bring the missing reports.
     let has_new_proxy =
         |name| view.connect_instances(name).iter().any(|proxy| proxy.service.create_index > trial.based_on);
@@ -118,6 +124,7 @@ pub fn judge(
         excess,
         gaps: observed.gaps,
         awaits_new_proxies,
+        idle,
     }
 }
 

@@ -3,6 +3,7 @@
 mod budget;
 mod judge;
 mod outside;
+mod remembered;
 mod unjudged;
 
 use std::cell::OnceCell;
@@ -21,6 +22,7 @@ use weft_state::{ROUTE_TOPICS, State, StateView};
 pub use budget::{Budget, Limit};
 pub use judge::{Judgement, PLAIN_REPORT_DELAY, Reports, judge};
 pub use outside::outside_callers;
+pub use remembered::objection;
 pub use unjudged::unjudged;
 
 /// A change that sidecars cannot try beside the rules that they enforce.

@@ -12,6 +12,7 @@ use weft_state::{State, StateView};
 
 use super::PLAIN_REPORT_DELAY;
 use crate::observed::{JudgedRequests, OutsideCall, OutsideCalls, TrialPair};
+use crate::remembered::has_joined;
 
 /// The transparent callers that have other rules in `after` than in `before`, with these rules.
 #[must_use]
@@ -63,6 +64,9 @@ pub(super) fn judge(
                 gaps.push(format!("{from} has called more hosts outside the mesh than a server keeps"));
                 continue;
             };
+            if call.last < trial.since && has_joined(view, call.addresses.iter().copied(), call.port) {
+                continue;
+            }
             // Skip an address that was last called before the trial, and is now reported by its name.
             if may_have_name(&current, call) && call.last < trial.since && has_named_row(&calls, call) {
                 continue;

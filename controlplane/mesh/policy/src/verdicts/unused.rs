@@ -1,6 +1,7 @@
 //! Which intentions allow calls that nobody makes. Where calls may be missing from the statistics, that is not known.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_model::acl::AccessLevel::Read;
@@ -8,10 +9,12 @@ use weft_model::acl::{Permission, permission};
 use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::intention::{Action, Rule};
 use weft_model::names::namespace;
+use weft_model::remembered::{Counterpart, EdgeKind, LAG_MAX};
 use weft_model::{ServiceName, Timestamp, rfc3339};
 use weft_state::StateView;
 
 use crate::observed::{EdgeQuery, EdgeSummary, TrafficStats};
+use crate::remembered::Remembered;
 
 /// Whether the statistics show any traffic. A call that has failed counts too.
 pub fn is_used(stats: &TrafficStats) -> bool {
@@ -32,6 +35,10 @@ pub enum IncompleteSummary {
     OmittedPairs,
     #[error("a server has started within the window")]
     RestartedServer,
+    #[error("some edges are not remembered")]
+    UnrememberedEdges,
+    #[error("the servers have not observed calls for long enough")]
+    ShortPeriod,
 }
 
 /// Lists the intentions that allow calls between two services, but had no traffic in `summary`, the answer to `query`.
@@ -63,6 +70,63 @@ pub fn intentions(
         }
     }
 
+    Ok(list(view, &Usage { reporting, used, last_calls }, allows))
+}
+
+/// Like [`intentions`], from all remembered edges. Without a `window`, each caller is judged for as long as it has
+/// reported, which must be an hour at least.
+///
+/// # Errors
+/// The reason why calls may be missing.
+pub fn by_memory(
+    view: &StateView<'_>,
+    remembered: &Remembered,
+    window: Option<Duration>,
+    now: Timestamp,
+    allows: &dyn Fn(&Permission) -> bool,
+) -> Result<Vec<UnusedRow>, IncompleteSummary> {
+    let covers_window = |since: Timestamp| now.since(since) >= window.unwrap_or(LAG_MAX);
+    if view.datacenters().values().any(|other| !other.is_member()) {
+        return Err(IncompleteSummary::OtherDatacenters);
+    }
+    if !remembered.period.not_known.is_empty() {
+        return Err(IncompleteSummary::UnrememberedEdges);
+    }
+    if !remembered.period.since.is_some_and(covers_window) {
+        return Err(IncompleteSummary::ShortPeriod);
+    }
+
+    let reporting = remembered.reporting.iter().map(|(service, since)| (service, *since));
+    let mut usage =
+        Usage { reporting: reporting.filter(|(_, since)| covers_window(*since)).collect(), ..Usage::default() };
+    for edge in &remembered.edges {
+        let last = edge.seen.span.last;
+        let is_in_window = window.is_none_or(|window| now.since(last) < window + LAG_MAX);
+        if is_in_window && edge.counterpart == Counterpart::Further(EdgeKind::Service) {
+            usage.reporting.remove(&edge.service);
+        }
+
+        let Some(to) = edge.counterpart.callee() else { continue };
+        let last_call = usage.last_calls.entry((&edge.service, to)).or_default();
+        *last_call = Some(last).max(*last_call);
+        if is_in_window {
+            usage.used.insert((&edge.service, to));
+        }
+    }
+    Ok(list(view, &usage, allows))
+}
+
+/// The calls in a window, by their caller and the called service.
+#[derive(Default)]
+struct Usage<'a> {
+    /// The callers whose calls are all known, and since when they report.
+    reporting: BTreeMap<&'a ServiceName, Timestamp>,
+    used: BTreeSet<(&'a ServiceName, &'a ServiceName)>,
+    last_calls: BTreeMap<(&'a ServiceName, &'a ServiceName), Option<Timestamp>>,
+}
+
+fn list(view: &StateView<'_>, usage: &Usage<'_>, allows: &dyn Fn(&Permission) -> bool) -> Vec<UnusedRow> {
+    let Usage { reporting, used, last_calls } = usage;
     let entries = view.config_entries(Kind::ServiceIntentions).into_iter().map(|entry| entry.value);
     let readable = entries.filter(|entry| {
         let name = entry.name();
@@ -87,7 +151,7 @@ pub fn intentions(
             }
         }
     }
-    Ok(unused)
+    unused
 }
 
 fn check_complete(
@@ -133,8 +197,6 @@ pub struct UnusedRow {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use serde_json::json;
     use weft_model::config_entry::ConfigEntry;
     use weft_model::{Command, Envelope, RequestId};

@@ -7,6 +7,7 @@ mod grants;
 mod large_mesh;
 mod namespaces;
 mod prove;
+mod remembered;
 mod routes;
 mod settings;
 mod side_effects;

@@ -1,0 +1,148 @@
+//! `/v1/weft/edges/remembered`: who has called whom in the last months, in all datacenters of the federation.
+
+pub(crate) mod losses;
+mod rows;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use weft_model::acl::AccessLevel;
+use weft_model::remembered::{EdgeKind, EdgesOp, RememberedEdge, parse_window};
+use weft_model::settings::USE_REMEMBERED_EDGES;
+use weft_model::{Command, Datacenter, ServiceName};
+use weft_policy::remembered::{Remembered, Selection, is_readable};
+use weft_policy::verdicts::unused::{self, IncompleteSummary};
+use weft_state::{State, StateView};
+
+use crate::access::{self, AclFilter};
+use crate::answer::{Answer, ApiResult};
+use crate::call::ApiCall;
+use crate::error::ApiError;
+use crate::members;
+use crate::wire::remembered::RememberedAnswer;
+
+/// What the other datacenters remember, or why that is not known.
+pub(crate) type OfOthers = BTreeMap<Datacenter, Result<Remembered, String>>;
+
+/// Lists the remembered edges with the rules that decide about them now, and the intentions that none has used.
+pub(crate) async fn list(call: ApiCall) -> ApiResult {
+    let window = window(&call)?;
+    let is_local = call.query.has("local");
+    let others = if is_local { OfOthers::new() } else { of_others(&call).await };
+
+    let state = call.host.store.current();
+    let view = StateView::untracked(&state);
+    let filter = call.acl_filter(&state)?;
+    let mut remembered = read(&state, &filter, others, &|_, _, _| true);
+
+    // This marks the answer as filtered if edges may be missing.
+    filter.shows(&state.to_read_all_services());
+
+    let unused = if is_local && !state.other_members().is_empty() {
+        Err(IncompleteSummary::OtherDatacenters)
+    } else {
+        unused::by_memory(&view, &remembered, window, weft_host::now(), &|need| filter.allows(need))
+    };
+
+    if let Some(window) = window {
+        remembered.begin_at(weft_host::now().minus(window));
+    }
+    remembered.edges.retain(|edge| is_selected(&call, edge));
+    Ok(Answer::json(RememberedAnswer {
+        period: remembered.period.into(),
+        is_default: is_default(&state),
+        unused_not_known: unused.as_ref().err().map(ToString::to_string),
+        unused: unused.unwrap_or_default(),
+        ..rows::of(&call, &view, &filter, &remembered.edges)
+    }))
+}
+
+/// Returns the edges of this datacenter in the form in which the others add them to their own.
+pub(crate) async fn raw(call: ApiCall) -> ApiResult {
+    let state = call.caught_up().await?;
+    let filter = call.acl_filter(&state)?;
+    let mut remembered = read(&state, &filter, OfOthers::new(), &|_, _, _| true);
+    remembered.reporting.retain(|service, _| filter.shows(&access::service(service, AccessLevel::Read)));
+    Ok(Answer::json(remembered))
+}
+
+/// Forgets edges of one service in this datacenter.
+pub(crate) async fn forget(call: ApiCall) -> ApiResult {
+    let text = call.query.get("kind").unwrap_or(EdgeKind::Service.as_str());
+    let kind = EdgeKind::ALL.into_iter().find(|kind| kind.as_str() == text);
+    let kind = kind
+        .ok_or_else(|| ApiError::bad_request(format!("kind {text:?} is invalid: expected service, host or plain")))?;
+
+    let (service, to) = match (kind, name(&call, "from"), name(&call, "to")) {
+        (EdgeKind::Service, Some(from), to) => (from, to),
+        (EdgeKind::Host, Some(service), None) | (EdgeKind::Plain, None, Some(service)) => (service, None),
+        (EdgeKind::Service | EdgeKind::Host, None, _) => {
+            return Err(ApiError::bad_request("from is missing: expected the service whose calls are forgotten"));
+        }
+        (EdgeKind::Host, Some(_), Some(_)) => {
+            return Err(ApiError::bad_request("to is invalid: all hosts of a service are forgotten together"));
+        }
+        (EdgeKind::Plain, ..) => {
+            return Err(ApiError::bad_request("from or to is invalid: expected only to for callers without TLS"));
+        }
+    };
+
+    let count = |state: &State| {
+        state.edge_memory().edges().filter(|(of, other, _)| **of == service && other.kind() == kind).count()
+    };
+    let before = count(&*call.caught_up().await?);
+    call.propose(Command::Edges(EdgesOp::Forget { service: service.clone(), kind, to })).await?;
+    Ok(Answer::json(count(&call.host.store.current()) < before))
+}
+
+/// Whether reports without a window use the remembered edges instead of the last hour.
+pub(crate) fn is_default(state: &State) -> bool {
+    !state.edge_retention().is_zero() && StateView::untracked(state).resolve(&USE_REMEMBERED_EDGES).value
+}
+
+/// Asks the other datacenters, unless this one remembers nothing.
+pub(crate) async fn of_others(call: &ApiCall) -> OfOthers {
+    if call.host.store.current().edge_retention().is_zero() {
+        return OfOthers::new();
+    }
+    members::ask_all(call, "/v1/weft/edges/remembered/raw").await
+}
+
+/// The selected edges of this datacenter that the token may read, and all of `others`.
+pub(crate) fn read(state: &State, filter: &AclFilter<'_>, others: OfOthers, selects: Selection<'_>) -> Remembered {
+    let mut remembered =
+        Remembered::of(&StateView::untracked(state), weft_host::now(), &|service, counterpart, seen| {
+            selects(service, counterpart, seen) && is_readable(service, counterpart, &|need| filter.allows(need))
+        });
+    for (datacenter, answer) in others {
+        remembered.add(&datacenter, answer);
+    }
+    remembered
+}
+
+/// Parses the parameter `window`.
+pub(crate) fn window(call: &ApiCall) -> Result<Option<Duration>, ApiError> {
+    let text = call.query.text("window");
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let invalid =
+        || ApiError::bad_request(format!("window {text:?} is invalid: expected a duration such as 12h or 30d"));
+    parse_window(text).map(Some).ok_or_else(invalid)
+}
+
+fn name(call: &ApiCall, parameter: &str) -> Option<ServiceName> {
+    call.query.get(parameter).filter(|name| !name.is_empty()).map(ServiceName::from)
+}
+
+fn is_selected(call: &ApiCall, edge: &RememberedEdge) -> bool {
+    let (from, to) = match edge.counterpart.kind() {
+        EdgeKind::Service | EdgeKind::Host => (Some(&edge.service), edge.counterpart.callee()),
+        EdgeKind::Plain => (None, Some(&edge.service)),
+    };
+    let is = |parameter: &str, end: Option<&ServiceName>| {
+        let wanted = call.query.text(parameter);
+        wanted.is_empty() || end.is_some_and(|end| end.as_str() == wanted)
+    };
+    is("from", from) && is("to", to) && (is("service", from) || is("service", to))
+}

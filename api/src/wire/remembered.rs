@@ -1,0 +1,119 @@
+//! The JSON of `/v1/weft/edges/remembered`, and of the remembered edges in plans and trials.
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use weft_model::remembered::{Loss, Losses, LostEdge, Period};
+use weft_model::{Datacenter, ServiceName, rfc3339};
+use weft_policy::suggest::Need;
+use weft_policy::verdicts::unused::UnusedRow;
+
+use super::access_logs::OutsideRow;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RememberedAnswer {
+    pub period: PeriodRow,
+    /// Whether commands without a window use these edges instead of the last hour.
+    pub is_default: bool,
+    pub edges: Vec<CallRow>,
+    pub hosts: Vec<HostRow>,
+    pub plain_callers: Vec<PlainRow>,
+    pub unused: Vec<UnusedRow>,
+    pub unused_not_known: Option<String>,
+}
+
+/// The time that was observed, until now.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PeriodRow {
+    pub since: Option<String>,
+    /// The beginning and the end of each time without reports.
+    pub gaps: Vec<[String; 2]>,
+    pub not_known: Vec<String>,
+}
+
+/// The calls from one service to another.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CallRow {
+    pub from: ServiceName,
+    pub from_datacenter: Option<Datacenter>,
+    /// `None`: further services, for which the caller has no room.
+    pub to: Option<ServiceName>,
+    pub datacenter: Datacenter,
+    pub peer: String,
+    pub first: String,
+    pub last: String,
+    pub allowed: Option<bool>,
+    pub allowed_by: Option<String>,
+    pub need: Option<Need>,
+}
+
+/// The connections to a host outside the mesh. Their counts are 0.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct HostRow {
+    #[serde(flatten)]
+    pub call: OutsideRow,
+    pub from_datacenter: Option<Datacenter>,
+    pub first: String,
+}
+
+/// The connections without TLS from one address to one port.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PlainRow {
+    /// `None`: further addresses, for which the service has no room.
+    pub address: Option<IpAddr>,
+    pub to: ServiceName,
+    pub datacenter: Option<Datacenter>,
+    pub called: Option<IpAddr>,
+    pub port: Option<u16>,
+    pub first: String,
+    pub last: String,
+    /// Whether the caller seems to have joined the mesh since.
+    pub joined: bool,
+}
+
+/// The remembered edges that a change would refuse.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LossesRow {
+    pub period: PeriodRow,
+    pub refused: Vec<LostRow>,
+    pub omitted: usize,
+    /// Whether these edges stop a trial or a saved plan.
+    pub binding: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LostRow {
+    /// For example `cron -> api`.
+    pub edge: String,
+    pub first: String,
+    pub last: String,
+    pub certain: bool,
+    pub joined: bool,
+}
+
+impl From<Period> for PeriodRow {
+    fn from(Period { since, gaps, not_known }: Period) -> Self {
+        let gaps = gaps.iter().map(|gap| [gap.first, gap.last].map(rfc3339)).collect();
+        Self { since: since.map(rfc3339), gaps, not_known }
+    }
+}
+
+impl From<Losses> for LossesRow {
+    fn from(Losses { period, lost, omitted, is_binding }: Losses) -> Self {
+        let row = |LostEdge { edge, loss }| LostRow {
+            edge: edge.to_string(),
+            first: rfc3339(edge.seen.span.first),
+            last: rfc3339(edge.seen.span.last),
+            certain: loss == Loss::All,
+            joined: edge.has_joined,
+        };
+        Self { period: period.into(), refused: lost.into_iter().map(row).collect(), omitted, binding: is_binding }
+    }
+}

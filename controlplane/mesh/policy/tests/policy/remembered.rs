@@ -1,0 +1,153 @@
+//! What changes do to callers of three weeks ago, and which intentions these have used.
+
+use serde_json::{Value, json};
+use weft_mesh::{Mesh, Scope};
+use weft_model::feature::LEVEL;
+use weft_model::intention::DefaultPolicy;
+use weft_model::remembered::{Counterpart, DAY, EdgesOp, Losses, Sighting};
+use weft_model::{Command, Timestamp};
+use weft_policy::remembered::{Change, Remembered, losses};
+use weft_policy::trial::objection;
+use weft_policy::verdicts::unused::{self, IncompleteSummary};
+use weft_state::{State, StateView};
+
+use crate::large_mesh::{after, entry, sidecars};
+
+fn day(number: u32) -> Timestamp {
+    Timestamp(0).plus(DAY * (1000 + number))
+}
+
+/// On day 0, `cron` has called `api` and two hosts, and two addresses have called `db`. `db` has joined at 10.0.0.1.
+fn mesh() -> State {
+    let seen = |service: &str, counterpart, called: Option<&str>| {
+        let mut sighting = Sighting::at(service.into(), Some(counterpart), day(0));
+        sighting.seen.called = called.map(|address| address.parse().unwrap());
+        sighting
+    };
+    let plain = |address: &str| Counterpart::Plain { address: address.parse().unwrap(), port: Some(5432) };
+    let sightings = vec![
+        Sighting::at("cron".into(), None, day(0)),
+        seen("cron", Counterpart::local("api".into()), None),
+        seen("cron", Counterpart::Host { host: "pay.test".into(), port: 443 }, Some("192.0.2.1")),
+        seen("cron", Counterpart::Host { host: "10.0.0.1".into(), port: 5432 }, Some("10.0.0.1")),
+        seen("db", plain("10.0.0.1"), None),
+        seen("db", plain("10.0.0.9"), None),
+    ];
+
+    let Command::Register(mut db) = sidecars([("db".into(), "api".into())]) else { panic!() };
+    let sidecar = &mut db.services[0].service;
+    let mut proxy = sidecar.proxy.as_deref().unwrap().clone();
+    proxy.local_service_port = 5432;
+    sidecar.proxy = Some(proxy.into());
+
+    after(
+        &State::default(),
+        [
+            Command::Level(LEVEL),
+            entry(json!({"Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true})),
+            entry(
+                json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "transparent", "Config": {"protocol": "http"}}),
+            ),
+            entry(json!({"Kind": "service-defaults", "Name": "db", "MutualTLSMode": "permissive"})),
+            Command::Register(db),
+            Command::Edges(EdgesOp::Seen(sightings)),
+        ],
+    )
+}
+
+fn remembered(state: &State, today: u32) -> Remembered {
+    Remembered::of(&StateView::new(state), day(today), &|_, _, _| true)
+}
+
+fn lost_on(today: u32, before: &State, change: Vec<Command>) -> Losses {
+    let scope = Scope {
+        datacenter: "dc1".into(),
+        default_policy: DefaultPolicy::Allow,
+        unsealer: None,
+        dns_domains: Vec::new(),
+    };
+    let changed = after(before, change);
+    losses(&Mesh::new(scope), &Change::new(before, &changed), remembered(before, today), day(today), &|_| true)
+}
+
+fn lost(before: &State, change: Vec<Command>) -> String {
+    let lost = lost_on(21, before, change).lost;
+    Vec::from_iter(lost.iter().map(|lost| format!("{}: {:?}", lost.edge, lost.loss))).join(", ")
+}
+
+fn rule(to: &str, mut source: Value) -> Command {
+    source["Name"] = "cron".into();
+    entry(json!({"Kind": "service-intentions", "Name": to, "Sources": [source]}))
+}
+
+fn only_below(path: &str) -> Command {
+    rule("api", json!({"Permissions": [{"Action": "allow", "HTTP": {"PathPrefix": path}}]}))
+}
+
+const DENY: Command = Command::DefaultPolicySet { policy: DefaultPolicy::Deny, cas: None };
+
+#[test]
+fn intentions_and_routes_lose_the_callers_that_they_newly_refuse() {
+    let open = mesh();
+    assert_eq!(lost(&open, vec![DENY]), "cron -> api: All");
+    assert_eq!(lost(&open, vec![rule("*", json!({"Action": "deny"}))]), "cron -> api: All");
+    assert_eq!(lost(&open, vec![DENY, rule("api", json!({"Action": "allow"}))]), "");
+    assert_eq!(lost(&after(&open, [DENY]), vec![rule("api", json!({"Action": "deny"}))]), "");
+    assert_eq!(lost_on(91, &open, vec![DENY]).lost, []);
+
+    let narrow = after(&open, [DENY, only_below("/export")]);
+    assert_eq!(lost(&narrow, vec![only_below("/export/new")]), "cron -> api: Possible");
+    assert_eq!(lost(&narrow, vec![only_below("/")]), "");
+
+    let redirect = entry(json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Service": "next"}}));
+    assert_eq!(lost(&narrow, vec![redirect.clone()]), "cron -> api: All");
+    assert_eq!(lost(&open, vec![redirect]), "");
+}
+
+#[test]
+fn a_deny_of_egress_loses_the_hosts_without_a_destination_that_have_not_joined() {
+    let deny = entry(json!({"Kind": "service-defaults", "Name": "cron", "Outside": "deny"}));
+    let destination = json!({"Addresses": ["pay.test"], "Ports": [443], "Direct": true});
+    let pay = entry(json!({"Kind": "service-defaults", "Name": "pay", "Protocol": "tcp", "Destination": destination}));
+
+    assert_eq!(lost(&mesh(), vec![deny.clone()]), "cron -> pay.test:443: All");
+    assert_eq!(lost(&mesh(), vec![deny, pay.clone()]), "");
+    assert_eq!(lost(&after(&mesh(), [pay]), vec![rule("pay", json!({"Action": "deny"}))]), "cron -> pay.test:443: All");
+}
+
+#[test]
+fn strict_mode_loses_callers_without_tls_and_only_strangers_stop_its_trial() {
+    let strict = entry(json!({"Kind": "service-defaults", "Name": "db", "MutualTLSMode": "strict"}));
+    assert_eq!(
+        lost(&mesh(), vec![strict.clone()]),
+        "10.0.0.9 -> db:5432 without TLS: All, 10.0.0.1 -> db:5432 without TLS: Possible"
+    );
+
+    let listed = lost_on(21, &mesh(), vec![strict]);
+    assert_eq!(objection(&listed), None);
+    assert!(objection(&Losses { is_binding: true, ..listed }).unwrap().contains("a remembered caller"));
+}
+
+#[test]
+fn an_intention_is_unused_only_for_a_period_that_all_datacenters_have_observed() {
+    let state = after(&mesh(), ["api", "idle"].map(|to| rule(to, json!({"Action": "allow"}))));
+    let unused = |remembered: &Remembered, days: Option<u32>| {
+        let rows =
+            unused::by_memory(&StateView::new(&state), remembered, days.map(|days| DAY * days), day(21), &|_| true);
+        rows.map(|rows| Vec::from_iter(rows.iter().map(|row| row.to.as_str())).join(" "))
+    };
+
+    let mut all = remembered(&state, 21);
+    assert_eq!(unused(&all, None).unwrap(), "idle");
+    assert_eq!(unused(&all, Some(7)).unwrap(), "api idle");
+    assert_eq!(unused(&all, Some(30)), Err(IncompleteSummary::ShortPeriod));
+
+    let call = Sighting::at("cron".into(), Some(Counterpart::local("idle".into())), day(18));
+    let second = after(&State::default(), [Command::Level(LEVEL), Command::Edges(EdgesOp::Seen(vec![call]))]);
+    all.add(&"dc2".into(), Ok(remembered(&second, 21)));
+    assert_eq!(unused(&all, None).unwrap(), "");
+    assert_eq!(unused(&all, Some(7)), Err(IncompleteSummary::ShortPeriod));
+
+    all.add(&"dc3".into(), Err("no answer".to_owned()));
+    assert_eq!(unused(&all, None), Err(IncompleteSummary::UnrememberedEdges));
+}
