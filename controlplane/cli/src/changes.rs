@@ -10,8 +10,8 @@ use weft_client::{Client, Request};
 use weft_state::history::Cause;
 use weft_state::wire::OpenEnum;
 
-use crate::labels;
 use crate::output::{self, joined, printable};
+use crate::{labels, remembered};
 
 /// The flags for the reason of a write, and for the invariants that it may break.
 #[derive(Clone, Debug, clap::Args)]
@@ -114,7 +114,7 @@ pub(crate) fn plan(plan: &Plan) -> String {
         lines.extend(service.listeners.iter().map(|name| format!("        Envoy closes the connections of {name}")));
         lines.extend(service.notices.iter().map(|notice| format!("        warning: {notice}")));
     }
-    plan_of_policy(plan) + &text(&lines)
+    plan_of_policy(plan) + &text(&lines) + &remembered::losses(proxies.remembered.as_ref())
 }
 
 /// The changes of a dry run, with the revisions that they overwrite and their effect on access.

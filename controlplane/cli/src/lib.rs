@@ -18,6 +18,7 @@ mod kv;
 mod labels;
 mod lock;
 mod output;
+mod remembered;
 mod traffic_stats;
 mod usage;
 mod view;

@@ -1,4 +1,4 @@
-//! Each server keeps the edges that are reported to it, and answers for all servers.
+//! Each server keeps the edges that are reported to it, and answers for all servers. All of them remember an edge.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use weft_proto::otlp::metrics::v1::{
     AggregationTemporality, Metric, NumberDataPoint, ResourceMetrics, ScopeMetrics, Sum, metric, number_data_point,
 };
 use weft_proto::otlp::resource::v1::Resource;
-use weft_testkit::{Cluster, Server, free_port, until_ok};
+use weft_testkit::{Clock, Cluster, Server, free_port, run, until_ok};
 
 /// Requests without a token may do everything.
 const ACL: &str = r#"acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" agent = "root" } }"#;
@@ -104,4 +104,66 @@ async fn servers_add_up_their_edges_for_those_who_may_read_them() {
     .await;
     // The client agent has forwarded its report to any of the servers.
     assert!(["web api 20", "web api 30"].contains(&requests(&rest).concat().as_str()), "{rest}");
+}
+
+/// Runs a command, and checks its exit code and a part of its output.
+async fn expect(agent: &Server, command: &str, code: i32, text: &str) {
+    let address = agent.setup.http_address();
+    let shown = run(&Vec::from_iter(command.split(' ').chain(["--http-addr", &address]))).await;
+    let output = shown.stdout + &shown.stderr;
+    assert!(shown.code == code && output.contains(text), "{command}: {}\n{output}", shown.code);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_of_three_weeks_ago_outlasts_its_server_and_a_restore_and_stops_a_deny() {
+    const REMEMBERED: &str = "/v1/weft/edges/remembered";
+    const DAY: i64 = 24 * 3600;
+    let Some(clock) = Clock::in_own_process() else { return };
+    let mut cluster = Cluster::configured(3, ACL);
+    cluster.wait_formed().await;
+
+    let first = &cluster.servers[0];
+    let job = json!({ "Name": "cron", "Port": 9, "Connect": { "SidecarService": { "Port": free_port() } } });
+    first.put("/v1/agent/service/register", &job.to_string()).await;
+    expect(first, "operator policy set-default allow", 0, "").await;
+    expect(first, "intention create cron idle", 0, "").await;
+    let cron = token(first, "cron", r#"service "cron" { policy = "write" }"#).await;
+    let other = token(first, "other", r#"service "other" { policy = "read" }"#).await;
+    first.until(REMEMBERED, |answer| answer["IsDefault"] == true).await;
+    report(first, &cron, "cron", "api").await.unwrap();
+    first.until(REMEMBERED, |answer| answer["Edges"][0]["To"] == "api").await;
+    first.put("/v1/agent/service/deregister/cron", "").await;
+
+    // The server that has got the report is lost, and the others restart.
+    cluster.servers.iter_mut().for_each(Server::kill);
+    clock.set_offset(21 * DAY);
+    cluster.servers[1..].iter_mut().for_each(Server::restart);
+    let server = &cluster.servers[1];
+    server.until(REMEMBERED, |answer| answer["Edges"][0]["To"] == "api").await;
+
+    let deny = "operator policy set-default deny";
+    let trial = format!("{deny} --trial 1s --min-requests 0 --dry-run");
+    let warning = "cron -> api  last call 21 days ago  refused\nObserved period: 21 days";
+    let snapshot = cluster.path().join("edges.snap").display().to_string();
+    for (command, code, text) in [
+        ("intention suggest", 0, "cron => api  last call 21 days ago"),
+        ("intention suggest --window 1h", 0, "no intention to suggest"),
+        ("intention suggest --window 20d", 0, "no intention to suggest"),
+        ("edges --unused", 2, "cron  idle"),
+        (&format!("{deny} --dry-run"), 0, warning),
+        (&trial, 2, warning),
+        (&format!("{trial} --window 20d"), 0, "nothing was written"),
+        (&format!("edges --remembered --token {other}"), 0, "No such edge"),
+        (&format!("edges --forget --from cron --token {cron}"), 1, "operator:write"),
+        (&format!("snapshot save {snapshot}"), 0, ""),
+        ("edges --forget --from cron", 0, "forgotten"),
+        (&trial, 0, "nothing was written"),
+        (&format!("snapshot restore {snapshot}"), 0, ""),
+        (deny, 0, "cron -> api: this change refuses these calls"),
+    ] {
+        expect(server, command, code, text).await;
+    }
+
+    clock.set_offset(92 * DAY);
+    server.until(REMEMBERED, |answer| answer["Period"]["Since"].is_null()).await;
 }

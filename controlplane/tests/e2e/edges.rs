@@ -108,7 +108,7 @@ async fn edges_count_every_call(own: BuiltInProxy) {
         "{}",
         stat.stdout
     );
-    let early = run(&["edges", "--http-addr", &address, "--unused"]).await;
+    let early = run(&["edges", "--http-addr", &address, "--unused", "--window", "1h"]).await;
     let not_known = "It is not known which intentions are unused: a server has started within the window.\n";
     assert_eq!((early.code, early.stdout.as_str()), (2, not_known), "{}", early.stderr);
     let (unused, _) = until_ok("web has reported for a whole window", 30 * SECOND, async || {

@@ -8,7 +8,10 @@ use weft_testkit::{Cluster, Server, run};
 use crate::recorded::{releases, server};
 
 /// The releases whose clusters have no revocation, with the number of their settings that differ from today's.
-const OLDER: [(&str, usize); 3] = [("8182390", 14), ("f6b08cca", 14), ("62000bec", 12)];
+const OLDER: [(&str, usize); 3] = [("8182390", 15), ("f6b08cca", 15), ("62000bec", 13)];
+
+/// The same number for version 0.3.
+const SINCE_0_3: usize = 1;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_names_the_protections_that_it_turns_off_and_adopt_turns_them_on() {
@@ -18,13 +21,14 @@ async fn a_restore_names_the_protections_that_it_turns_off_and_adopt_turns_them_
         cluster.add(setup);
         cluster.wait_formed().await;
 
-        let differences = OLDER.iter().find(|(commit, _)| release.ends_with(commit)).map_or(0, |(_, count)| *count);
+        let differences =
+            OLDER.iter().find(|(commit, _)| release.ends_with(commit)).map_or(SINCE_0_3, |(_, count)| *count);
         restore_and_adopt(&cluster.servers[0], &release, differences).await;
     }
 }
 
 async fn restore_and_adopt(server: &Server, release: &Path, differences: usize) {
-    let is_older = differences > 0;
+    let is_older = differences > SINCE_0_3;
     let of_new_cluster = values(server).await;
 
     for flags in ["--dry-run", ""] {

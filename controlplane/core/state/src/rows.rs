@@ -1,6 +1,7 @@
 //! Estimates the size of a list before it is read, so that a server can choose the thread that reads it.
 
 use weft_model::config_entry::{Kind, ServiceIntentions};
+use weft_model::remembered::EdgeKind;
 use weft_model::{NodeName, ServiceId, ServiceName};
 
 use crate::state::State;
@@ -20,7 +21,7 @@ pub enum Rows<'a> {
     Imported,
     /// All config entries and intentions.
     Config,
-    /// The whole catalog with the config entries.
+    /// The whole catalog with the config entries and the remembered edges.
     Mesh,
     /// The keys with a prefix, and their tombstones.
     Keys(&'a str),
@@ -51,7 +52,10 @@ impl State {
                 let intentions = entries.filter_map(|(_, entry)| entry.value.document::<ServiceIntentions>());
                 self.config.len() + sum(intentions.map(|entry| entry.sources.len()), most)
             }
-            Rows::Mesh => self.nodes.len() + self.services.len() + self.checks.len() + self.count(Rows::Config, most),
+            Rows::Mesh => {
+                let edges: usize = EdgeKind::ALL.into_iter().map(|kind| self.edge_memory.len(kind)).sum();
+                self.nodes.len() + self.services.len() + self.checks.len() + self.count(Rows::Config, most) + edges
+            }
             Rows::Keys(prefix) => {
                 // A large value counts as several rows, and a tombstone as one.
                 let sizes = self.kv.under(prefix).map(|(_, entry)| 1 + entry.value.value.len() / ROW_BYTES);

@@ -65,6 +65,10 @@ pub(super) fn effects(plan: &Json<Plan>) -> Vec<Effect> {
     let notices = plan.typed.proxies.services.iter().flat_map(|service| &service.notices);
     let notices = notices.filter(|notice| !plan.typed.notices.contains(notice));
     effects.extend(notices.map(|notice| effect("Notices", &json!(notice))));
+
+    let binding = plan.typed.proxies.remembered.iter().filter(|losses| losses.binding);
+    let lost = binding.flat_map(|losses| &losses.refused);
+    effects.extend(lost.map(|lost| effect("Notices", &json!(format!("calls of {} may be refused", lost.edge)))));
     effects
 }
 
@@ -164,6 +168,7 @@ mod tests {
             ("Access", json!([access("web", Some("any"), None), access("*", Some("any"), None)]), 1),
             ("Access", json!([access("cron", None, Some("any"))]), 1),
             ("HasMoreAccess", json!(true), 1),
+            ("Proxies", json!({ "Remembered": { "Binding": true, "Refused": [{ "Edge": "cron -> db" }] } }), 1),
             ("OfALaterServer", json!(["db is open"]), 1),
         ] {
             let mut plan = shown.clone();

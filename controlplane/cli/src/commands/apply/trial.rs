@@ -10,7 +10,7 @@ use weft_client::{Client, Json, Request};
 use weft_model::GoDuration;
 use weft_state::wire::OpenEnum;
 
-use crate::{labels, output};
+use crate::{labels, output, remembered};
 
 /// How long the proxies may take to begin reporting, and how often the command asks for that.
 const START_MAX: Duration = Duration::from_secs(15);
@@ -43,6 +43,9 @@ pub(crate) struct TrialFlags {
     /// Accept that the trial evaluates no call in secondary datacenters
     #[arg(long, requires = "trial")]
     primary_only: bool,
+    /// Consider only the remembered callers with a call in this time, such as 30d; 0 disregards all
+    #[arg(long, value_name = "DURATION", requires = "trial")]
+    pub(crate) window: Option<String>,
 }
 
 impl TrialFlags {
@@ -69,6 +72,7 @@ impl TrialFlags {
         // A server that knows no trials would write the entries without `dry-run`.
         let start = self.with_budget(transaction).param("dry-run", "").param("trial", &duration.to_string());
         let start = start.param_if("primary-only", self.primary_only.then_some("true"));
+        let start = start.param_if("window", self.window.as_deref());
         let first = start.fetch().await.context("Error starting the trial")?;
 
         // Such a server answers with a plan.
@@ -171,6 +175,7 @@ pub(crate) fn listing(report: Option<&TrialReport>) -> String {
             format!("Nothing was written, because the result is not known: {}.", output::printable(&reasons))
         }
     };
+    let result = remembered::losses(report.and_then(|report| report.remembered.as_ref())) + &result;
     if *id == Some(0) {
         return result;
     }

@@ -18,6 +18,7 @@ use weft_names::namespace::{ALL, split};
 use super::ContextFlag;
 use crate::commands::apply::trial::{self, TrialFlags};
 use crate::output;
+use crate::remembered::{self, Window};
 use crate::view::FOUND_FAULT;
 
 /// Proxies report an open connection without TLS once a minute.
@@ -39,7 +40,7 @@ pub(crate) struct RequireMtls {
     flags: Flags,
 }
 
-/// Write intentions for the calls of the last hour to a namespace, and deny all others, if a trial sees none of these
+/// Write intentions for the observed calls to a namespace, and deny all others, if a trial sees none of these
 ///
 /// The trial takes 70s by default. The command then writes ServiceIntentions, and gives the namespace the annotation
 /// weft.internal/default-policy=deny. Exit code 2 means that the trial has not passed.
@@ -189,7 +190,8 @@ impl DefaultDeny {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let Session { access, client, services, .. } = &self.flags.open(env).await?;
         let name = &self.flags.name;
-        let needed = calls_allowed_by_default(access, client, services).await?;
+        let window = self.flags.trial.window.as_deref().map_or(Window::Default, Window::Remembered);
+        let needed = calls_allowed_by_default(access, client, services, window).await?;
 
         let intentions = stored(client, "service-intentions").await?;
         let entries = intentions_for_trial(&intentions, &needed, services)?;
@@ -218,22 +220,39 @@ impl DefaultDeny {
 /// The names of callers, by the name of the service that they call.
 type CallersByService = BTreeMap<String, BTreeSet<String>>;
 
-/// The calls of the last hour to the namespace's services that only the namespace's default has allowed.
+/// The calls to the namespace's services that only its default has allowed: the remembered ones, and those of the last hour.
 async fn calls_allowed_by_default(
     access: &Access,
     client: &Client,
     services: &BTreeSet<String>,
+    window: Window<'_>,
 ) -> Result<CallersByService, Failure> {
     let edges: EdgesAnswer =
         client.get("/v1/weft/edges").param("window", "1h").read().await.context("Error reading the calls")?;
 
+    let memory = window.read(client.get(remembered::PATH)).await?;
+    match &memory {
+        Some(memory) => output::print(&remembered::period(&memory.period))?,
+        None => output::print("Observed period: the last hour.")?,
+    }
+
+    let recent = edges.edges.iter().chain(&edges.incoming).filter(|edge| edge.calls.is_used());
+    let recent = recent.map(|edge| (&edge.from, &edge.to, &edge.allowed_by));
+    let earlier = memory.iter().flat_map(|memory| &memory.edges);
+    let earlier = earlier.filter_map(|edge| Some((&edge.from, edge.to.as_ref()?, &edge.allowed_by)));
+
     let mut calls = CallersByService::new();
-    for edge in edges.edges.iter().chain(&edges.incoming) {
-        let to = edge.to.as_str();
+    for (from, to, allowed_by) in recent.chain(earlier) {
+        // A proxy chooses the names in its reports, and a wildcard would allow more than was observed.
+        if from.is_wildcard() || to.is_wildcard() {
+            continue;
+        }
+
+        let to = to.as_str();
         // A service of the namespace may have no pod at the moment.
         let is_in_namespace = services.contains(to) || (!access.mirror.is_empty() && split(to).0 == access.mirror);
-        if edge.calls.is_used() && is_in_namespace && edge.allowed_by == Some(default_rule(to)) {
-            calls.entry(edge.to.to_string()).or_default().insert(edge.from.to_string());
+        if is_in_namespace && *allowed_by == Some(default_rule(to)) {
+            calls.entry(to.to_owned()).or_default().insert(from.to_string());
         }
     }
     Ok(calls)

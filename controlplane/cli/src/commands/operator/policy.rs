@@ -6,12 +6,13 @@ use weft_api::wire::intention::DefaultPolicyDocument;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, HttpFlags, Request, ServiceArg};
+use weft_policy::policy_document;
 
 use crate::commands::apply::transaction::{self, Step};
 use crate::commands::apply::trial::{self, TrialFlags};
-use crate::output;
 use crate::view::FOUND_FAULT;
 use crate::wait::WriteFlags;
+use crate::{changes, output};
 
 const DEFAULT_POLICY: &str = "/v1/weft/operator/default-policy";
 
@@ -25,6 +26,7 @@ pub(crate) enum Policy {
     #[command(after_help = "\
 Examples:
   weft operator policy set-default deny      # only intentions allow connections
+  weft operator policy set-default deny --dry-run
   weft operator policy set-default deny --trial 10m
   weft operator policy set-default allow     # only intentions deny connections")]
     SetDefault {
@@ -33,8 +35,8 @@ Examples:
         policy: String,
         #[command(flatten)]
         trial: TrialFlags,
-        /// Run only the trial, and write nothing
-        #[arg(long, requires = "trial")]
+        /// Only print the plan or run the trial, and write nothing
+        #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         write: WriteFlags,
@@ -53,8 +55,8 @@ Examples:
         service: Option<ServiceArg>,
         #[command(flatten)]
         trial: TrialFlags,
-        /// Run only the trial, and write nothing
-        #[arg(long, requires = "trial")]
+        /// Only print the plan or run the trial, and write nothing
+        #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         write: WriteFlags,
@@ -72,8 +74,10 @@ impl Policy {
                 let client = write.client(env)?;
                 let document = json!(DefaultPolicyDocument { default_policy: policy });
 
+                let kind = policy_document::DEFAULT_POLICY;
+                let steps = [Step::set((kind.to_owned(), json!({ "Kind": kind, "DefaultPolicy": policy })))];
                 let tried = client.post(format!("{DEFAULT_POLICY}/trial")).json(document.clone());
-                if let Some(code) = try_first(&client, trial, *dry_run, tried).await? {
+                if let Some(code) = try_first(&client, trial, *dry_run, &steps, tried).await? {
                     return Ok(code);
                 }
 
@@ -92,7 +96,7 @@ impl Policy {
                 let steps = [with_outside(&client, kind, &name, policy).await?];
 
                 let tried = transaction::request(&client, &steps);
-                if let Some(code) = try_first(&client, trial, *dry_run, tried).await? {
+                if let Some(code) = try_first(&client, trial, *dry_run, &steps, tried).await? {
                     return Ok(code);
                 }
 
@@ -105,11 +109,12 @@ impl Policy {
     }
 }
 
-/// Runs the trial that the flags ask for. Returns the exit code if nothing is to be written.
+/// Runs the trial or prints the plan that the flags ask for. Returns the exit code if nothing is to be written.
 async fn try_first(
     client: &Client,
     flags: &TrialFlags,
     dry_run: bool,
+    steps: &[Step],
     tried: Request<'_>,
 ) -> Result<Option<u8>, Failure> {
     if let Some(report) = flags.run(client, tried).await? {
@@ -117,6 +122,9 @@ async fn try_first(
         if !trial::has_passed(report.typed.as_ref()) {
             return Ok(Some(FOUND_FAULT));
         }
+    } else if dry_run {
+        let plan = transaction::dry_run(transaction::request(client, steps), steps).await?;
+        output::print(&changes::plan(&plan.typed))?;
     }
 
     if dry_run {

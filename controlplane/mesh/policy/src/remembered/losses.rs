@@ -76,6 +76,11 @@ pub fn losses(
         allows,
     };
 
+    let reaches_any_service = change.affected.is_general || change.has_destinations;
+    if reaches_any_service && !allows(&change.views[0].state().to_read_all_services()) {
+        period.not_known.push("the token may not read all services".to_owned());
+    }
+
     let mut lost = Vec::new();
     // The edges of a service are next to each other.
     for of_service in edges.chunk_by(|one, next| one.service == next.service) {

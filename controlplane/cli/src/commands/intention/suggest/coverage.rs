@@ -72,8 +72,7 @@ pub(super) fn of(
     };
     gaps.extend(proxies.other_datacenters.iter().map(elsewhere));
     let total: usize = callers.values().map(Vec::len).sum();
-    let summary =
-        format!("Observed {longest} of the last {}, through {reporting} of {total} proxies", GoDuration(window));
+    let summary = format!("{longest} of the last {}, through {reporting} of {total} proxies", GoDuration(window));
     Coverage { summary, seen, gaps }
 }
 

@@ -6,13 +6,13 @@ mod outside;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_api::offline::{Offline, Refusal};
 use weft_api::wire::access_logs::OutsideAnswer;
 use weft_api::wire::edges::EdgesAnswer;
+use weft_api::wire::remembered::CallRow;
 use weft_api::wire::topology::ServiceRow;
 use weft_api::wire::txn::ConfigRequest;
 use weft_client::env::Env;
@@ -22,10 +22,12 @@ use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 use weft_model::decode::DecodeError;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{ErrorCode, ServiceName, TxnError};
+use weft_policy::observed::proxies::AllProxies;
 use weft_policy::suggest::Need;
 
 use crate::commands::config::export;
 use crate::document::render::Syntax;
+use crate::remembered::{self, Window, age};
 use crate::{document, labels, output, traffic_stats};
 
 const NOTHING: &str = "There is no intention to suggest.\n";
@@ -50,9 +52,9 @@ pub(crate) struct Suggest {
     /// Syntax of the entries
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     format: Syntax,
-    /// Time window that ends now, from 10s to 1h
-    #[arg(long, value_name = "DURATION", default_value = "1h")]
-    window: String,
+    /// Time window that ends now, such as 10m or 30d [default: all remembered calls]
+    #[arg(long, value_name = "DURATION")]
+    window: Option<String>,
     /// Only calls from this service
     #[arg(long, value_name = "SERVICE")]
     from: Option<ServiceArg>,
@@ -109,15 +111,23 @@ impl Suggest {
     /// Suggests the entries for the observed calls to hosts outside the mesh. `unscoped` is `client` without its namespace.
     async fn suggest_for_egress(&self, client: &Client, unscoped: &Client) -> CommandResult {
         let stored = stored_intentions(unscoped).await?;
+        let window = Window::of(self.window.as_deref());
         let caller = self.from.as_ref().map(|from| from.full(client));
         let request =
-            unscoped.get("/v1/weft/outside").param("window", &self.window).param_if("from", caller.as_deref());
-        let answer: OutsideAnswer = request.read().await.context("Error reading the calls")?;
+            unscoped.get("/v1/weft/outside").param("window", window.of_metrics()).param_if("from", caller.as_deref());
+        let mut answer: OutsideAnswer = request.read().await.context("Error reading the calls")?;
+
+        let mut report = String::new();
+        if let Some(memory) = window.read(unscoped.get(remembered::PATH).param_if("from", caller.as_deref())).await? {
+            report = remembered::period(&memory.period);
+            answer.other_datacenters.clear();
+            outside::add_remembered(&mut answer.calls, memory.hosts);
+        }
 
         let outside::Suggestion { entries, added, left_out } = outside::suggest(&answer.calls, &stored, self.refused);
 
         let caution = "The names are those that the applications have sent: check each one before you allow it.\n";
-        let mut report = match section("New intentions", added) {
+        report += &match section("New intentions", added) {
             Some(added) => added + caution,
             None => NOTHING.to_owned(),
         };
@@ -128,10 +138,16 @@ impl Suggest {
 
     /// Suggests the intentions for the calls between services. `unscoped` is `client` without its namespace.
     async fn suggest_for_mesh(&self, client: &Client, unscoped: &Client) -> CommandResult {
-        let request = unscoped.get("/v1/weft/edges").param("window", &self.window).param("needs", "");
+        let window = Window::of(self.window.as_deref());
+        let request = unscoped.get("/v1/weft/edges").param("window", window.of_metrics()).param("needs", "");
         let mut edges: EdgesAnswer = request.read().await.context("Error reading the calls")?;
+        let memory = window.read(unscoped.get(remembered::PATH).param("needs", "")).await?;
         let request = unscoped.get("/v1/weft/proxies").param("all", "");
-        let proxies = request.read().await.context("Error reading the proxies")?;
+        let mut proxies: AllProxies = request.read().await.context("Error reading the proxies")?;
+        if memory.is_some() {
+            // The remembered edges are those of the whole federation.
+            proxies.other_datacenters.clear();
+        }
         let request = unscoped.get("/v1/weft/topology").param("needs", "");
         let mut topology: Topology = request.read().await.context("Error reading the services")?;
         let stored = stored_intentions(unscoped).await?;
@@ -147,11 +163,18 @@ impl Suggest {
             }
         }
 
-        let (added, left_out) = self.sort(client, &edges, &topology.calls);
-        let coverage = coverage::of(&edges, &proxies, &topology.services, age);
+        let earlier = memory.as_ref().map_or(&[][..], |memory| &memory.edges);
+        let (added, left_out) = self.sort(client, &edges, earlier, &topology.calls);
+        let mut coverage = coverage::of(&edges, &proxies, &topology.services, age);
+        for edge in earlier.iter().filter(|edge| edge.to.is_none()) {
+            coverage.gaps.push([edge.from.to_string(), "calls more services than are remembered".to_owned()]);
+        }
 
-        let mut report =
-            section(&coverage.summary, coverage.seen).unwrap_or_else(|| format!("{}.\n", coverage.summary));
+        let (mut report, heading) = match &memory {
+            Some(memory) => (remembered::period(&memory.period), format!("Counts cover {}", coverage.summary)),
+            None => (String::new(), format!("Observed {}", coverage.summary)),
+        };
+        report += &section(&heading, coverage.seen).unwrap_or_else(|| format!("{heading}.\n"));
         report += section("New intentions", rows(&added)).as_deref().unwrap_or(NOTHING);
         report.extend(section("Left out", rows(&left_out)));
         report.extend(section("Not observed", coverage.gaps));
@@ -191,6 +214,7 @@ impl Suggest {
         &self,
         client: &Client,
         edges: &'a EdgesAnswer,
+        earlier: &'a [CallRow],
         declared: &'a [DeclaredCall],
     ) -> (Pairs<'a>, Pairs<'a>) {
         let is = |wanted: &Option<ServiceArg>, name: &ServiceName| {
@@ -199,46 +223,57 @@ impl Suggest {
         let is_selected =
             |from, to: &ServiceName| is(&self.from, from) && is(&self.to, to) && client.includes(to.as_str());
 
-        // Add up the observed calls that need an intention, and note why others are left out.
-        let mut traffic = BTreeMap::<_, [u64; 2]>::new();
+        // Tells whether observed calls get an intention, and notes why others are left out.
         let mut left_out = Pairs::new();
-        let used = edges
-            .edges
-            .iter()
-            .chain(&edges.incoming)
-            .filter(|edge| edge.calls.is_used() && edge.peer.is_empty() && !edge.forwarded);
-        for edge in used.filter(|edge| is_selected(&edge.from, &edge.to)) {
-            let pair = (&edge.from, &edge.to);
-            let figures = &edge.calls.figures;
-            let reason = match (&edge.need, edge.allowed) {
-                (None, _) | (_, None) => "no intention applies, or the token may not read the intentions".to_owned(),
-                (Some(Need::Nothing), _) => continue,
-                (Some(Need::Review(reason)), _) => reason.clone(),
+        let mut is_added = |pair: (&'a ServiceName, &'a ServiceName), need: Option<&Need>, allowed: Option<bool>| {
+            let reason = match (need, allowed) {
+                (None, _) | (_, None) => "no intention applies, or the token may not read the intentions",
+                (Some(Need::Nothing), _) => return false,
+                (Some(Need::Review(reason)), _) => reason.as_str(),
                 (Some(Need::Intention), Some(false)) if !self.refused => {
-                    "the default policy refuses the calls; --refused allows them".to_owned()
+                    "the default policy refuses the calls; --refused allows them"
                 }
-                (Some(Need::Intention), _) => {
-                    let [requests, connections] = traffic.entry(pair).or_default();
-                    *requests += figures.requests;
-                    *connections +=
-                        figures.connections_opened.max(figures.connections.unwrap_or(0)).max(figures.errors);
-                    continue;
-                }
+                (Some(Need::Intention), _) => return true,
             };
-            left_out.insert(pair, reason);
+            left_out.insert(pair, reason.to_owned());
+            false
+        };
+
+        let mut traffic = BTreeMap::<_, [u64; 2]>::new();
+        let recent = edges.edges.iter().chain(&edges.incoming);
+        for edge in recent.filter(|edge| edge.calls.is_used() && edge.peer.is_empty() && !edge.forwarded) {
+            let pair = (&edge.from, &edge.to);
+            if is_selected(&edge.from, &edge.to) && is_added(pair, edge.need.as_ref(), edge.allowed) {
+                let figures = &edge.calls.figures;
+                let [requests, connections] = traffic.entry(pair).or_default();
+                *requests += figures.requests;
+                *connections += figures.connections_opened.max(figures.connections.unwrap_or(0)).max(figures.errors);
+            }
+        }
+        let text = |[requests, connections]: [u64; 2]| {
+            if requests > 0 { format!("requests: {requests}") } else { format!("connections: {connections}") }
+        };
+        let mut added: Pairs<'a> = traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect();
+
+        // Several datacenters can have the same pair, of which the latest call is shown.
+        let mut earlier = Vec::from_iter(earlier.iter().filter(|edge| edge.peer.is_empty()));
+        earlier.sort_by_cached_key(|edge| age(&edge.last));
+        for CallRow { from, to, last, need, allowed, .. } in earlier {
+            if let Some(to) = to
+                && is_selected(from, to)
+                && is_added((from, to), need.as_ref(), *allowed)
+            {
+                added.entry((from, to)).or_insert_with(|| remembered::last_call(last));
+            }
         }
 
         for DeclaredCall { from, to, need, .. } in declared.iter().filter(|call| call.upstream && call.peer.is_empty())
         {
-            if is_selected(from, to) && !traffic.contains_key(&(from, to)) && *need == Some(Need::Intention) {
+            if is_selected(from, to) && !added.contains_key(&(from, to)) && *need == Some(Need::Intention) {
                 left_out.entry((from, to)).or_insert_with(|| "has an upstream, but no call was observed".to_owned());
             }
         }
-
-        let text = |[requests, connections]: [u64; 2]| {
-            if requests > 0 { format!("requests: {requests}") } else { format!("connections: {connections}") }
-        };
-        (traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect(), left_out)
+        (added, left_out)
     }
 }
 
@@ -303,10 +338,4 @@ fn extended(stored: &[Value], added: &Pairs<'_>) -> Vec<Value> {
 fn section(heading: &str, rows: Vec<[String; 2]>) -> Option<String> {
     let rows: Vec<_> = rows.into_iter().map(|[subject, text]| [format!("  {subject}"), text]).collect();
     (!rows.is_empty()).then(|| format!("{heading}:\n{}", output::table(&rows)))
-}
-
-/// How long ago a time of RFC 3339 was.
-fn age(time: &str) -> Duration {
-    let then = time.parse::<jiff::Timestamp>().ok();
-    then.and_then(|then| jiff::Timestamp::now().duration_since(then).try_into().ok()).unwrap_or_default()
 }

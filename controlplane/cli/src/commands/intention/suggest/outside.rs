@@ -1,14 +1,16 @@
 //! The destinations and the intentions that the observed connections to hosts outside the mesh need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use weft_api::wire::access_logs::OutsideRow;
+use weft_api::wire::remembered::HostRow;
 use weft_model::ServiceName;
 use weft_model::discovery_chain::digest;
 use weft_model::names::{ALL, WILDCARD};
 
 use super::{Pairs, extended};
+use crate::remembered;
 
 /// The length to which the host in the name of a destination is cut, so that the name is a label of DNS.
 const HOST_MAX: usize = 36;
@@ -20,6 +22,13 @@ pub(super) struct Suggestion {
     pub(super) left_out: Vec<[String; 2]>,
 }
 
+/// Adds the hosts that have had no connection in the last hour.
+pub(super) fn add_remembered(rows: &mut Vec<OutsideRow>, remembered: Vec<HostRow>) {
+    let key = |row: &OutsideRow| (row.from.clone(), row.socket(), row.joined);
+    let mut known: BTreeSet<_> = rows.iter().map(key).collect();
+    rows.extend(remembered.into_iter().map(|row| row.call).filter(|row| known.insert(key(row))));
+}
+
 /// A destination for each host and port, which only its observed callers may reach. `stored` are the stored intentions.
 pub(super) fn suggest(rows: &[OutsideRow], stored: &[Value], with_refused: bool) -> Suggestion {
     let mut wanted = Vec::new();
@@ -28,6 +37,7 @@ pub(super) fn suggest(rows: &[OutsideRow], stored: &[Value], with_refused: bool)
         let is_named = row.destination.is_some() && row.rule.starts_with(&format!("{} =>", row.from));
         let reason = match &row.host {
             None => "a server had no room for their names",
+            Some(_) if row.joined => "has joined the mesh since",
             Some(_) if row.allowed && row.destination.is_some() => continue,
             Some(_) if is_named || (row.destination.is_none() && !row.rule.starts_with("Outside")) => &row.rule,
             Some(_) if !row.allowed && !with_refused => "the connections are refused; --refused allows them",
@@ -62,7 +72,11 @@ pub(super) fn suggest(rows: &[OutsideRow], stored: &[Value], with_refused: bool)
     }));
 
     let added = wanted.iter().map(|(row, _, to)| {
-        [format!("{} => {to}", row.from), format!("{}, connections: {}", row.socket(), row.connections + row.refused)]
+        let evidence = match (row.connections + row.refused, &row.last) {
+            (0, Some(last)) => remembered::last_call(last),
+            (count, _) => format!("connections: {count}"),
+        };
+        [format!("{} => {to}", row.from), format!("{}, {evidence}", row.socket())]
     });
     Suggestion { entries, added: added.collect(), left_out }
 }
@@ -92,6 +106,7 @@ mod tests {
         };
         let rows = [
             row("web", "a.test", None, true, "Outside = allow"),
+            OutsideRow { joined: true, ..row("web", "10.0.0.1", None, true, "Outside = allow") },
             row("job", "a.test", None, false, "Outside = deny"),
             row("web", "b.test", Some("b"), true, "web => b"),
             row("job", "b.test", Some("b"), false, "job => b"),

@@ -1,18 +1,22 @@
 //! `weft edges`: which service calls which.
 
+mod memory;
+
 use serde_json::json;
-use weft_api::wire::access_logs::{OutsideAnswer, PlainCallersAnswer, RefusalsAnswer};
+use weft_api::wire::access_logs::{OutsideAnswer, OutsideRow, PlainCallersAnswer, RefusalsAnswer};
 use weft_api::wire::edges::{EdgeRow, EdgesAnswer};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Json, ServiceArg, retain_rows};
 use weft_model::ServiceName;
+use weft_model::remembered::EdgeKind;
 use weft_policy::verdicts::Health;
 use weft_policy::verdicts::unused::UnusedRow;
 
 use crate::kubeconfig::{Connection, MeshFlags};
 use crate::labels;
 use crate::output::{self, printable};
+use crate::remembered::{self, Window};
 use crate::traffic_stats::{self, CallFlags};
 use crate::view::{View, ViewFlags};
 
@@ -29,9 +33,11 @@ Examples:
   weft edges --refused
   weft edges --plain
   weft edges --outside
-  weft edges --unused")]
+  weft edges --unused --window 30d
+  weft edges --remembered --to api
+  weft edges --forget --from old-job")]
 pub(crate) struct Edges {
-    /// List the intentions that allow calls but have had none; the default window is 1h
+    /// List the intentions that allow calls but have had none; the default window is all that is remembered
     #[arg(long)]
     unused: bool,
     /// List the callers that proxies have refused, with the rule; the default window is 1h
@@ -43,6 +49,12 @@ pub(crate) struct Edges {
     /// List the hosts outside the mesh that transparent proxies have called or refused; the default window is 1h
     #[arg(long, conflicts_with_all = ["unused", "refused", "plain", "to"])]
     outside: bool,
+    /// List the edges of the last months with their first and last call; also with --plain, --outside and a window such as 30d
+    #[arg(long, conflicts_with_all = ["unused", "refused"])]
+    remembered: bool,
+    /// Forget the remembered edges from a service, or with --plain those to it; needs operator:write
+    #[arg(long, conflicts_with_all = ["unused", "refused", "window", "watch"])]
+    forget: bool,
     #[command(flatten)]
     calls: CallFlags,
     #[command(flatten)]
@@ -56,6 +68,13 @@ const PATH: &str = "/v1/weft/edges";
 impl Edges {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let connection = self.mesh.connect(env, self.calls.from.iter().chain(&self.calls.to)).await?;
+        if self.forget {
+            return memory::forget(&connection.client, &self.calls, self.kind()).await;
+        }
+        let is_long = matches!(Window::of(self.calls.window.as_deref()), Window::Remembered(_));
+        if self.remembered || (is_long && (self.plain || self.outside)) {
+            return self.view.show(async || memory::list(&connection, &self.calls, self.kind()).await).await;
+        }
         if self.refused {
             return self.view.show(async || self.refused(&connection).await).await;
         }
@@ -69,6 +88,16 @@ impl Edges {
             return self.view.show(async || self.unused(&connection).await).await;
         }
         self.view.show(async || self.used(&connection).await).await
+    }
+
+    const fn kind(&self) -> EdgeKind {
+        if self.plain {
+            EdgeKind::Plain
+        } else if self.outside {
+            EdgeKind::Host
+        } else {
+            EdgeKind::Service
+        }
     }
 
     async fn used(&self, connection: &Connection) -> Result<View, Failure> {
@@ -133,11 +162,9 @@ impl Edges {
             connection.read_calls(request).await.context("Error reading the calls")?;
 
         let rows = answer.calls.iter().map(|row| {
-            let rule = if row.allowed { row.rule.clone() } else { format!("(denied) {}", row.rule) };
             let last = row.last.as_deref().map(crate::changes::time).unwrap_or_default();
             let [connections, refused] = [row.connections, row.refused].map(|count| count.to_string());
-            let rule = if row.host.is_some() { rule } else { "-".to_owned() };
-            [row.from.to_string(), row.socket(), connections, refused, last, rule]
+            [row.from.to_string(), row.socket(), connections, refused, last, outside_rule(row)]
         });
 
         let text = if answer.calls.is_empty() {
@@ -152,14 +179,29 @@ impl Edges {
     /// Lists the intentions that no call has used, among those that the flags select.
     async fn unused(&self, connection: &Connection) -> Result<View, Failure> {
         let client = &connection.client;
+        let window = Window::of(self.calls.window.as_deref());
         // The server gives its verdict only on all calls, so the request has no `from` and `to`.
-        let request = client.get(PATH).param("window", self.calls.window.as_deref().unwrap_or("1h"));
+        let request = client.get(PATH).param("window", window.of_metrics());
         let Json::<EdgesAnswer> { typed: mut answer, raw: mut json } =
             request.read_json().await.context("Error reading the calls")?;
         if answer.unused.is_none() {
             answer.unused_not_known = Some("the server is too old to decide it".to_owned());
             json["Unused"] = json!([]);
             json["UnusedNotKnown"] = json!(answer.unused_not_known);
+        }
+
+        let mut remarks = traffic_stats::incomplete(&answer);
+        if let Some(memory) = window.read(client.get(remembered::PATH)).await? {
+            remarks = remembered::period(&memory.period);
+            if let Some(since) = &memory.period.since {
+                json["Since"] = json!(since);
+                json["Window"] = json!(remembered::age(since).as_secs() * 1000);
+            }
+            json["Period"] = json!(memory.period);
+            json["Unused"] = json!(memory.unused);
+            json["UnusedNotKnown"] = json!(memory.unused_not_known);
+            answer.unused = Some(memory.unused);
+            answer.unused_not_known = memory.unused_not_known;
         }
 
         let is_selected = |flag: Option<&ServiceArg>, name: &ServiceName| {
@@ -185,7 +227,7 @@ impl Edges {
         }
 
         let has_fault = !unused.is_empty() || answer.unused_not_known.is_some();
-        Ok(View { json, text: text + &traffic_stats::incomplete(&answer), has_fault })
+        Ok(View { json, text: text + &remarks, has_fault })
     }
 }
 
@@ -221,6 +263,18 @@ fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
     });
 
     output::table_with_heading(["From", "To", "Requests/s", "Errors", "p95", "Conns", "Allowed by"], rows)
+}
+
+fn outside_rule(row: &OutsideRow) -> String {
+    if row.host.is_none() {
+        "-".to_owned()
+    } else if row.joined {
+        "(in the mesh now)".to_owned()
+    } else if row.allowed {
+        row.rule.clone()
+    } else {
+        format!("(denied) {}", row.rule)
+    }
 }
 
 fn refused_listing(RefusalsAnswer { pairs, outgoing, omitted, .. }: &RefusalsAnswer) -> String {

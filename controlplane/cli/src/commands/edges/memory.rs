@@ -1,0 +1,71 @@
+//! `weft edges --remembered` and `weft edges --forget`.
+
+use std::net::SocketAddr;
+
+use weft_api::wire::remembered::{CallRow, HostRow, PlainRow, RememberedAnswer};
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, Json};
+use weft_model::remembered::{Counterpart, EdgeKind};
+
+use crate::changes::time;
+use crate::kubeconfig::Connection;
+use crate::labels::placed;
+use crate::output;
+use crate::remembered::{self, PATH};
+use crate::traffic_stats::CallFlags;
+use crate::view::View;
+
+pub(super) async fn list(connection: &Connection, calls: &CallFlags, kind: EdgeKind) -> Result<View, Failure> {
+    let request = calls.request(&connection.client, PATH);
+    let Json::<RememberedAnswer> { typed: answer, raw: json } =
+        connection.read_calls(request).await.context("Error reading the remembered edges")?;
+
+    let (last_column, rows): (_, Vec<_>) = match kind {
+        EdgeKind::Service => ("Allowed by", answer.edges.iter().map(call_row).collect()),
+        EdgeKind::Host => ("Rule", answer.hosts.iter().map(host_row).collect()),
+        EdgeKind::Plain => ("Called", answer.plain_callers.iter().map(plain_row).collect()),
+    };
+    let has_fault = kind == EdgeKind::Plain && !(rows.is_empty() && answer.period.not_known.is_empty());
+
+    let text = if rows.is_empty() {
+        "No such edge is remembered.\n".to_owned()
+    } else {
+        output::table_with_heading(["From", "To", "First", "Last", last_column], rows.into_iter())
+    };
+    Ok(View { json, text: text + &remembered::period(&answer.period), has_fault })
+}
+
+pub(super) async fn forget(client: &Client, calls: &CallFlags, kind: EdgeKind) -> CommandResult {
+    let request = client.delete(PATH).param("kind", kind.as_str());
+    let request = request.service("from", calls.from.as_ref()).service("to", calls.to.as_ref());
+
+    if !request.send().await.context("Error forgetting the edges")?.is_true() {
+        return Err(Failure::new("This datacenter remembers no such edge: see \"weft edges --remembered\""));
+    }
+    output::finish("The edges are forgotten until their next call.")
+}
+
+fn call_row(edge: &CallRow) -> [String; 5] {
+    let from = placed(edge.from.as_str(), edge.from_datacenter.as_ref(), None);
+    let to = match &edge.to {
+        Some(to) => placed(to.as_str(), Some(&edge.datacenter), Some(&edge.peer)),
+        None => Counterpart::Further(EdgeKind::Service).to_string(),
+    };
+    let rule = if edge.allowed == Some(false) { "(denied)" } else { edge.allowed_by.as_deref().unwrap_or("-") };
+    [from, to, time(&edge.first), time(&edge.last), rule.to_owned()]
+}
+
+fn host_row(HostRow { call, from_datacenter, first }: &HostRow) -> [String; 5] {
+    let from = placed(call.from.as_str(), from_datacenter.as_ref(), None);
+    [from, call.socket(), time(first), call.last.as_deref().map(time).unwrap_or_default(), super::outside_rule(call)]
+}
+
+fn plain_row(caller: &PlainRow) -> [String; 5] {
+    let from = match caller.address {
+        Some(address) => address.to_string(),
+        None => Counterpart::Further(EdgeKind::Plain).to_string(),
+    };
+    let to = placed(caller.to.as_str(), caller.datacenter.as_ref(), None);
+    let called = caller.called.zip(caller.port).map_or("-".to_owned(), |called| SocketAddr::from(called).to_string());
+    [from, to, time(&caller.first), time(&caller.last), called]
+}
