@@ -29,6 +29,7 @@ export const machines = () => get([], '/v1/weft/machines');
 
 export const edges = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/edges', query);
 export const history = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/edges/history', query);
+export const remembered = (/** @type {Query} */ query = {}) => get(POLICY, '/v1/weft/edges/remembered', query);
 export const outside = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/outside', query);
 export const refusals = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/refusals', query);
 

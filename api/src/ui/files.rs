@@ -56,6 +56,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files! {
     "parts/matrix.js",
     "parts/picture.js",
     "parts/revision.js",
+    "parts/remembered.js",
     "parts/rollout.js",
     "parts/search.js",
     "parts/states.js",

@@ -52,6 +52,31 @@ export function states(agent) {
       await shows(tab, '10 services');
     }));
 
+  it('a caller of weeks ago is shown before an intention locks it out', () =>
+    withTab(agent, async (tab) => {
+      const [First, Last] = ['2020-01-01T12:00:00Z', '2020-02-01T12:00:00Z'];
+      const intention = { SourceName: 'monthly', DestinationName: 'orders-1', Action: 'allow', Precedence: 9 };
+      await answerWith(tab, {
+        ...generate(10),
+        '/v1/connect/intentions': [intention],
+        '/v1/weft/edges/remembered': {
+          Period: { Since: First, Gaps: [], NotKnown: [] },
+          Edges: [{ From: 'monthly', To: 'orders-1', First, Last }],
+          Hosts: [{ From: 'orders-1', Host: 'pay.example', Port: 443, First, Last }],
+          PlainCallers: [{ Address: '10.0.0.9', To: 'orders-1', First, Last }],
+        },
+      });
+      await tab.goto('intentions');
+      await shows(tab, 'last call 2020-02', 'Calls were observed since 2020-01');
+      await visit(tab, 'services/orders-1');
+      await shows(tab, 'monthly', 'pay.example:443', '10.0.0.9 without TLS');
+
+      await visit(tab, 'intentions/edit?from=monthly&to=orders-1');
+      await tab.getByLabel('Action').selectOption('deny');
+      await press(tab, 'Review the change');
+      await tab.getByRole('table', { name: 'Calls that would change' }).filter({ hasText: '2020-02' }).waitFor();
+    }));
+
   it('a slow answer does not hold back the others', () =>
     withTab(agent, async (tab) => {
       await answerWith(tab, generate(10));

@@ -10,6 +10,7 @@ import { facts, section } from '../parts/controls.js';
 import { diff } from '../parts/diff.js';
 import { weft } from '../parts/equivalents.js';
 import { serviceLink, some } from '../parts/marks.js';
+import { lossNotes } from '../parts/remembered.js';
 import { authorOf, objectName, revisionLink } from '../parts/revision.js';
 import { empty, noneInNamespace, note, shown } from '../parts/states.js';
 import { table } from '../parts/table.js';
@@ -112,7 +113,7 @@ function calls({ From, Peer, To, Port, RoutedTo, WithoutTLS, WhileGranted }) {
   return [`${caller} may call ${To}`, port, routed, WhileGranted && 'while a grant lasts'].filter(Boolean).join(', ');
 }
 
-function plan({ Changes, Access, Proxies: { Changed, Reconnecting, Services } }) {
+function plan({ Changes, Access, Proxies: { Changed, Reconnecting, Services, Remembered } }) {
   if (!Changes.length) return html`<p>Nothing changes: the revision is undone already.</p>`;
   const proxies = (amount) => count(amount, 'proxy', 'proxies');
   const services = Services.map(({ Service }) => serviceLink(Service));
@@ -121,6 +122,7 @@ function plan({ Changes, Access, Proxies: { Changed, Reconnecting, Services } })
   return html`
     ${Changes.map((change) => html`<h3>${objectName(change)}</h3>${changeDiff(change)}`)}
     ${Access.map((row) => html`<p>${calls(row)}: now ${row.Was}; afterwards ${row.Is}.</p>`)}
+    ${lossNotes(Remembered)}
     <p>The change concerns ${proxies(Changed)}${services.length ? html` of ${some(services)}` : nothing}.</p>
     ${warnings.map((warning) => note('degraded', html`<p>${warning}</p>`))}`;
 }

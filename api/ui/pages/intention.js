@@ -1,8 +1,8 @@
 // @ts-check
-// The editor of one intention. Before it saves, it shows which calls of the last hour would change.
+// The editor of one intention. Before it saves, it shows which observed calls would change.
 import { url } from '../api.js';
 import * as endpoints from '../endpoints.js';
-import { fullName, isWildcard, json, number, withWildcards } from '../format.js';
+import { clock, fullName, isWildcard, json, number, withWildcards } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { isUsed } from '../mesh.js';
 import { propose } from '../parts/change.js';
@@ -10,6 +10,7 @@ import { field, form, select, suggestions } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
 import { grants } from '../parts/grants.js';
 import { mark, serviceHref, serviceLink } from '../parts/marks.js';
+import { idlePairs, periodNote } from '../parts/remembered.js';
 import { lacking, note, shown } from '../parts/states.js';
 import { numberColumn, table } from '../parts/table.js';
 import { readMesh } from '../parts/traffic.js';
@@ -173,8 +174,11 @@ function changedCalls(before, after) {
   if (!topology.value) return nothing;
   const [was, willBe] = [evaluator(before, topology.value), evaluator(after, topology.value)];
   const effect = (verdict) => (verdict.decision === 'depends' ? json(verdict.intention.Permissions) : verdict.decision);
-  const rows = mesh.calls
-    .filter((call) => serviceHref(call.from) && !call.to.place && (call.refused || isUsed(call.edge)))
+  const active = mesh.calls.filter(
+    (call) => serviceHref(call.from) && !call.to.place && (call.refused || isUsed(call.edge)),
+  );
+  const idle = idlePairs(mesh).map(({ from, to, last }) => ({ from: { name: from }, to: { name: to }, last }));
+  const rows = [...active, ...idle]
     .map((call) => ({ ...call, was: was(call.from.name, call.to.name), willBe: willBe(call.from.name, call.to.name) }))
     .filter((call) => effect(call.was) !== effect(call.willBe));
   const changes = () =>
@@ -186,10 +190,12 @@ function changedCalls(before, after) {
         numberColumn('Calls', ({ edge, refused }) => edge?.Requests || edge?.ConnectionsOpened || refused, number),
         { name: 'Now', cell: (call) => mark(call.was.decision) },
         { name: 'Afterwards', cell: (call) => mark(call.willBe.decision) },
+        { name: 'Last call', cell: (call) => (call.last ? clock(call.last) : 'within an hour') },
       ],
       rows,
     );
   return html`
-    <h3>Calls of the last hour that would change</h3>
-    ${shown(edges, () => (rows.length ? changes() : html`<p class="muted">None.</p>`))}`;
+    <h3>Observed calls that would change</h3>
+    ${shown(edges, () => (rows.length ? changes() : html`<p class="muted">None.</p>`))}
+    ${periodNote()}`;
 }

@@ -14,6 +14,7 @@ import { graph } from '../parts/graph.js';
 import { intentionTable } from '../parts/intention-table.js';
 import { callerLink, chips, intentionHref, mark, nodeLink, serviceLink } from '../parts/marks.js';
 import { foremost, omitted, picture } from '../parts/picture.js';
+import { rememberedSection, socket } from '../parts/remembered.js';
 import { proxyTable, shownProxies } from '../parts/rollout.js';
 import { empty, note, shown } from '../parts/states.js';
 import { table } from '../parts/table.js';
@@ -117,11 +118,12 @@ function traffic(name) {
               neighbours(near, own),
               html`<a href=${href(['topology'], { focus: name, hops: 2 })}>show two hops</a>`,
             )
-          : empty(`${name} has no upstream, no intention names it, and no call was seen.`)
+          : empty(`${name} has no upstream, no intention names it, and no call was seen lately.`)
       }
       ${side('Callers', 'to', 'from')} ${side('Callees', 'from', 'to')}
       ${hosts.length ? section('Hosts outside the mesh', outsideTable(hosts), windowText()) : nothing}
-      ${recent.length ? section('Newest refusals', recentRefusals(recent)) : nothing}`;
+      ${recent.length ? section('Newest refusals', recentRefusals(recent)) : nothing}
+      ${rememberedSection(name)}`;
   };
   return {
     actions: windowChoice(),
@@ -157,7 +159,6 @@ function silence({ name, row, metrics }) {
 
 /** @param {any[]} calls of `/v1/weft/outside` */
 function outsideTable(calls) {
-  const socket = ({ Host, Port }) => (Host.includes(':') ? `[${Host}]:${Port}` : `${Host}:${Port}`);
   return table(
     'Hosts outside the mesh',
     [

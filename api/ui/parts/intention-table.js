@@ -1,11 +1,12 @@
 // @ts-check
 // Intentions with the traffic that they have decided about.
-import { count, number } from '../format.js';
+import { clock, count, number } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { isUsed } from '../mesh.js';
 import { evaluator } from '../precedence.js';
 import { href } from '../router.js';
 import { intentionHref, mark, serviceLink } from './marks.js';
+import { idlePairs, periodNote } from './remembered.js';
 import { numberColumn, table, textColumn } from './table.js';
 import { readMesh } from './traffic.js';
 
@@ -26,7 +27,7 @@ export function intentionTable(rows, all) {
       : intentionHref(SourceName, DestinationName);
     return html`<a href=${address} aria-label="Edit ${SourceName} → ${DestinationName}">Edit</a>`;
   };
-  return table(
+  const list = table(
     'Intentions',
     [
       textColumn('Caller', (row) => row.SourceName, source),
@@ -37,13 +38,14 @@ export function intentionTable(rows, all) {
       ),
       textColumn('Action', (row) => row.Action, action),
       numberColumn('Precedence', (row) => row.Precedence, number),
-      textColumn('Last hour', usage, (row) => html`<span class="muted">${usage(row)}</span>`),
+      textColumn('Use', usage, (row) => html`<span class="muted">${usage(row)}</span>`),
       { name: 'Description', cell: (row) => row.Description, look: 'wrap' },
       { name: 'Change', cell: edit },
     ],
     rows,
     { sortable: true },
   );
+  return html`${list}${periodNote()}`;
 }
 
 /** @returns {(intention: any) => string} */
@@ -56,9 +58,12 @@ function usageOf(intentions) {
     const { intention } = decide(from.name, to.name);
     if (!to.place && (refused || isUsed(edge))) refusals.set(intention, (refusals.get(intention) ?? 0) + refused);
   }
+  const lastCalls = new Map(idlePairs(mesh).map(({ from, to, last }) => [decide(from, to).intention, last]));
   return (intention) => {
     if (intention.SourcePeer || intention.Audit) return '';
     const refused = intention.Action !== 'allow' && refusals.get(intention);
-    return refused ? `${count(refused, 'try', 'tries')} refused` : refusals.has(intention) ? 'used' : 'no call seen';
+    if (refused) return `${count(refused, 'try', 'tries')} refused in the last hour`;
+    if (refusals.has(intention)) return 'used in the last hour';
+    return lastCalls.has(intention) ? `last call ${clock(lastCalls.get(intention))}` : 'no call seen';
   };
 }

@@ -1,12 +1,13 @@
 // @ts-check
 // Who may call whom, as a table: rows call columns. A large mesh is shown by groups first.
-import { byText, count } from '../format.js';
+import { byText, clock, count } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { groupBy, isUsed } from '../mesh.js';
 import { ruleOf } from '../precedence.js';
 import { hrefWith, param } from '../router.js';
 import { fits } from './controls.js';
 import { DECISIONS, SHAPES, intentionHref, mark } from './marks.js';
+import { idlePairs, pairKey, periodNote } from './remembered.js';
 import { noneFits, noneInNamespace } from './states.js';
 
 /** @typedef {import('../mesh.js').Service} Service */
@@ -36,7 +37,9 @@ export function matrix({ services, calls }, decide) {
     );
   }
   const seen = new Map(calls.map((call) => [call.from.id + call.to.id, call]));
-  const cell = (from, to) => serviceCell(from, to, decide(from.name, to.name), seen.get(from.id + to.id));
+  const lastCalls = new Map(idlePairs({ services, calls }).map(({ from, to, last }) => [pairKey(from, to), last]));
+  const traffic = (from, to) => trafficText(seen.get(from.id + to.id), lastCalls.get(pairKey(from.name, to.name)));
+  const cell = (from, to) => serviceCell(from, to, decide(from.name, to.name), traffic(from, to));
   const most = Math.max(callers.length, callees.length);
   return html`
     ${back}
@@ -48,22 +51,24 @@ export function matrix({ services, calls }, decide) {
     ${grid('Rows call columns.', callers.slice(0, SIDE_MAX), callees.slice(0, SIDE_MAX), cell)}
     <p class="legend">
       ${mark('allow', 'allowed by an intention')} ${mark('deny', 'denied by an intention')} ${mark('depends', 'by path or method')}
-      <span>Grey: by the default policy</span> <span>Filled: called or tried in the last hour</span>
-    </p>`;
+      <span>Grey: by the default policy</span> <span>Filled: called or tried</span>
+    </p>
+    ${periodNote()}`;
+}
+
+function trafficText(call, lastCall) {
+  if (call?.refused) return `${count(call.refused, 'try', 'tries')} refused in the last hour`;
+  if (isUsed(call?.edge)) return 'used in the last hour';
+  return lastCall && `last call ${clock(lastCall)}`;
 }
 
 /** @returns {Cell} */
-function serviceCell(from, to, verdict, call) {
-  const traffic = call?.refused
-    ? `${count(call.refused, 'try', 'tries')} refused`
-    : isUsed(call?.edge)
-      ? 'used'
-      : 'no call seen';
+function serviceCell(from, to, verdict, traffic) {
   return {
     address: intentionHref(from.name, to.name),
-    look: `${verdict.decision} ${verdict.intention ? '' : 'default'} ${traffic === 'no call seen' ? '' : 'seen'}`,
+    look: `${verdict.decision} ${verdict.intention ? '' : 'default'} ${traffic ? 'seen' : ''}`,
     content: SHAPES[verdict.decision],
-    sentence: `${from.name} calls ${to.name}: ${DECISIONS[verdict.decision]} by ${ruleOf(verdict)}, ${traffic} in the last hour`,
+    sentence: `${from.name} calls ${to.name}: ${DECISIONS[verdict.decision]} by ${ruleOf(verdict)}, ${traffic ?? 'no call seen'}`,
   };
 }
 
