@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::{Addresses, Cgroup, IpVersion, Mark};
+use crate::{Addresses, Cgroup, IpVersion, Label, Mark, Tag};
 
 /// How a field of a packet is compared. A plain value converts to [`Comparison::Is`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +52,8 @@ pub enum Protocol {
 /// What connection tracking knows about a packet's connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Conntrack {
+    /// The packet travels from the client to the server.
+    Original,
     /// The packet travels from the server to the client.
     Reply,
     Established,
@@ -62,6 +64,9 @@ pub enum Conntrack {
     Zone(u16),
     /// The destination before any translation.
     OriginalDestination(Addresses),
+    /// The destination port before any translation.
+    OriginalPort(u16),
+    Label(Label),
 }
 
 /// One condition. The methods of [`Packets`] document the variants.
@@ -85,6 +90,8 @@ pub(crate) enum Match {
     User(Comparison<u32>),
     Cgroup(Cgroup),
     Mark(Mark),
+    Tag(Comparison<Tag>),
+    HasSocket,
     Conntrack(Conntrack),
 }
 
@@ -262,6 +269,15 @@ impl Packets {
 
     pub fn mark(self, mark: Mark) -> Self {
         self.with(Match::Mark(mark))
+    }
+
+    pub fn tag(self, tag: impl Into<Comparison<Tag>>) -> Self {
+        self.with(Match::Tag(tag.into()))
+    }
+
+    /// A socket would receive this arriving packet.
+    pub fn with_socket(self) -> Self {
+        self.with(Match::HasSocket)
     }
 
     pub fn conntrack(self, condition: Conntrack) -> Self {

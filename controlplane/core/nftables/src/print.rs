@@ -6,8 +6,8 @@ use crate::matches::{Loopback, Match};
 use crate::script::Command;
 use crate::table::{Attachment, ChainType};
 use crate::{
-    Addresses, Cgroup, Chain, Comparison, Conntrack, Family, Hook, IpVersion, Mark, Name, Priority, Protocol, Rule,
-    Script, Side, Statement, Table, TableId,
+    Addresses, Cgroup, Chain, Comparison, Conntrack, Family, Hook, IpVersion, Label, Mark, Name, Operand, Priority,
+    Protocol, Rule, Script, Side, Statement, Table, TableId, Tag,
 };
 
 impl Display for Script {
@@ -91,6 +91,9 @@ impl Display for Match {
             Self::User(uid) => write!(f, "meta skuid {uid}"),
             Self::Cgroup(Cgroup { level, path }) => write!(f, "socket cgroupv2 level {level} \"{path}\""),
             Self::Mark(mark) => write!(f, "meta mark {mark}"),
+            Self::Tag(tag) => write!(f, "meta priority {tag}"),
+            // nft has no test for a socket as such, but every test of a property fails without one.
+            Self::HasSocket => f.write_str("socket transparent { 0, 1 }"),
             Self::Conntrack(condition) => condition.fmt(f),
         }
     }
@@ -99,11 +102,14 @@ impl Display for Match {
 impl Display for Conntrack {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         match self {
+            Self::Original => f.write_str("ct direction original"),
             Self::Reply => f.write_str("ct direction reply"),
             Self::Established => f.write_str("ct state established"),
             Self::SourceTranslated => f.write_str("ct status snat"),
             Self::DestinationTranslated => f.write_str("ct status dnat"),
             Self::ConfirmedWithoutDnat => f.write_str("ct status & (confirmed | dnat) == confirmed"),
+            Self::Label(Label(bit)) => write!(f, "ct label {bit}"),
+            Self::OriginalPort(port) => write!(f, "ct original proto-dst {port}"),
             Self::Zone(zone) => write!(f, "ct zone {zone}"),
             Self::OriginalDestination(addresses) => write!(f, "ct original {} daddr {addresses}", addresses.version()),
         }
@@ -141,12 +147,38 @@ impl Display for Statement {
             Self::DnatToPort(port) => write!(f, "dnat to :{port}"),
             Self::DnatToSource(ip) => write!(f, "dnat {ip} to {ip} saddr"),
             Self::SnatTo(address) => write!(f, "snat {} to {address}", IpVersion::of(*address)),
+            Self::SnatToSource(ip) => write!(f, "snat {ip} to {ip} saddr"),
             Self::SnatToOriginalDestination(ip) => write!(f, "snat {ip} to ct original {ip} daddr"),
 
             Self::Tproxy(socket) => write!(f, "tproxy to {socket}"),
             Self::SetMark(mark) => write!(f, "meta mark set {mark}"),
             Self::SetConntrackZone(zone) => write!(f, "ct zone set {zone}"),
             Self::SetHopLimit(version, limit) => write!(f, "{} set {limit}", hop_limit_field(*version)),
+            Self::SetLabel(Label(bit)) => write!(f, "ct label set {bit}"),
+            Self::SetTag(tag) => write!(f, "meta priority set {tag}"),
+            Self::LoadMark => f.write_str("meta mark set ct mark"),
+            Self::SaveMark => f.write_str("ct mark set meta mark"),
+
+            Self::SetAddress(ip, side, operand) => {
+                write!(f, "{ip} {} set ", address_field(*side))?;
+                match *operand {
+                    Operand::Fixed(address) => address.fmt(f),
+                    Operand::Packet(side) => write!(f, "{ip} {}", address_field(side)),
+                    Operand::Original(side) => write!(f, "ct original {ip} {}", address_field(side)),
+                    Operand::Reply(side) => write!(f, "ct reply {ip} {}", address_field(side)),
+                }
+            }
+            Self::SetTcpPort(side, operand) => {
+                write!(f, "tcp {} set ", port_field(*side))?;
+                match *operand {
+                    Operand::Fixed(port) => port.fmt(f),
+                    Operand::Packet(side) => write!(f, "tcp {}", port_field(side)),
+                    Operand::Original(side) => write!(f, "ct original {}", tracked_port_field(side)),
+                    Operand::Reply(side) => write!(f, "ct reply {}", tracked_port_field(side)),
+                }
+            }
+            Self::CopyToLoopback(IpVersion::V4) => f.write_str("dup to 127.0.0.1 device lo"),
+            Self::CopyToLoopback(IpVersion::V6) => f.write_str("dup to ::1 device lo"),
         }
     }
 }
@@ -240,6 +272,13 @@ impl Display for Mark {
     }
 }
 
+impl Display for Tag {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        // The upper half is "we" in ASCII.
+        write!(f, "\"7765:{:x}\"", self.0)
+    }
+}
+
 impl Display for Loopback {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.write_str("lo")
@@ -267,6 +306,13 @@ const fn port_field(side: Side) -> &'static str {
     match side {
         Side::Source => "sport",
         Side::Destination => "dport",
+    }
+}
+
+const fn tracked_port_field(side: Side) -> &'static str {
+    match side {
+        Side::Source => "proto-src",
+        Side::Destination => "proto-dst",
     }
 }
 

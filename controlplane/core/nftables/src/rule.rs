@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::{IpVersion, Mark, Name, Packets};
+use crate::{IpVersion, Label, Mark, Name, Packets, Side, Tag};
 
 /// What a rule does with a packet. Verdicts and address translations end the chain; the other statements do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +30,8 @@ pub enum Statement {
     /// Replaces the destination address with the source address.
     DnatToSource(IpVersion),
     SnatTo(IpAddr),
+    /// Keeps the source address, so that no later chain translates it.
+    SnatToSource(IpVersion),
     /// Replaces the source address with the destination address from before any translation.
     SnatToOriginalDestination(IpVersion),
     /// Delivers the packet unchanged to the transparent socket at this address.
@@ -37,6 +39,30 @@ pub enum Statement {
     SetMark(Mark),
     SetConntrackZone(u16),
     SetHopLimit(IpVersion, u8),
+    SetLabel(Label),
+    SetTag(Tag),
+    /// Gives the packet the mark of its connection.
+    LoadMark,
+    /// Gives the connection the mark of the packet.
+    SaveMark,
+    /// Rewrites one packet. Neither its connection nor its route changes.
+    SetAddress(IpVersion, Side, Operand<IpAddr>),
+    /// Like [`Self::SetAddress`], for a port.
+    SetTcpPort(Side, Operand<u16>),
+    /// Sends an untracked copy of the packet over loopback. Tables of the family `inet` cannot do this.
+    CopyToLoopback(IpVersion),
+}
+
+/// The address or port that a statement writes into a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operand<T> {
+    Fixed(T),
+    /// That of the packet itself.
+    Packet(Side),
+    /// That of the client's packets, before any translation.
+    Original(Side),
+    /// That of the server's packets, before any translation.
+    Reply(Side),
 }
 
 /// Conditions, and at least one statement for the packets that meet them.

@@ -53,6 +53,18 @@ impl Script {
         self.0.push(Command::InsertRule { table, chain, rule });
     }
 
+    /// The same script, but it flushes tables instead of deleting them. Their chains then stay at their hooks, so that a
+    /// packet in flight passes either the old or the new rules of each chain.
+    pub fn keeping_chains(&self) -> Self {
+        let mut script = self.clone();
+        for command in &mut script.0 {
+            if let Command::DeleteTable(table) = *command {
+                *command = Command::FlushTable(table);
+            }
+        }
+        script
+    }
+
     /// Appends the commands of another script.
     pub fn append(&mut self, other: Self) {
         self.0.extend(other.0);

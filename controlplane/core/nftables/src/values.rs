@@ -93,6 +93,15 @@ impl<A: Into<IpAddr>> From<A> for Addresses {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark(pub u32);
 
+/// One of the 128 bits that connection tracking keeps for each connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Label(pub u8);
+
+/// A number that stays with one packet inside the kernel. It is stored as the packet's priority, because firewalls and
+/// routing rules use the mark. A process needs privileges to set it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tag(pub u16);
+
 /// A cgroup of version 2.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cgroup {
