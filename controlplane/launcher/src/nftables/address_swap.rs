@@ -3,25 +3,29 @@
 //! The proxy connects *to* the caller's address with a special hop limit, and these rules swap the source and the destination
 //! of that connection. [`weft_names::caller_address`] describes the proxy's side.
 
+use std::net::Ipv4Addr;
+
 use weft_names::caller_address::{HOP_LIMIT, OF_PROXY, PROBE, REPLY_HOP_LIMIT};
-use weft_nftables::Statement::{DnatToSource, Drop, SetHopLimit, SnatTo, SnatToOriginalDestination};
-use weft_nftables::{Chain, Conntrack, Hook, IpVersion, Packets, Priority, packets};
+use weft_nftables::Statement::{DnatToSource, Drop, SetAddress, SetHopLimit, SnatTo, SnatToOriginalDestination};
+use weft_nftables::{Addresses, Chain, Conntrack, Hook, IpVersion, Operand, Packets, Priority, Rule, Side, packets};
+
+/// The rule by which a proxy learns that the swap is in force: it fails to send a datagram. It belongs in a filter chain,
+/// because a `nat` chain would never see the proxy's socket again after one datagram had passed.
+pub(crate) fn drop_probes() -> Rule {
+    packets().daddr(*PROBE.ip()).udp_dport(PROBE.port()).then(Drop)
+}
 
 /// The first half of the swap: sends the connection back to its source address. These must be the first rules of a `nat`
 /// chain at the output hook.
 pub(crate) fn swap_destination(chain: &mut Chain, versions: &[IpVersion], from_proxy: &Packets) {
-    if versions.contains(&IpVersion::V4) {
-        // The proxy learns that these rules exist when it fails to send a datagram to this address.
-        chain.add(packets().daddr(*PROBE.ip()).udp_dport(PROBE.port()).then(Drop));
-    }
     for &version in versions {
         chain.add(packets().hop_limit(version, HOP_LIMIT).and(from_proxy.clone()).syn().then(DnatToSource(version)));
     }
 }
 
-/// The second half of the swap: gives the connection the caller's address as its source.
-pub(crate) fn source_chain(versions: &[IpVersion]) -> Chain {
-    let mut chain = Chain::nat("exchanged", Hook::Postrouting, Priority::SNAT);
+/// The second half of the swap: gives the connection the caller's address as its source. For a `nat` chain at the
+/// postrouting hook.
+pub(crate) fn swap_source(chain: &mut Chain, versions: &[IpVersion]) {
     for &version in versions {
         let swapped = packets().hop_limit(version, HOP_LIMIT).tcp();
 
@@ -34,6 +38,18 @@ pub(crate) fn source_chain(versions: &[IpVersion]) -> Chain {
         let sent_back = swapped.leaving_on_loopback().conntrack(Conntrack::DestinationTranslated);
         chain.add(sent_back.then(SnatToOriginalDestination(version)));
     }
+}
+
+/// Hides translated source addresses from Tailscale's filter, which drops those of its network on loopback. The kernel
+/// translates the source again after the filters of the input hook.
+pub(crate) fn tailnet_chain() -> Chain {
+    let tailnet = Addresses::network(Ipv4Addr::new(100, 64, 0, 0), 10);
+    let redirected = packets().arriving_on_loopback().saddr(tailnet).tcp().conntrack(Conntrack::DestinationTranslated);
+    let hide = SetAddress(IpVersion::V4, Side::Source, Operand::Packet(Side::Destination));
+
+    let mut chain = Chain::filter("tailnet", Hook::Input, Priority::Mangle);
+    chain.add(redirected.clone().conntrack(Conntrack::Reply).then(hide));
+    chain.add(redirected.conntrack(Conntrack::SourceTranslated).then(hide));
     chain
 }
 

@@ -2,6 +2,7 @@
 //! function that runs `nft`.
 
 pub(crate) mod address_swap;
+pub mod features;
 mod redirection;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -16,9 +17,9 @@ pub use redirection::{OUTBOUND_CHAIN, Redirection, TPROXY_MARK, TPROXY_ROUTING_T
 
 pub(crate) const DNS_PORT: u16 = 53;
 
-/// The packets that stay allowed when egress is denied: replies, packets within the machine, and DNS queries.
-pub(crate) fn egress_exemptions() -> [Packets; 3] {
-    [packets().conntrack(Conntrack::Reply), packets().local_daddr(), packets().udp_dport(DNS_PORT)]
+/// The packets that stay allowed when egress is denied: replies, the `local` ones within the machine, and DNS queries.
+pub(crate) fn egress_exemptions(local: Packets) -> [Packets; 3] {
+    [packets().conntrack(Conntrack::Reply), local, packets().udp_dport(DNS_PORT)]
 }
 
 /// Runs a program such as `nft` with this input, and returns its output. Blocks until the program ends.

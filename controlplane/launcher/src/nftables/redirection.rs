@@ -9,6 +9,7 @@ use weft_nftables::{
     packets,
 };
 
+use super::features::Feature;
 use super::{DNS_PORT, address_swap, egress_exemptions};
 
 /// The mark of the packets that reach the proxy by TPROXY: "weft" in ASCII.
@@ -44,6 +45,10 @@ pub struct Redirection {
     pub refuses_unproxied: bool,
     /// Whether IPv6 is redirected like IPv4.
     pub has_ipv6: bool,
+    /// Whether the namespace may be that of a whole machine, with other firewalls and forwarded connections.
+    pub may_be_machine: bool,
+    /// Whether the kernel cannot tell local addresses from others. Forwarded connections are then redirected too.
+    pub lacks_fib: bool,
 }
 
 /// The script that removes the redirection.
@@ -82,6 +87,21 @@ impl Redirection {
         script
     }
 
+    /// What the script needs of nftables.
+    pub fn features(&self) -> Vec<Feature> {
+        let mut features = vec![Feature::Conntrack, Feature::Nat, Feature::Redirect];
+        if !self.lacks_fib {
+            features.push(Feature::Fib);
+        }
+        if self.refuses_unproxied {
+            features.push(Feature::Reject);
+        }
+        if self.uses_tproxy {
+            features.push(Feature::Tproxy);
+        }
+        features
+    }
+
     /// The chains that redirect one IP version in both directions.
     fn chains(&self, version: IpVersion) -> Vec<Chain> {
         let mut chains =
@@ -89,9 +109,29 @@ impl Redirection {
         if let Some(inbound_port) = self.inbound_port {
             chains.push(self.inbound_chain(version, inbound_port));
         }
-        chains.push(address_swap::source_chain(&[version]));
-        chains.push(self.arriving_chain(version));
+
+        let mut exchanged = Chain::nat("exchanged", Hook::Postrouting, Priority::SNAT);
+        address_swap::swap_source(&mut exchanged, &[version]);
+        chains.extend([exchanged, self.arriving_chain(version)]);
+
+        if version == IpVersion::V4 {
+            chains.push(self.routed_chain());
+            if self.may_be_machine {
+                chains.push(address_swap::tailnet_chain());
+            }
+        }
         chains
+    }
+
+    /// Filters outgoing packets once their route is final.
+    fn routed_chain(&self) -> Chain {
+        let mut chain = Chain::filter("routed", Hook::Postrouting, Priority::FILTER);
+        chain.add(address_swap::drop_probes());
+        if self.uses_tproxy {
+            // Without the routing rule, which systemd-networkd removes when it starts, these would bypass the proxy.
+            chain.add(packets().mark(TPROXY_MARK).leaving_to_network().then(Drop));
+        }
+        chain
     }
 
     /// Sends outbound connections to the proxy by translating their destination.
@@ -138,7 +178,9 @@ impl Redirection {
     fn inbound_chain(&self, version: IpVersion, inbound_port: u16) -> Chain {
         let mut chain = Chain::nat("inbound", Hook::Prerouting, Priority::DNAT);
         // Forwarded connections, such as those of containers, are not for this machine's applications.
-        chain.add(packets().nonlocal_daddr().then(Return));
+        if !self.lacks_fib {
+            chain.add(packets().nonlocal_daddr().then(Return));
+        }
         self.skip_excluded_callers(&mut chain, version);
         chain.add(packets().tcp_dport(any_of(&self.direct_ports(inbound_port))).then(Return));
 
@@ -182,7 +224,8 @@ impl Redirection {
         chain.add(redirected.then(Return));
 
         chain.add(self.sent_by_excluded_users().then(Return));
-        for exempt in egress_exemptions() {
+        let local = if self.lacks_fib { packets().leaving_on_loopback() } else { packets().local_daddr() };
+        for exempt in egress_exemptions(local) {
             chain.add(exempt.then(Return));
         }
         for network in &self.excluded_cidrs {
@@ -253,6 +296,7 @@ mod tests {
             uses_tproxy: false,
             refuses_ipv6: false,
             has_ipv6: false,
+            ..Redirection::default()
         };
         let expected = "\
 table ip weft
@@ -260,7 +304,6 @@ delete table ip weft
 table ip weft {
   chain outbound {
     type nat hook output priority -100; policy accept;
-    ip daddr 127.0.0.6 udp dport 9 drop
     ip ttl 1 meta skuid { 5678, 0 } tcp flags & (syn | ack) == syn dnat ip to ip saddr
     meta skuid { 5678, 0 } return
     tcp dport 53 dnat to 127.0.0.1:8600
@@ -286,6 +329,10 @@ table ip weft {
     type filter hook input priority 0; policy accept;
     iif lo ct direction reply ip ttl set 255
     tcp flags & (syn | ack) == syn iif != lo tcp dport != { 21000, 21001, 22 } ct status & (confirmed | dnat) == confirmed drop
+  }
+  chain routed {
+    type filter hook postrouting priority 0; policy accept;
+    ip daddr 127.0.0.6 udp dport 9 drop
   }
 }
 ";

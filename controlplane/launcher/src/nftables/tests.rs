@@ -39,7 +39,10 @@ fn the_rulesets_of_namespaces_are_as_recorded() {
     assert_golden("redirect_outbound_only", &Redirection { inbound_port: None, ..plain() }.script());
     assert_golden("redirect_dual_stack", &Redirection { has_ipv6: true, ..with_exclusions() }.script());
     assert_golden("redirect_refusing_ipv6", &Redirection { refuses_ipv6: true, ..with_exclusions() }.script());
-    assert_golden("redirect_tproxy", &Redirection { uses_tproxy: true, ..with_exclusions() }.script());
+    assert_golden(
+        "redirect_tproxy",
+        &Redirection { uses_tproxy: true, may_be_machine: true, ..with_exclusions() }.script(),
+    );
     assert_golden("redirect_removal", &removal(true));
 }
 
@@ -48,6 +51,8 @@ fn the_rulesets_of_pods_are_as_recorded() {
     let test_address = Ipv4Addr::new(192, 0, 2, 9);
     let sidecar = Redirection { refuses_ipv6: true, ..plain() };
     assert_golden("pod_with_sidecar", &sidecar.pod_script(test_address));
+    let without_fib = Redirection { lacks_fib: true, refuses_unproxied: true, ..plain() };
+    assert_golden("pod_without_fib", &without_fib.pod_script(test_address));
 
     let excluded_callers = ["169.254.119.102", "fd77:6566:7400::1"].map(|text| text.parse().unwrap()).into();
     let node_proxy = Redirection { uids: vec![1_900_000_001], has_ipv6: true, excluded_callers, ..plain() };

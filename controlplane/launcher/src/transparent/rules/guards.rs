@@ -8,7 +8,7 @@ use weft_nftables::{Chain, Conntrack, Hook, IpVersion, Name, Priority, Protocol,
 
 use super::dns::MESH_QUERY_ZONE;
 use super::{ADMIN_ADDRESS, DNS_CACHE_PORT, ROOT, Rules, Workload, tcp_socket, to_socket, virtual_network};
-use crate::nftables::egress_exemptions;
+use crate::nftables::{address_swap, egress_exemptions};
 
 const IMPOSTORS_CHAIN: &str = "impostors";
 const UPSTREAMS_CHAIN: &str = "upstreams";
@@ -17,6 +17,7 @@ impl Rules<'_> {
     /// Filters the packets that local processes send, after their destinations have been translated.
     pub(super) fn leaving_chain(&self) -> Chain {
         let mut chain = Chain::filter("leaving", Hook::Output, Priority::FILTER);
+        chain.add(address_swap::drop_probes());
         self.guard_mesh_sockets(&mut chain);
 
         chain.add(packets().conntrack(Conntrack::Established).then(Accept));
@@ -125,7 +126,7 @@ impl Rules<'_> {
         let mut chain = Chain::filter("unproxied", Hook::Output, Priority::FILTER);
         chain.add(packets().tcp().then(Accept));
         chain.add(self.sent_by_proxies().then(Accept));
-        for exempt in egress_exemptions() {
+        for exempt in egress_exemptions(packets().local_daddr()) {
             chain.add(exempt.then(Accept));
         }
         self.accept_excluded_networks(&mut chain);

@@ -18,7 +18,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use weft_nftables::Statement::Accept;
 use weft_nftables::{
-    Addresses, Cgroup, Chain, Family, IpVersion, Packets, Priority, Script, Side, Table, TableId, any_of, packets,
+    Addresses, Cgroup, Chain, Family, Hook, IpVersion, Packets, Priority, Script, Side, Table, TableId, any_of, packets,
 };
 
 use super::registered::Sidecar;
@@ -37,6 +37,7 @@ pub(super) const ROOT: u32 = 0;
 
 /// Other programs, such as Docker, translate destinations at priority -100.
 const BEFORE_OTHER_DNAT: Priority = Priority::Number(-110);
+const BEFORE_OTHER_SNAT: Priority = Priority::Number(90);
 
 /// The virtual addresses that the mesh assigns to services.
 pub(super) fn virtual_network() -> Addresses {
@@ -151,8 +152,16 @@ impl Rules<'_> {
 
         chains.extend([self.upstreams_chain(), self.impostors_chain(), self.outbound_chain(), self.leaving_chain()]);
         chains.extend(self.unproxied_chain());
-        chains.extend([address_swap::source_chain(&IpVersion::BOTH), self.inbound_chain(), self.arriving_chain()]);
+        chains.extend([self.exchanged_chain(), self.inbound_chain(), self.arriving_chain()]);
+        chains.push(address_swap::tailnet_chain());
         chains
+    }
+
+    /// Translates source addresses, before a masquerading rule of another program can.
+    fn exchanged_chain(&self) -> Chain {
+        let mut chain = Chain::nat("exchanged", Hook::Postrouting, BEFORE_OTHER_SNAT);
+        address_swap::swap_source(&mut chain, &IpVersion::BOTH);
+        chain
     }
 
     /// Each owner with the index of its workload. A process may match several, so the innermost slice comes first, and

@@ -11,7 +11,7 @@ use std::process::Command;
 use weft_client::HttpFlags;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, DONE, Failure};
-use weft_launcher::nftables::{self, OUTBOUND_CHAIN, Redirection, TPROXY_MARK, TPROXY_ROUTING_TABLE};
+use weft_launcher::nftables::{self, OUTBOUND_CHAIN, Redirection, TPROXY_MARK, TPROXY_ROUTING_TABLE, features};
 use weft_model::catalog::TransparentProxy;
 use weft_nftables::{Addresses, Script, TableId};
 
@@ -101,7 +101,8 @@ impl RedirectTraffic {
             return output::finish(&script.to_string());
         }
 
-        self.apply(&script)?;
+        let needed = redirection.as_ref().map(Redirection::features).unwrap_or_default();
+        self.apply(&script).map_err(|error| features::explain(error, &needed))?;
         self.remove_stale_tables(redirection.as_ref())?;
         self.set_tproxy_routing(redirection.is_some_and(|redirection| redirection.uses_tproxy))?;
         Ok(DONE)
@@ -166,6 +167,9 @@ impl RedirectTraffic {
             refuses_ipv6: self.refuse_ipv6,
             refuses_unproxied: self.refuse_unproxied,
             has_ipv6: self.ipv6 || base.has_ipv6,
+            // Pods get their rules from flags alone.
+            may_be_machine: self.proxy_id.is_some(),
+            lacks_fib: self.proxy_id.is_none() && !self.print && features::lacks_fib(),
         })
     }
 

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use clap::{Args as _, FromArgMatches as _};
 use weft_client::failure::Failure;
+use weft_launcher::nftables::features;
 use weft_nftables::{Script, TableId};
 
 use super::RedirectTraffic;
@@ -29,7 +30,10 @@ impl RedirectTraffic {
         if has_rules {
             return Ok(());
         }
-        self.apply(&self.script(test_address)?)
+
+        let redirection = self.redirection_from_flags()?;
+        self.apply(&redirection.pod_script(test_address))
+            .map_err(|error| features::explain(error, &redirection.features()))
     }
 
     /// The pod's rules, including one that redirects `test_address` to 127.0.0.1.
