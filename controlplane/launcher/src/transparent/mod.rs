@@ -29,6 +29,7 @@ use weft_client::failure::{Context, Failure};
 use weft_client::{Address, Client};
 use weft_proxy_lite::{Sockets, StateDir};
 
+use crate::nftables::features;
 use follow::{Follower, Report, RulesFault};
 use names::{Change, DnsCache};
 use namespace::Namespace;
@@ -297,15 +298,16 @@ impl Machine {
             if is_disabled {
                 rules.workloads.clear();
             }
-            let script = rules.script().to_string();
+            let script = rules.script();
 
             match namespace.write_rules(&script) {
                 Ok(has_changed) => {
                     if has_changed && namespace.is_host() && !is_disabled {
-                        save_rules(&rules_file, &script, faults);
+                        save_rules(&rules_file, &script.to_string(), faults);
                     }
                 }
                 Err(error) => {
+                    let error = features::explain(error, &rules::features(rules.settings, rules.firewall_sees));
                     faults.push(format!("cannot write the rules: {error}"));
                     are_all_written = false;
                     if namespace.is_host() && !namespace.has_rules() {
@@ -384,7 +386,7 @@ impl Machine {
                 faults.push(format!("{}: {fault}", sidecar.id));
             }
         }
-        faults.extend(self.state.settings.warnings());
+        faults.extend(self.state.warnings());
 
         for fault in &faults {
             if !self.logged_faults.contains(fault) {
@@ -425,7 +427,7 @@ fn save_rules(rules_file: &Path, script: &str, faults: &mut Vec<String>) {
 fn fall_back_on_saved_rules(host: &mut Namespace, rules_file: &Path) {
     if let Ok(script) = std::fs::read_to_string(rules_file) {
         // The caller has reported the failure of the current rules, which is the one to fix.
-        let _ = host.write_rules(&script);
+        let _ = host.replace_rules(&script);
     }
 }
 

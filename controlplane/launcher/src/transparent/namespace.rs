@@ -16,10 +16,11 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use weft_client::failure::{Context, Failure};
+use weft_nftables::{Script, TableId};
 
 use super::generation;
 use super::names::DnsCache;
-use super::rules::{DNS_CACHE_PORT, TABLE, removal, virtual_network};
+use super::rules::{DNS_CACHE_PORT, TABLE, VERSION_TABLES, removal, virtual_network};
 use crate::nftables;
 
 /// The number of concurrent connections from a namespace to one port of the agent.
@@ -99,12 +100,17 @@ impl Namespace {
     }
 
     /// Runs a program in the namespace, and returns its output.
-    fn run(&self, program: &str, arguments: &[&str], input: &str) -> Result<String, Failure> {
+    pub(super) fn run(&self, program: &str, arguments: &[&str], input: &str) -> Result<String, Failure> {
         self.enter(|| Ok(nftables::run(Command::new(program).args(arguments), input))).context(program)?
     }
 
     fn list_rules(&self) -> Option<String> {
-        self.run("nft", &["list", "table", &TABLE.to_string()], "").ok()
+        let list = |table: TableId| self.run("nft", &["list", "table", &table.to_string()], "").ok();
+
+        let mut listing = list(TABLE)?;
+        // The rules of earlier versions lack these tables.
+        listing.extend(VERSION_TABLES.into_iter().filter_map(|(_, table)| list(table)));
+        Some(listing)
     }
 
     /// Whether this process or an earlier one has written rules here.
@@ -128,12 +134,30 @@ impl Namespace {
     }
 
     /// Runs an nftables script unless it is already in force. Returns whether it ran.
-    pub(super) fn write_rules(&mut self, script: &str) -> Result<bool, Failure> {
-        if self.written.as_ref().is_some_and(|written| written.script == script) {
-            return Ok(false);
+    pub(super) fn write_rules(&mut self, script: &Script) -> Result<bool, Failure> {
+        let text = script.to_string();
+        match &self.written {
+            Some(written) if written.script == text => return Ok(false),
+            // A packet that one chain has rewritten must not miss the chain that restores it.
+            Some(_) if self.apply(&script.keeping_chains().to_string()).is_ok() => self.record_rules(&text)?,
+            Some(_) | None => self.replace_rules(&text)?,
         }
-        self.run("nft", &["-f", "-"], script)?;
+        Ok(true)
+    }
 
+    /// Runs an nftables script that replaces the tables.
+    pub(super) fn replace_rules(&mut self, script: &str) -> Result<(), Failure> {
+        self.apply(script)?;
+        self.record_rules(script)
+    }
+
+    fn apply(&self, script: &str) -> Result<(), Failure> {
+        self.run("nft", &["-f", "-"], script)?;
+        Ok(())
+    }
+
+    /// Remembers the rules that were just written, and adds the route that the first ones need.
+    fn record_rules(&mut self, script: &str) -> Result<(), Failure> {
         let generation = self.enter(generation::read).ok();
         let listing =
             self.list_rules().ok_or_else(|| Failure::new("the rules were removed while they were written"))?;
@@ -144,15 +168,14 @@ impl Namespace {
         {
             tracing::warn!("virtual addresses need a default route: {error}");
         }
-        Ok(true)
+        Ok(())
     }
 
     pub(super) fn remove_rules(&mut self) -> Result<(), Failure> {
         self.written = None;
         // An error means that there is no such route.
         let _ = self.change_virtual_route("delete");
-        self.run("nft", &["-f", "-"], &removal().to_string())?;
-        Ok(())
+        self.apply(&removal().to_string())
     }
 
     /// Runs `ip route SUBCOMMAND` for the route to the virtual addresses. The kernel consults the table `default` last, so

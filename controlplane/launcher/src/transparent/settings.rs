@@ -23,6 +23,9 @@ pub struct Settings {
     pub loopback: Access,
     /// The networks to which no connection is redirected.
     pub excluded_networks: Vec<String>,
+    /// With `None`, the machine keeps the view with which it was enabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub firewall_sees: Option<FirewallView>,
     pub proxy: ProxyProgram,
     pub proxy_user: String,
     /// The only user besides root who may answer at the agent's ports.
@@ -57,6 +60,15 @@ pub enum ProxyProgram {
     Envoy,
 }
 
+/// Whose addresses and ports the host's firewall sees in the connections of services.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FirewallView {
+    #[default]
+    Applications,
+    Sidecars,
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {
@@ -65,6 +77,7 @@ impl Default for Settings {
             open_ports: vec![SSH_PORT],
             loopback: Access::Open,
             excluded_networks: Vec::new(),
+            firewall_sees: None,
             proxy: ProxyProgram::Weft,
             proxy_user: "weft-proxy".to_owned(),
             agent_user: "weft".to_owned(),

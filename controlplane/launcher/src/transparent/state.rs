@@ -12,7 +12,7 @@ use weft_model::names::WILDCARD;
 
 use super::registered::{Registered, Sidecar};
 use super::rules::{Agent, Processes, ROOT, Rules, Workload};
-use super::settings::{Owner, Settings, Users};
+use super::settings::{FirewallView, Owner, Settings, Users};
 
 /// Everything that the rules and the proxies depend on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -32,6 +32,14 @@ pub struct State {
     pub faults: BTreeSet<String>,
     /// The kernel's ID of the boot in which the state was saved.
     pub(super) boot: String,
+    /// What the firewall sees unless the settings say otherwise.
+    #[serde(default = "view_of_version_0_3")]
+    pub(super) default_view: FirewallView,
+}
+
+/// The firewall of a machine that version 0.3 has enabled may admit only the ports of its sidecars.
+const fn view_of_version_0_3() -> FirewallView {
+    FirewallView::Sidecars
 }
 
 /// Why the processes of a service cannot call others through its sidecar.
@@ -58,6 +66,21 @@ impl State {
             result => result.context(path.display())?,
         };
         weft_codec::json::from_slice(&content).context(path.display())
+    }
+
+    pub(super) fn firewall_sees(&self) -> FirewallView {
+        self.settings.firewall_sees.unwrap_or(self.default_view)
+    }
+
+    /// Describes what is valid, but probably not intended.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.settings.warnings();
+        if self.settings.firewall_sees.is_none() && self.default_view == FirewallView::Sidecars {
+            let warning = "a firewall's rules for the ports and users of services do not apply, because an earlier version \
+                           has enabled this machine: set firewall_sees = \"applications\"";
+            warnings.push(warning.to_owned());
+        }
+        warnings
     }
 
     /// Makes the next rules reset all connections that bypass a proxy. For when the rules have been missing.
@@ -188,9 +211,19 @@ impl State {
         };
 
         let sidecars = self.sidecars_with_rules().filter(|sidecar| self.netns(sidecar) == netns);
+        let workloads: Vec<_> = sidecars.map(|sidecar| self.workload(sidecar, slices)).collect();
+
+        let mut application_ports = BTreeMap::new();
+        for workload in workloads.iter().filter(|workload| workload.is_redirected) {
+            application_ports
+                .extend(workload.sidecar.ports.iter().map(|(&port, &listener_port)| (listener_port, port)));
+        }
+
         Rules {
             settings: &self.settings,
-            workloads: sidecars.map(|sidecar| self.workload(sidecar, slices)).collect(),
+            workloads,
+            firewall_sees: self.firewall_sees(),
+            application_ports,
             proxy_user: self.users.proxy,
             node_addresses: &self.registered.agent.addresses,
             dns_domains: &self.registered.agent.dns_domains,
@@ -269,7 +302,7 @@ mod tests {
         let own = "chain upstreams_0 {\n    tcp dport 5000 ip daddr 127.0.0.1 accept\n    meta l4proto tcp reject";
         assert!(with("127.0.0.2:5000").contains(own));
         for same in ["127.0.0.1:5000", "0.0.0.0:5000"] {
-            assert!(!with(same).lines().any(|rule| rule.contains("5000") && rule.ends_with("accept")), "{same}");
+            assert!(!with(same).lines().any(|rule| rule.contains(" 5000") && rule.ends_with("accept")), "{same}");
         }
     }
 

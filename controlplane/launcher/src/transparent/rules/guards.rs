@@ -7,8 +7,10 @@ use weft_nftables::Statement::{Accept, Drop, Goto, Jump, Reject, RejectWithReset
 use weft_nftables::{Chain, Conntrack, Hook, IpVersion, Name, Priority, Protocol, Side, any_of, none_of, not, packets};
 
 use super::dns::MESH_QUERY_ZONE;
+use super::firewall::LAST;
 use super::{ADMIN_ADDRESS, DNS_CACHE_PORT, ROOT, Rules, Workload, tcp_socket, to_socket, virtual_network};
 use crate::nftables::{address_swap, egress_exemptions};
+use crate::transparent::settings::FirewallView;
 
 const IMPOSTORS_CHAIN: &str = "impostors";
 const UPSTREAMS_CHAIN: &str = "upstreams";
@@ -16,7 +18,7 @@ const UPSTREAMS_CHAIN: &str = "upstreams";
 impl Rules<'_> {
     /// Filters the packets that local processes send, after their destinations have been translated.
     pub(super) fn leaving_chain(&self) -> Chain {
-        let mut chain = Chain::filter("leaving", Hook::Output, Priority::FILTER);
+        let mut chain = Chain::filter("leaving", Hook::Output, LAST);
         chain.add(address_swap::drop_probes());
         self.guard_mesh_sockets(&mut chain);
 
@@ -65,6 +67,10 @@ impl Rules<'_> {
     /// Drops the SYN-ACKs of a user who has taken the port of a proxy or of the agent while that was not running.
     pub(super) fn impostors_chain(&self) -> Chain {
         let mut chain = Chain::regular(IMPOSTORS_CHAIN);
+        if self.firewall_sees == FirewallView::Applications {
+            self.guard_listeners(&mut chain);
+        }
+
         for workload in &self.workloads {
             if !workload.is_redirected || workload.owners.is_empty() {
                 continue;

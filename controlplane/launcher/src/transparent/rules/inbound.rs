@@ -3,35 +3,50 @@
 use std::collections::BTreeSet;
 
 use weft_nftables::Statement::{Accept, DnatToPort, RejectWithReset, Return};
-use weft_nftables::{Addresses, Chain, Hook, IpVersion, Priority, any_of, none_of, packets};
+use weft_nftables::{Addresses, Chain, Hook, IpVersion, Packets, any_of, none_of, packets};
 
+use super::firewall::LAST;
 use super::{BEFORE_OTHER_DNAT, ProtectedPort, Rules, Workload, to_socket};
 use crate::nftables::address_swap;
-use crate::transparent::settings::Access;
+use crate::transparent::settings::{Access, FirewallView};
 
 impl Rules<'_> {
-    /// Sends new connections to an application's port to its sidecar's public listener.
+    /// Takes charge of the new connections to an application's port.
     pub(super) fn inbound_chain(&self) -> Chain {
         let mut chain = Chain::nat("inbound", Hook::Prerouting, BEFORE_OTHER_DNAT);
         // Forwarded connections, such as those of containers, are not for this machine's applications.
         chain.add(packets().nonlocal_daddr().then(Accept));
 
-        // Two services may have the same port at different addresses, so the rules with an address come first.
-        let protected_ports = self.protected_ports();
-        for &ProtectedPort { sidecar, port, listener_port } in &protected_ports {
-            if let Some(address) = sidecar.address {
-                chain.add(packets().daddr(address).tcp_dport(port).syn().then(DnatToPort(listener_port)));
-            }
-        }
-        for &ProtectedPort { port, listener_port, .. } in &protected_ports {
-            chain.add(packets().tcp_dport(port).syn().then(DnatToPort(listener_port)));
+        for (syns, protected) in self.inbound_syns() {
+            let port = match self.firewall_sees {
+                // This changes nothing, but keeps other programs from forwarding the connection around the sidecar.
+                FirewallView::Applications => protected.port,
+                FirewallView::Sidecars => protected.listener_port,
+            };
+            chain.add(syns.then(DnatToPort(port)));
         }
         chain
     }
 
+    /// The SYNs for each protected port. Two services may have the same port at different addresses, so the entries with
+    /// an address come first.
+    pub(super) fn inbound_syns(&self) -> Vec<(Packets, ProtectedPort<'_>)> {
+        let mut syns = Vec::new();
+        for protected in self.protected_ports() {
+            if let Some(address) = protected.sidecar.address {
+                syns.push((packets().daddr(address).tcp_dport(protected.port).syn(), protected));
+            }
+        }
+        for protected in self.protected_ports() {
+            syns.push((packets().tcp_dport(protected.port).syn(), protected));
+        }
+        syns
+    }
+
     /// Filters arriving packets, after their destinations have been translated.
     pub(super) fn arriving_chain(&self) -> Chain {
-        let mut chain = Chain::filter("arriving", Hook::Input, Priority::FILTER);
+        let mut chain = Chain::filter("arriving", Hook::Input, LAST);
+        self.drop_untranslated(&mut chain);
         address_swap::mark_replies(&mut chain, &IpVersion::BOTH);
         self.separate_shared_ports(&mut chain);
         chain.add(packets().arriving_on_loopback().then(Accept));

@@ -6,7 +6,9 @@
 //! query for a mesh name ─> the DNS cache                    sidecar ─swapped addresses─> application
 //! ```
 
+mod admission;
 mod dns;
+mod firewall;
 mod guards;
 mod inbound;
 mod outbound;
@@ -14,6 +16,7 @@ mod outbound;
 mod tests;
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use weft_nftables::Statement::Accept;
@@ -22,10 +25,17 @@ use weft_nftables::{
 };
 
 use super::registered::Sidecar;
-use super::settings::Settings;
+use super::settings::{FirewallView, Settings};
 use crate::nftables::address_swap;
+use crate::nftables::features::Feature;
+pub(super) use firewall::INTERNAL_PORT;
 
 pub(super) const TABLE: TableId = TableId { family: Family::Inet, name: "weft_machine" };
+/// The tables for the rules that the family `inet` does not support.
+pub(super) const VERSION_TABLES: [(IpVersion, TableId); 2] = [
+    (IpVersion::V4, TableId { family: Family::Ip, ..TABLE }),
+    (IpVersion::V6, TableId { family: Family::Ip6, ..TABLE }),
+];
 
 /// The loopback port of the DNS cache.
 pub(super) const DNS_CACHE_PORT: u16 = 8653;
@@ -48,6 +58,10 @@ pub(super) fn virtual_network() -> Addresses {
 pub(super) struct Rules<'a> {
     pub(super) settings: &'a Settings,
     pub(super) workloads: Vec<Workload<'a>>,
+    pub(super) firewall_sees: FirewallView,
+    /// The application's port for each public listener. It outlasts `workloads` while the machine is being disabled, because
+    /// other machines still call the sidecars then.
+    pub(super) application_ports: BTreeMap<u16, u16>,
     pub(super) proxy_user: u32,
     pub(super) node_addresses: &'a [IpAddr],
     pub(super) dns_domains: &'a [String],
@@ -105,7 +119,31 @@ struct UpstreamListener<'a> {
 pub(super) fn removal() -> Script {
     let mut script = Script::default();
     script.remove_table(TABLE);
+    for (_, table) in VERSION_TABLES {
+        script.remove_table(table);
+    }
     script
+}
+
+/// What the rules for these settings need of nftables.
+pub(super) fn features(settings: &Settings, firewall_sees: FirewallView) -> Vec<Feature> {
+    let mut features = vec![
+        Feature::Conntrack,
+        Feature::Nat,
+        Feature::DualStackNat,
+        Feature::Redirect,
+        Feature::Reject,
+        Feature::Fib,
+        Feature::Zones,
+    ];
+    if firewall_sees == FirewallView::Applications {
+        features.extend([Feature::Labels, Feature::Socket]);
+        features.extend(IpVersion::BOTH.map(Feature::Dup));
+    }
+    if settings.service.values().any(|owner| owner.slice.is_some()) {
+        features.push(Feature::Cgroups);
+    }
+    features
 }
 
 impl Processes {
@@ -140,6 +178,9 @@ impl Rules<'_> {
         }
 
         script.replace_table(Table::new(TABLE, self.chains()));
+        for (version, table) in VERSION_TABLES {
+            script.replace_table(Table::new(table, self.resending_chain(version).into_iter().collect()));
+        }
         script
     }
 
@@ -153,13 +194,18 @@ impl Rules<'_> {
         chains.extend([self.upstreams_chain(), self.impostors_chain(), self.outbound_chain(), self.leaving_chain()]);
         chains.extend(self.unproxied_chain());
         chains.extend([self.exchanged_chain(), self.inbound_chain(), self.arriving_chain()]);
-        chains.push(address_swap::tailnet_chain());
+        chains.extend(self.tracking_chain());
+        match self.firewall_sees {
+            FirewallView::Applications => chains.extend(self.firewall_chains()),
+            FirewallView::Sidecars => chains.push(address_swap::tailnet_chain()),
+        }
         chains
     }
 
     /// Translates source addresses, before a masquerading rule of another program can.
     fn exchanged_chain(&self) -> Chain {
         let mut chain = Chain::nat("exchanged", Hook::Postrouting, BEFORE_OTHER_SNAT);
+        self.keep_admitted_sources(&mut chain);
         address_swap::swap_source(&mut chain, &IpVersion::BOTH);
         chain
     }

@@ -19,6 +19,7 @@ impl Rules<'_> {
     pub(super) fn outbound_chain(&self) -> Chain {
         let mut chain = Chain::nat("outbound", Hook::Output, BEFORE_OTHER_DNAT);
         address_swap::swap_destination(&mut chain, &IpVersion::BOTH, &self.sent_by_proxies());
+        self.redirect_admitted(&mut chain);
 
         let mesh_queries = packets().conntrack(Conntrack::Zone(MESH_QUERY_ZONE)).protocol(Protocol::Udp);
         chain.add(mesh_queries.then(RedirectToPort(DNS_CACHE_PORT)));

@@ -92,3 +92,18 @@ fn a_service_in_its_own_namespace() {
     let state = machine("", vec![sidecar("shop", 1, 80), sidecar("cache", 2, 6379)]);
     assert_golden("machine_namespace", &script(&state, Some(Path::new("/run/netns/cache"))));
 }
+
+#[test]
+fn a_machine_of_version_0_3_keeps_its_view_until_root_changes_it() {
+    let new = machine("", vec![sidecar("shop", 1, 80)]);
+    let mut saved = serde_json::to_value(&new).unwrap();
+    saved.as_object_mut().unwrap().remove("default_view").unwrap();
+
+    let mut upgraded: State = serde_json::from_value(saved).unwrap();
+    assert_golden("machine_upgraded", &script(&upgraded, None));
+    assert!(upgraded.warnings()[0].contains("firewall_sees"));
+
+    upgraded.settings = machine(r#"firewall_sees = "applications""#, Vec::new()).settings;
+    assert_eq!(script(&upgraded, None), script(&new, None));
+    assert!(upgraded.warnings().is_empty());
+}

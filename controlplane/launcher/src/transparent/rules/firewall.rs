@@ -1,0 +1,236 @@
+//! The chains that let the host's firewall judge connections as it would without the mesh.
+//!
+//! The kernel translates addresses before it filters. So one chain rewrites each packet before the firewall's chains, and
+//! another restores it from its connection afterwards. weft neither reads nor changes the firewall's rules for this.
+//!
+//! | label | connection | the firewall sees |
+//! |---|---|---|
+//! | [`OUTBOUND`] | from an application, redirected to its sidecar | the address and port that the application has dialed |
+//! | [`INBOUND`] | to a sidecar's public listener | the application's port |
+//! | [`INTERNAL`] | from a sidecar to its application, already judged | a local connection to [`INTERNAL_PORT`] |
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use weft_names::caller_address::{HOP_LIMIT, OF_PROXY};
+use weft_nftables::Operand::{Fixed, Original, Packet, Reply};
+use weft_nftables::Side::{Destination, Source};
+use weft_nftables::Statement::{Accept, Drop, Goto, Jump, SetAddress, SetLabel, SetTcpPort};
+use weft_nftables::{
+    Chain, Conntrack, Hook, IpVersion, Label, Operand, Packets, Priority, Protocol, Side, any_of, none_of, not, packets,
+};
+
+use super::{ROOT, Rules};
+
+const OUTBOUND: Label = Label(101);
+pub(super) const INBOUND: Label = Label(102);
+const INTERNAL: Label = Label(103);
+
+/// The port that the firewall sees in packets of a connection that it has already judged. Nothing listens there.
+pub(in crate::transparent) const INTERNAL_PORT: u16 = 15000;
+
+pub(super) const BEFORE_FIREWALL: Priority = Priority::Number(-1_000_000);
+const AFTER_DNAT: Priority = Priority::Number(-99);
+const AFTER_FIREWALL: Priority = Priority::Number(1_000_000);
+pub(super) const AFTER_RESTORING: Priority = Priority::Number(1_000_001);
+/// The priority of weft's own filters, which need the real addresses.
+pub(super) const LAST: Priority = Priority::Number(1_000_002);
+
+const LABELS: &str = "labels";
+const SHOW_PORT: &str = "show_port";
+const SHOW_DIALED: &str = "show_dialed";
+const HIDE_INPUT: &str = "hide_input";
+const HIDE_OUTPUT: &str = "hide_output";
+const RESTORE_INPUT: &str = "restore_input";
+const RESTORE_OUTPUT: &str = "restore_output";
+
+impl Rules<'_> {
+    pub(super) fn firewall_chains(&self) -> Vec<Chain> {
+        let mut restored_input = restored_chain("restored_input", Hook::Input, RESTORE_INPUT);
+        self.tag_admitted(&mut restored_input);
+
+        vec![
+            self.labels_chain(),
+            self.show_port_chain(),
+            show_dialed_chain(),
+            hide_output_chain(),
+            hide_input_chain(),
+            restore_output_chain(),
+            restore_input_chain(),
+            self.shown_output_chain(),
+            restored_chain("restored_output", Hook::Output, RESTORE_OUTPUT),
+            self.hidden_chain("hidden", BEFORE_FIREWALL),
+            // The translation in between writes the real port again.
+            self.hidden_chain("hidden_again", AFTER_DNAT),
+            self.shown_input_chain(),
+            restored_input,
+        ]
+    }
+
+    /// Drops the SYN-ACKs of connections that the firewall has judged by the wrong port.
+    pub(super) fn guard_listeners(&self, chain: &mut Chain) {
+        // A registration must not open another program's port by naming it as that of its sidecar.
+        chain.add(labelled(INBOUND).user(not(self.proxy_user)).then(Drop));
+
+        // A new proxy listens a moment before it gets its rules.
+        for workload in &self.workloads {
+            if workload.sidecar.is_transparent() && !workload.is_redirected {
+                for &listener_port in workload.sidecar.ports.values() {
+                    chain.add(self.sent_by_proxies().tcp_sport(listener_port).leaving_to_network().then(Drop));
+                }
+            }
+        }
+    }
+
+    /// Labels the connections that local processes open, after their translation.
+    fn labels_chain(&self) -> Chain {
+        let mut chain = Chain::regular(LABELS);
+        let translated = || packets().conntrack(Conntrack::DestinationTranslated);
+
+        let outbound_ports: Vec<_> = self.sidecars().filter_map(|sidecar| sidecar.outbound_port).collect();
+        if !outbound_ports.is_empty() {
+            chain.add(translated().tcp_dport(any_of(&outbound_ports)).local_daddr().then(SetLabel(OUTBOUND)));
+        }
+
+        for version in IpVersion::BOTH {
+            chain.add(self.sent_by_proxies().hop_limit(version, HOP_LIMIT).and(translated()).then(SetLabel(INTERNAL)));
+        }
+        for (listener_port, port) in self.shown_ports() {
+            chain.add(self.sent_by_proxies().tcp_dport(port).local_daddr().then(SetLabel(INTERNAL)));
+
+            // The agent checks the sidecar, and not the application.
+            let callers = packets().tcp_dport(listener_port).user(none_of(&[ROOT, self.agent.user]));
+            chain.add(callers.local_daddr().then(SetLabel(INBOUND)));
+        }
+        chain
+    }
+
+    fn shown_output_chain(&self) -> Chain {
+        let mut chain = tcp_chain("shown_output", Hook::Output, AFTER_DNAT);
+        if let Some(admitted) = self.admitted() {
+            chain.add(admitted.then(Goto(HIDE_OUTPUT.into())));
+        }
+        chain.add(packets().syn().then(Jump(LABELS.into())));
+
+        chain.add(labelled(OUTBOUND).conntrack(Conntrack::Original).then(Goto(SHOW_DIALED.into())));
+        chain.add(labelled(INBOUND).then(Goto(SHOW_PORT.into())));
+        chain.add(labelled(INTERNAL).conntrack(Conntrack::Original).then(Goto(HIDE_OUTPUT.into())));
+        // The application's replies appear as it has sent them: to its caller.
+        set_address(&mut chain, &labelled(INTERNAL), Destination, Reply(Destination));
+        chain
+    }
+
+    /// Hides the addresses of other machines on loopback, where rules against spoofing would drop them.
+    fn hidden_chain(&self, name: &'static str, priority: Priority) -> Chain {
+        let mut chain = tcp_chain(name, Hook::Prerouting, priority);
+        chain.add(packets().arriving_from_network().then(Accept));
+        for hidden in [labelled(OUTBOUND), labelled(INTERNAL)].into_iter().chain(self.admitted()) {
+            chain.add(hidden.then(Goto(HIDE_INPUT.into())));
+        }
+        chain
+    }
+
+    fn shown_input_chain(&self) -> Chain {
+        let mut chain = tcp_chain("shown_input", Hook::Input, BEFORE_FIREWALL);
+        let listener_ports: Vec<_> = self.shown_ports().map(|(listener_port, _)| listener_port).collect();
+        if !listener_ports.is_empty() {
+            let to_listeners = packets().syn().arriving_from_network().tcp_dport(any_of(&listener_ports));
+            chain.add(to_listeners.then(SetLabel(INBOUND)));
+        }
+        chain.add(labelled(INBOUND).conntrack(Conntrack::Original).then(Goto(SHOW_PORT.into())));
+        chain
+    }
+
+    /// Replaces the port of a public listener with that of its application.
+    fn show_port_chain(&self) -> Chain {
+        let mut chain = Chain::regular(SHOW_PORT);
+        for (listener_port, port) in self.shown_ports() {
+            for (side, direction) in [(Destination, Conntrack::Original), (Source, Conntrack::Reply)] {
+                let of_listener = packets().tcp_port(side, listener_port).conntrack(direction);
+                chain.add(of_listener.then(SetTcpPort(side, Fixed(port))).then(Accept));
+            }
+        }
+        chain
+    }
+
+    /// Each public listener's port, with the port that the firewall sees instead.
+    fn shown_ports(&self) -> impl Iterator<Item = (u16, u16)> {
+        let ports = self.application_ports.iter().map(|(&listener_port, &port)| (listener_port, port));
+        ports.filter(|(listener_port, _)| !self.is_reserved(*listener_port))
+    }
+}
+
+fn show_dialed_chain() -> Chain {
+    let mut chain = Chain::regular(SHOW_DIALED);
+    set_address(&mut chain, &packets(), Destination, Original(Destination));
+    chain.add(packets().then(SetTcpPort(Destination, Original(Destination))));
+    // Dialing a local sidecar must be no way around a rule for its application's port.
+    chain.add(packets().syn().local_daddr().then(Goto(SHOW_PORT.into())));
+    chain
+}
+
+/// The output hook keeps the interface from before the translation, so only the address can show that a packet is local.
+fn hide_output_chain() -> Chain {
+    let mut chain = Chain::regular(HIDE_OUTPUT);
+    for address in [IpAddr::from(OF_PROXY), Ipv6Addr::LOCALHOST.into()] {
+        chain.add(packets().then(SetAddress(IpVersion::of(address), Destination, Fixed(address))));
+    }
+    chain.add(packets().then(SetTcpPort(Destination, Fixed(INTERNAL_PORT))));
+    chain
+}
+
+/// The destination address stays, because the kernel would route the packet again when it translates that back.
+fn hide_input_chain() -> Chain {
+    let mut chain = Chain::regular(HIDE_INPUT);
+    set_address(&mut chain, &packets(), Source, Packet(Destination));
+    chain.add(from_client().then(SetTcpPort(Destination, Fixed(INTERNAL_PORT))));
+    chain
+}
+
+/// Sends the packets of all labelled connections to the chain `restore`.
+fn restored_chain(name: &'static str, hook: Hook, restore: &'static str) -> Chain {
+    let mut chain = tcp_chain(name, hook, AFTER_FIREWALL);
+    for label in [OUTBOUND, INBOUND, INTERNAL] {
+        chain.add(labelled(label).then(Goto(restore.into())));
+    }
+    chain
+}
+
+fn restore_output_chain() -> Chain {
+    let mut chain = Chain::regular(RESTORE_OUTPUT);
+    set_address(&mut chain, &from_client(), Destination, Reply(Source));
+    chain.add(from_client().then(SetTcpPort(Destination, Reply(Source))).then(Accept));
+
+    set_address(&mut chain, &labelled(INTERNAL), Destination, Original(Source));
+    chain.add(labelled(INBOUND).then(SetTcpPort(Source, Reply(Source))));
+    chain
+}
+
+fn restore_input_chain() -> Chain {
+    let mut chain = Chain::regular(RESTORE_INPUT);
+    set_address(&mut chain, &from_client(), Source, Reply(Destination));
+    chain.add(from_client().then(SetTcpPort(Destination, Reply(Source))).then(Accept));
+
+    set_address(&mut chain, &packets(), Source, Original(Destination));
+    chain
+}
+
+/// A filter chain that ignores other protocols, such as the ICMP errors of a labelled connection.
+fn tcp_chain(name: &'static str, hook: Hook, priority: Priority) -> Chain {
+    let mut chain = Chain::filter(name, hook, priority);
+    chain.add(packets().protocol(not(Protocol::Tcp)).then(Accept));
+    chain
+}
+
+fn set_address(chain: &mut Chain, selected: &Packets, side: Side, address: Operand<IpAddr>) {
+    for version in IpVersion::BOTH {
+        chain.add(selected.clone().then(SetAddress(version, side, address)));
+    }
+}
+
+fn labelled(label: Label) -> Packets {
+    packets().conntrack(Conntrack::Label(label))
+}
+
+fn from_client() -> Packets {
+    packets().conntrack(Conntrack::Original)
+}
