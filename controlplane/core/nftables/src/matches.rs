@@ -65,7 +65,7 @@ pub enum Conntrack {
     /// The destination before any translation.
     OriginalDestination(Addresses),
     /// The destination port before any translation.
-    OriginalPort(u16),
+    OriginalPort(Comparison<u16>),
     Label(Label),
 }
 

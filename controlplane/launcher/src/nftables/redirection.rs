@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use weft_nftables::Statement::{Accept, DnatTo, Drop, Redirect, RedirectToPort, Reject, Return, SetMark, Tproxy};
+use weft_nftables::Statement::{
+    Accept, DnatTo, Drop, Redirect, RedirectToPort, Reject, RejectWithReset, Return, SetMark, Tproxy,
+};
 use weft_nftables::{
     Addresses, Chain, Conntrack, Hook, IpVersion, Mark, Packets, Priority, Script, Table, TableId, any_of, none_of,
     packets,
@@ -31,6 +33,10 @@ pub struct Redirection {
     pub inbound_port: Option<u16>,
     /// The application's ports that have their own listener in the proxy, each with that listener's port.
     pub inbound_ports: BTreeMap<u16, u16>,
+    /// The application's ports that `inbound_port` serves. If they are not known, it serves all.
+    pub default_ports: Vec<u16>,
+    /// Whether connections to the ports that no listener serves reach these ports, instead of being refused.
+    pub opens_other_ports: bool,
     pub excluded_inbound_ports: Vec<u16>,
     pub excluded_outbound_ports: Vec<u16>,
     pub excluded_cidrs: Vec<Addresses>,
@@ -93,7 +99,7 @@ impl Redirection {
         if !self.lacks_fib {
             features.push(Feature::Fib);
         }
-        if self.refuses_unproxied {
+        if self.refuses_unproxied || !self.default_ports.is_empty() {
             features.push(Feature::Reject);
         }
         if self.uses_tproxy {
@@ -187,6 +193,7 @@ impl Redirection {
         for (&application_port, &listener_port) in &self.inbound_ports {
             chain.add(packets().tcp_dport(application_port).syn().then(RedirectToPort(listener_port)));
         }
+        self.skip_open_ports(&mut chain, inbound_port);
         chain.add(packets().syn().then(RedirectToPort(inbound_port)));
         chain
     }
@@ -198,10 +205,18 @@ impl Redirection {
 
         if let Some(inbound_port) = self.inbound_port {
             self.skip_excluded_callers(&mut chain, version);
+            self.skip_open_ports(&mut chain, inbound_port);
             // If another packet has already created the conntrack entry, the `inbound` chain never sees the SYN.
             let to_application =
                 packets().syn().arriving_from_network().tcp_dport(none_of(&self.direct_ports(inbound_port)));
             chain.add(to_application.conntrack(Conntrack::ConfirmedWithoutDnat).then(Drop));
+
+            // In permissive mode, the application would answer calls that were meant for another program.
+            if !self.default_ports.is_empty() {
+                let to_other_port = Conntrack::OriginalPort(none_of(&self.served_ports(inbound_port)));
+                let redirected = packets().syn().arriving_from_network().tcp_dport(inbound_port);
+                chain.add(redirected.conntrack(to_other_port).then(RejectWithReset));
+            }
         }
         chain
     }
@@ -249,6 +264,20 @@ impl Redirection {
         ports.extend(self.inbound_ports.values());
         ports.extend(&self.excluded_inbound_ports);
         ports
+    }
+
+    /// The ports at which callers expect the application.
+    fn served_ports(&self, inbound_port: u16) -> Vec<u16> {
+        let mut ports = vec![inbound_port];
+        ports.extend(self.default_ports.iter().chain(self.inbound_ports.keys()));
+        ports
+    }
+
+    /// Lets packets to the ports of other programs skip the rest of a chain, if these ports are open.
+    fn skip_open_ports(&self, chain: &mut Chain, inbound_port: u16) {
+        if self.opens_other_ports {
+            chain.add(packets().tcp_dport(none_of(&self.served_ports(inbound_port))).then(Return));
+        }
     }
 
     /// Lets packets to loopback, to excluded networks and to excluded ports skip the rest of a chain.

@@ -28,7 +28,7 @@ pub struct ProxyRow<'a> {
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     local_service_address: &'a str,
     #[serde(skip_serializing_if = "is_zero", skip_deserializing)]
-    local_service_port: u16,
+    pub local_service_port: u16,
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     local_service_socket_path: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -49,6 +49,9 @@ pub(crate) struct RedirectTraffic {
     /// Port whose inbound connections are not redirected; may be given several times
     #[arg(long, value_name = "PORT", value_delimiter = ',')]
     exclude_inbound_port: Vec<u16>,
+    /// Leave inbound connections alone unless they go to a port of the service [default: refuse them]
+    #[arg(long, requires = "proxy_id")]
+    open_other_ports: bool,
     /// Address whose inbound connections are not redirected; may be given several times
     #[arg(long, value_name = "IP")]
     exclude_inbound_address: Vec<IpAddr>,
@@ -158,6 +161,8 @@ impl RedirectTraffic {
             outbound_port: self.proxy_outbound_port.unwrap_or(base.outbound_port),
             inbound_port: self.proxy_inbound_port.or(base.inbound_port),
             inbound_ports: base.inbound_ports.into_iter().chain(self.inbound_port.iter().copied()).collect(),
+            default_ports: base.default_ports,
+            opens_other_ports: self.open_other_ports,
             excluded_inbound_ports: [&self.exclude_inbound_port[..], &base.excluded_inbound_ports].concat(),
             excluded_outbound_ports: self.exclude_outbound_port.clone(),
             excluded_cidrs: self.excluded_networks()?,

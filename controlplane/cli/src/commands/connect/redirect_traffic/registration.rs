@@ -35,11 +35,17 @@ pub(super) async fn read(client: &Client, id: &str) -> Result<Redirection, Failu
     let public_port = ConfigKey::BindPort.port(&config).filter(|port| *port != 0).unwrap_or(sidecar.port);
     let exposed_ports = proxy.expose.paths.iter().map(|path| path.listener_port).filter(|port| *port != 0);
 
+    // Callers may know the application and its sidecar by other ports than those on which they listen.
+    let mut default_ports = vec![proxy.local_service_port, application.port, sidecar.port];
+    default_ports.retain(|port| *port != 0);
+    default_ports.dedup();
+
     let transparent = proxy.transparent_proxy.unwrap_or_default();
     Ok(Redirection {
         outbound_port: transparent.port(),
         inbound_port: (public_port != 0).then_some(public_port),
         inbound_ports: listeners_of_named_ports(&application, &sidecar),
+        default_ports,
         excluded_inbound_ports: exposed_ports.chain(monitoring_ports(&config)).collect(),
         uses_tproxy: transparent.tproxy,
         has_ipv6: ConfigKey::ListenIpv6.is_on(&config) && !transparent.tproxy,
