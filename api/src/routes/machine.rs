@@ -1,13 +1,13 @@
-//! Routes: machines that join with a token.
+//! Routes: machines that join with a token, and what transparent machines report.
 
 use weft_state::Rows;
 
 use super::task;
 use crate::namespace::Namespaces::{Catalog, FullNames};
-use crate::route::Access::{AclRead, AclWrite, Open};
+use crate::route::Access::{AclRead, AclWrite, Open, ServiceRead};
 use crate::route::Route;
 use crate::route::Verb::{Delete, Post};
-use crate::v1::machines;
+use crate::v1::{closed_ports, machines};
 
 pub(super) const ROUTES: &[Route] = &[
     Route::look("/v1/weft/machines", AclRead, FullNames, machines::list)
@@ -28,6 +28,9 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Bool")
         .statuses(&[404])
         .about("Revoke the credentials and the join token of a machine, and deregister its node"),
+    Route::read("/v1/weft/closed-ports", ServiceRead, FullNames, closed_ports::list)
+        .answers("ClosedPorts")
+        .about("List the addresses at which applications of transparent machines do not listen"),
     Route::local_look("/v1/agent/service-tokens", Open, Catalog, machines::token_directory)
         .answers("ServiceTokens")
         .about("Show the directory in which this agent keeps the tokens of its services"),

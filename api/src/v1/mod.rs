@@ -9,6 +9,7 @@ mod bypasses;
 pub(crate) mod canary;
 pub(crate) mod catalog;
 pub(crate) mod changes;
+pub(crate) mod closed_ports;
 mod conditions;
 pub(crate) mod config_entry;
 pub(crate) mod connect;

@@ -107,6 +107,8 @@ pub enum TransparentTopic {
     Networks,
     /// The narrow networks of these addresses.
     NarrowNetworks,
+    /// The sidecars that report ports on which their applications do not listen.
+    ClosedPorts,
     /// The field `Destination` of all `service-defaults`.
     Outside,
     /// Whether there is an intention with exactly this source and destination, and its action. `None`

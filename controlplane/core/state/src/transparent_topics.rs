@@ -8,6 +8,7 @@ use weft_model::catalog::REDIRECTED_PORTS_META;
 use weft_model::config_entry::Kind;
 use weft_model::intention::{Action, Rule};
 use weft_model::names::WILDCARD;
+use weft_model::registration::transparent::CLOSED_PORTS_META;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 
 use crate::diff::differences;
@@ -36,6 +37,8 @@ pub(crate) struct TransparentIndexes {
     sources: OrdSet<(u64, ServiceName)>,
     /// The addresses of sidecars, and the assigned virtual IPs.
     pub(crate) networks: MeshNetworks,
+    /// The instances that have [`CLOSED_PORTS_META`].
+    with_closed_ports: OrdSet<(NodeName, ServiceId)>,
 }
 
 impl PartialEq for TransparentIndexes {
@@ -50,6 +53,7 @@ impl TransparentIndexes {
         let sidecars = state.services.keys().flat_map(|key| state.sidecar_addresses(key));
         let assigned = state.chosen_ips.values().flatten().copied().map(Member::Assigned);
         all.networks.update(&[], &Vec::from_iter(sidecars.chain(assigned)));
+        all.with_closed_ports = state.services.keys().filter(|key| state.has_closed_ports(key)).cloned().collect();
         all
     }
 
@@ -83,6 +87,16 @@ impl TransparentIndexes {
         let changed = differences(&older.changed, &self.changed).map(|(topic, ..)| topic.clone());
         let has_gap = self.floor != older.floor || self.pruned != older.pruned;
         changed.chain(has_gap.then_some(TransparentTopic::Outside)).map(Topic::Transparent)
+    }
+}
+
+impl StateView<'_> {
+    /// The addresses of the sidecars that report ports on which their applications do not listen.
+    #[must_use]
+    pub fn addresses_with_closed_ports(&self) -> BTreeSet<IpAddr> {
+        self.note(Topic::Transparent(TransparentTopic::ClosedPorts));
+        let sidecars = self.state.transparent_indexes.with_closed_ports.iter();
+        sidecars.flat_map(|key| self.state.sidecar_addresses(key)).map(|member| member.address()).collect()
     }
 }
 
@@ -123,6 +137,15 @@ impl State {
             }
         }
 
+        for key in &instances {
+            if self.has_closed_ports(key) {
+                self.transparent_indexes.with_closed_ports.insert(key.clone());
+                topics.push(TransparentTopic::ClosedPorts);
+            } else if self.transparent_indexes.with_closed_ports.remove(key).is_some() {
+                topics.push(TransparentTopic::ClosedPorts);
+            }
+        }
+
         // Find the addresses that have left or joined the mesh: virtual IPs, and those of the changed sidecars.
         let mut addresses = Vec::new();
         let mut removed = Vec::new();
@@ -149,6 +172,10 @@ impl State {
     fn node_addresses(&self, name: &NodeName) -> Option<(&str, Option<IpAddr>)> {
         let node = &self.nodes.get(name)?.value;
         Some((&node.address, Sidecar::second_address(node)))
+    }
+
+    fn has_closed_ports(&self, key: &(NodeName, ServiceId)) -> bool {
+        self.services.get(key).is_some_and(|service| service.value.meta.contains_key(CLOSED_PORTS_META))
     }
 
     /// The callers whose rules for a destination differ from those in `older`; the wildcard if there are too many.

@@ -92,6 +92,7 @@ pub async fn run(sidecars: Sidecars, env: &Env) -> CommandResult {
     loop {
         tokio::select! {
             _ = ticks.tick() => proxies.reconcile().await,
+            () = proxies.sidecars.changed() => proxies.reconcile().await,
             _ = upgrade_requested.recv() => {
                 let error = proxies.upgrade().await;
                 tracing::warn!("cannot upgrade the proxies: {error}");
@@ -260,6 +261,14 @@ impl Sidecars {
             Self::One(id) => Listing { ids: BTreeSet::from([id.clone()]), failure: None },
             Self::All(client, dir) => listing::list(client, dir, running.into_keys().collect()).await,
             Self::Machine(machine) => Listing { ids: machine.reconcile(&running), failure: None },
+        }
+    }
+
+    /// Returns when something has changed that should not wait for the next round.
+    async fn changed(&mut self) {
+        match self {
+            Self::One(_) | Self::All(..) => std::future::pending().await,
+            Self::Machine(machine) => machine.closed_ports_changed().await,
         }
     }
 

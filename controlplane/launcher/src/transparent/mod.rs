@@ -5,8 +5,10 @@
 //! root's settings, the agent's sidecars ─> State ─> rules of each namespace, a proxy for each sidecar
 //! ```
 
+mod closed_ports;
 mod follow;
 mod generation;
+mod listening_ports;
 mod names;
 mod namespace;
 mod proxies;
@@ -30,10 +32,11 @@ use weft_client::{Address, Client};
 use weft_proxy_lite::{Sockets, StateDir};
 
 use crate::nftables::features;
+use closed_ports::ClosedPorts;
 use follow::{Follower, Report, RulesFault};
 use names::{Change, DnsCache};
 use namespace::Namespace;
-use rules::Processes;
+use rules::{Processes, Unavailable};
 use settings::Settings;
 use slices::Slices;
 pub use state::{SidecarFault, State};
@@ -79,6 +82,9 @@ pub struct Machine {
     /// The port of the agent's HTTP API, unless that is a Unix socket.
     http_port: Option<u16>,
     dns_cache: DnsCache,
+    closed_ports: ClosedPorts,
+    /// Until when connections wait for a proxy that does not listen, instead of being refused.
+    awaits_proxies_until: Instant,
     slices: Slices,
     host: Namespace,
     /// The other network namespaces that own a service.
@@ -108,6 +114,7 @@ impl Machine {
         dns_cache.restore(&std::fs::read(options.state_dir.join(DNS_CACHE_FILE)).unwrap_or_default());
 
         let http_port = if let Address::Tcp { port, .. } = client.address() { Some(*port) } else { None };
+        let closed_ports = ClosedPorts::start(client.clone());
         let follower = Follower::start(client, state.registered.clone());
 
         let mut machine = Self {
@@ -119,6 +126,8 @@ impl Machine {
             unprotected_since: BTreeMap::new(),
             http_port,
             dns_cache,
+            closed_ports,
+            awaits_proxies_until: Instant::now() + READY_MAX,
             slices: Slices::default(),
             host: Namespace::host(),
             namespaces: BTreeMap::new(),
@@ -206,6 +215,8 @@ impl Machine {
         let are_rules_in_force = if keeps_previous_rules { true } else { self.configure_namespaces(&mut faults) };
         self.report(are_rules_in_force);
 
+        self.report_closed_ports();
+
         self.state.faults = faults.iter().cloned().collect();
         if let Err(error) = self.save(knows_sidecars) {
             faults.push(format!("cannot save the state: {error}"));
@@ -285,6 +296,10 @@ impl Machine {
         // The systemd slices by which the rules recognize the processes of services.
         let slices = self.sync_slices(faults);
 
+        let in_mesh = self.closed_ports.in_mesh.borrow().clone();
+        let awaits_proxies = Instant::now() < self.awaits_proxies_until;
+        let unavailable = Unavailable { in_mesh: &in_mesh, local: &self.closed_ports.local, awaits_proxies };
+
         let mut are_all_written = true;
         for namespace in std::iter::once(&mut self.host).chain(self.namespaces.values_mut()) {
             if namespace.detect_lost_rules() {
@@ -314,6 +329,10 @@ impl Machine {
                         fall_back_on_saved_rules(namespace, &rules_file);
                     }
                 }
+            }
+
+            if let Err(error) = namespace.write_unavailable(rules.unavailable_script(&unavailable)) {
+                faults.push(format!("cannot write the rules for closed ports: {error}"));
             }
 
             start_listeners(namespace, &self.dns_cache, &rules.agent, faults);

@@ -31,6 +31,8 @@ pub(super) struct Namespace {
     /// `None` for the host's namespace, in which this process runs.
     handle: Option<Handle>,
     written: Option<WrittenRules>,
+    /// The last script of [`Self::write_unavailable`].
+    unavailable: Option<Script>,
     /// The tasks that serve each port. They stop when the namespace is dropped.
     servers: BTreeMap<u16, JoinSet<()>>,
     dns_sockets: Vec<Arc<UdpSocket>>,
@@ -53,7 +55,7 @@ struct WrittenRules {
 
 impl Namespace {
     pub(super) const fn host() -> Self {
-        Self { handle: None, written: None, servers: BTreeMap::new(), dns_sockets: Vec::new() }
+        Self { handle: None, written: None, unavailable: None, servers: BTreeMap::new(), dns_sockets: Vec::new() }
     }
 
     /// Opens a network namespace other than the host's, and checks that it can be entered.
@@ -129,6 +131,8 @@ impl Namespace {
         let are_intact = is_same_generation || self.list_rules().as_ref() == Some(&written.listing);
         if are_intact {
             self.written = Some(WrittenRules { generation, ..written });
+        } else {
+            self.unavailable = None;
         }
         !are_intact
     }
@@ -149,6 +153,15 @@ impl Namespace {
     pub(super) fn replace_rules(&mut self, script: &str) -> Result<(), Failure> {
         self.apply(script)?;
         self.record_rules(script)
+    }
+
+    /// Runs the script for what does not listen, unless it is already in force.
+    pub(super) fn write_unavailable(&mut self, script: Script) -> Result<(), Failure> {
+        if self.unavailable.as_ref() != Some(&script) {
+            self.apply(&script.to_string())?;
+            self.unavailable = Some(script);
+        }
+        Ok(())
     }
 
     fn apply(&self, script: &str) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use weft_client::{Client, encode_segment};
 use weft_model::ServiceName;
 use weft_model::catalog::ConfigKey;
 use weft_model::catalog::TransparentProxy;
-use weft_model::registration::transparent::RULES_META;
+use weft_model::registration::transparent::{CLOSED_PORTS_META, RULES_META};
 use weft_state::wire::service::MachineAddresses;
 
 use super::sockets::Listener;
@@ -38,6 +38,10 @@ pub struct Sidecar {
     pub ports: BTreeMap<u16, u16>,
     /// Whether the proxy connects to its application at a loopback address.
     pub is_on_loopback: bool,
+    /// Where the proxy connects to its application; `None` for a Unix socket.
+    pub application_address: Option<IpAddr>,
+    /// The ports that the metadata currently shows as closed.
+    pub reported_closed_ports: String,
     /// The listeners of the declared upstreams.
     pub upstreams: Vec<SocketAddr>,
     /// The ports of exposed paths and of metrics.
@@ -114,6 +118,7 @@ impl Sidecar {
             ports.insert(default_port, public_port);
         }
 
+        let has_socket_path = proxy["LocalServiceSocketPath"].as_str().is_some_and(|path| !path.is_empty());
         Some(Self {
             id: id.to_owned(),
             service: proxy["DestinationServiceName"].as_str()?.into(),
@@ -122,6 +127,12 @@ impl Sidecar {
             public_port: public_port.unwrap_or_default(),
             ports,
             is_on_loopback: local_address(&proxy["LocalServiceAddress"]).is_loopback(),
+            application_address: if has_socket_path {
+                None
+            } else {
+                Some(local_address(&proxy["LocalServiceAddress"]))
+            },
+            reported_closed_ports: registration["Meta"][CLOSED_PORTS_META].as_str().unwrap_or_default().to_owned(),
             upstreams: list(&proxy["Upstreams"]).filter_map(upstream_listener).collect(),
             exposed_ports: exposed_ports(proxy),
             reported: registration["Meta"][RULES_META].as_str().map(str::to_owned),

@@ -14,6 +14,9 @@ pub const RULES_META: &str = "weft-transparent-rules";
 pub const RESTORED: &str = "restored";
 pub const MISSING: &str = "missing";
 
+/// The key in the metadata of a sidecar that lists the ports on which its application does not listen, separated by commas.
+pub const CLOSED_PORTS_META: &str = "weft-closed-ports";
+
 pub const BIND_ADDRESS: &str = ConfigKey::BindAddress.as_str();
 const MODE: &str = "mode";
 const PORT: &str = "outbound_listener_port";
@@ -74,6 +77,7 @@ pub fn remove_defaults(sidecar: &mut Service) {
     let Some(added) = sidecar.meta.remove(DEFAULTS_META) else { return };
     let Some(proxy) = &mut sidecar.proxy else { return };
     sidecar.meta.remove(RULES_META);
+    sidecar.meta.remove(CLOSED_PORTS_META);
 
     for key in added.split(',') {
         match key {

@@ -14,6 +14,7 @@ mod inbound;
 mod outbound;
 #[cfg(test)]
 mod tests;
+mod unavailable;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use super::settings::{FirewallView, Settings};
 use crate::nftables::address_swap;
 use crate::nftables::features::Feature;
 pub(super) use firewall::INTERNAL_PORT;
+pub(super) use unavailable::Unavailable;
 
 pub(super) const TABLE: TableId = TableId { family: Family::Inet, name: "weft_machine" };
 /// The tables for the rules that the family `inet` does not support.
@@ -119,6 +121,7 @@ struct UpstreamListener<'a> {
 pub(super) fn removal() -> Script {
     let mut script = Script::default();
     script.remove_table(TABLE);
+    script.remove_table(unavailable::TABLE);
     for (_, table) in VERSION_TABLES {
         script.remove_table(table);
     }

@@ -83,7 +83,7 @@ fn direct_calls(view: &StateView<'_>, sidecar: &Service) -> bool {
 }
 
 /// Whether calls to the own address and ports of an instance outside a pod go to its sidecar.
-fn has_direct_calls(view: &StateView<'_>, instance: &Sidecar) -> bool {
+pub(super) fn has_direct_calls(view: &StateView<'_>, instance: &Sidecar) -> bool {
     let Sidecar { node, registration, redirection, address, .. } = instance;
     // An application in a container may have another port on its machine, and the own one may be that of another program.
     let has_port = |proxy: &Proxy| {

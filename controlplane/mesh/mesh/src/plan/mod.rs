@@ -9,6 +9,7 @@
 pub(crate) mod application;
 mod authorizer;
 mod callout;
+mod closed_ports;
 mod cluster;
 mod denied;
 mod destinations;
@@ -54,6 +55,7 @@ use filters::Extensions;
 
 pub use application::{LocalApp, ProxyProtocol, Source, hides_callers};
 pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthorizer};
+pub use closed_ports::closed_ports;
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use denied::{called_service, denying_rule};
 pub use destinations::{CalledHosts, NetworkChain};
