@@ -12,9 +12,10 @@
 //! | [`Generation::is_outdated`] | the process was started before an upgrade | the process has another revision |
 //! | [`Policy::hot_restart`] | unless the proxy is Envoy | always |
 //! | [`Policy::max_generations`] | unlimited | limited |
-//! | [`Shutdown::on_timeout`] | the service manager kills what remains | the supervisor does |
+//! | [`Shutdown::on_timeout`] | the service manager kills what remains, except on a transparent machine | the supervisor does |
 
 mod children;
+mod orphan;
 mod policy;
 
 use std::time::Duration;
@@ -23,6 +24,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
 pub use children::Children;
+pub use orphan::Orphan;
 pub use policy::{Generation, OnTimeout, Policy, Shutdown, Step};
 
 /// Keeps track of the processes of one proxy.

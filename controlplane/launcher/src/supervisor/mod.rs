@@ -78,13 +78,17 @@ struct Proxies {
 /// Runs a proxy process for each sidecar until SIGTERM or SIGINT.
 ///
 /// On SIGUSR2, this process executes the installed binary, which finds the running proxies in the variable `FORMER`.
+/// SIGUSR1 announces a restart, which the proxies of a transparent machine outlive.
 pub async fn run(sidecars: Sidecars, env: &Env) -> CommandResult {
     let mut stop = pin!(stop_signal()?);
     let mut upgrade_requested = signal(SignalKind::user_defined2()).context("cannot watch for signals")?;
+    let mut restart_requested = signal(SignalKind::user_defined1()).context("cannot watch for signals")?;
 
     let mut proxies = Proxies::new(Program::current()?, sidecars);
     if let Some(inherited) = env.plain(FORMER) {
         proxies.resume_after_upgrade(inherited);
+    } else if let Sidecars::Machine(machine) = &proxies.sidecars {
+        proxies.supervisors = machine.orphans();
     }
 
     let mut ticks = interval(RECONCILE_INTERVAL);
@@ -96,6 +100,12 @@ pub async fn run(sidecars: Sidecars, env: &Env) -> CommandResult {
             _ = upgrade_requested.recv() => {
                 let error = proxies.upgrade().await;
                 tracing::warn!("cannot upgrade the proxies: {error}");
+            }
+            _ = restart_requested.recv() => {
+                if proxies.prepare_restart() {
+                    return Ok(DONE);
+                }
+                break;
             }
             _ = &mut stop => break,
         }
@@ -123,13 +133,26 @@ impl Proxies {
         self.terminate_unwanted(&wanted.ids);
         self.start_missing(&wanted.ids);
 
-        let failure = wanted.failure.map(|failure| failure.message);
+        let failure = wanted.failure.or(self.save_processes().err()).map(|failure| failure.message);
         if failure != self.last_failure
             && let Some(message) = &failure
         {
             tracing::warn!("{message}");
         }
         self.last_failure = failure;
+    }
+
+    /// Saves the processes of a transparent machine for its next supervisor.
+    fn save_processes(&mut self) -> Result<(), Failure> {
+        let Sidecars::Machine(machine) = &mut self.sidecars else { return Ok(()) };
+        let pids = self.supervisors.iter().map(|(id, supervisor)| (id.clone(), supervisor.processes.pids()));
+        machine.save_processes(pids.collect()).context("cannot save the process IDs of the proxies")
+    }
+
+    /// Returns whether the proxies can keep running until the next supervisor replaces them.
+    fn prepare_restart(&mut self) -> bool {
+        let Sidecars::Machine(machine) = &mut self.sidecars else { return false };
+        machine.prepare_restart() && self.save_processes().is_ok()
     }
 
     /// Reaps the processes that have exited, and logs why they have.
@@ -247,8 +270,14 @@ impl Proxies {
 
     /// Stops all proxy processes. Each one first finishes its requests.
     async fn stop(self) {
+        let shutdown = match self.sidecars {
+            Sidecars::One(_) | Sidecars::All(..) => SHUTDOWN,
+            // systemd kills only the main process of this unit.
+            Sidecars::Machine(_) => Shutdown { on_timeout: OnTimeout::Kill, ..SHUTDOWN },
+        };
+
         let mut supervisors: Vec<_> = self.supervisors.into_values().collect();
-        if !weft_supervisor::stop_all(&mut supervisors, SHUTDOWN).await {
+        if !weft_supervisor::stop_all(&mut supervisors, shutdown).await {
             tracing::warn!("some proxies did not end in time");
         }
     }

@@ -13,6 +13,7 @@ mod names;
 mod namespace;
 mod proxies;
 pub mod registered;
+mod restart;
 mod rules;
 pub mod settings;
 mod slices;
@@ -37,7 +38,7 @@ use follow::{Follower, Report, RulesFault};
 use names::{Change, DnsCache};
 use namespace::Namespace;
 use rules::{Processes, Unavailable};
-use settings::Settings;
+use settings::{ProxyProgram, Settings};
 use slices::Slices;
 pub use state::{SidecarFault, State};
 
@@ -75,6 +76,10 @@ pub struct Machine {
     state: State,
     /// The state that is on disk.
     saved: Option<State>,
+    /// The process IDs of each proxy that are on disk.
+    saved_pids: BTreeMap<String, Vec<i32>>,
+    /// The program and the user of the proxies when this process started.
+    first_proxy: Option<(ProxyProgram, u32)>,
     /// The content of the settings file when it was last applied; `None` until then.
     settings_file: Option<Vec<u8>>,
     /// For each sidecar that no rule protects, since when.
@@ -122,6 +127,8 @@ impl Machine {
             _lock: lock,
             state,
             saved,
+            saved_pids: BTreeMap::new(),
+            first_proxy: None,
             settings_file: None,
             unprotected_since: BTreeMap::new(),
             http_port,
@@ -146,12 +153,13 @@ impl Machine {
         {
             return Err(error);
         }
+        machine.first_proxy = Some((machine.state.settings.proxy, machine.state.users.proxy));
         Ok(machine)
     }
 
     /// Notices if the rules have disappeared since the previous process ended.
     fn check_previous_rules(&mut self) {
-        let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let boot_id = restart::boot_id();
         if !self.state.redirected.is_empty() && !self.host.has_rules() {
             self.state.close_bypassing_connections();
             // After a reboot, missing rules are normal and not reported.
@@ -482,7 +490,12 @@ pub fn remove(state_dir: &Path) -> Result<(), Failure> {
         }
     }
 
-    for name in [STATE_FILE, RULES_FILE, DNS_CACHE_FILE] {
+    // A unit that was stopped right after a crash has left its proxies.
+    for supervisor in restart::orphans(state_dir).values() {
+        supervisor.terminate();
+    }
+
+    for name in [STATE_FILE, restart::PROCESSES_FILE, RULES_FILE, DNS_CACHE_FILE] {
         secret_file::remove(&state_dir.join(name)).context(state_dir.display())?;
     }
     Ok(())
