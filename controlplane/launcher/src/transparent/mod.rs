@@ -11,6 +11,7 @@ mod generation;
 mod listening_ports;
 mod names;
 mod namespace;
+pub mod preflight;
 mod proxies;
 pub mod registered;
 mod restart;

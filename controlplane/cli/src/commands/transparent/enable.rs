@@ -79,6 +79,7 @@ impl Enable {
 
         let settings = Settings::parse(text.as_bytes()).map_err(Failure::new)?;
         settings.users().map_err(Failure::new)?;
+        transparent::preflight::check(&settings, sidecars, Path::new(STATE_DIR))?;
 
         write_readable(SETTINGS, &text)?;
         Ok(settings)
