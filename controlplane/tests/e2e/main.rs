@@ -46,6 +46,7 @@ mod proxies;
 mod proxies_agree;
 mod proxyless;
 mod rate_limits;
+mod real_hosts;
 mod refusals;
 mod restart;
 mod restrictions;

@@ -1,0 +1,52 @@
+"""The applications and the callers of a host under test.
+
+peer.py serve NAME PORT                 answers each connection with its name and the caller's address
+peer.py call SECONDS SOURCE,HOST,PORT…  makes all calls at once, and prints their results as JSON
+"""
+
+import contextlib
+import json
+import socket
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+
+def serve(name: str, port: int) -> None:
+    """Answers calls forever."""
+    with socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True) as listener:
+        while True:
+            connection, caller = listener.accept()
+            with connection, contextlib.suppress(OSError):
+                connection.recv(1)
+                connection.sendall(f"{name} sees {caller[0].removeprefix('::ffff:')}".encode())
+
+
+def call(way: str, seconds: float) -> str:
+    """Returns the answer, or how far the call got."""
+    source, host, port = way.split(",")
+    try:
+        connection = socket.create_connection((host, int(port)), seconds, (source, 0) if source else None)
+    except ConnectionRefusedError:
+        return "refused"
+    except OSError:
+        return "unreachable"
+
+    with connection, contextlib.suppress(OSError):
+        connection.sendall(b"?")
+        return connection.recv(100).decode(errors="replace") or "accepted"
+    return "accepted"
+
+
+def main() -> None:
+    """Runs the command line."""
+    if sys.argv[1] == "serve":
+        serve(sys.argv[2], int(sys.argv[3]))
+
+    ways = sys.argv[3:]
+    with ThreadPoolExecutor(len(ways)) as pool:
+        results = pool.map(lambda way: call(way, float(sys.argv[2])), ways)
+        print(json.dumps(dict(zip(ways, results, strict=True))))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,187 @@
+//! Real firewalls, a real load balancer and the released version judge the move.
+
+use std::fs;
+
+use weft_testkit::{Process, SECOND, binary, in_own_network, program_from, until, until_ok};
+
+use super::drawn::{Drawn, firewall};
+use super::host::{Host, as_user, call, install_program, load, until_result};
+use super::{a_restart_refuses_no_call, follow_advice, record, until_unchanged};
+use crate::transparent_machine::command;
+
+const OF_FRIEND: &str = "10.79.0.2,10.79.0.1,5000";
+const OF_STRANGER: &str = "10.79.0.3,10.79.0.1,5000";
+
+async fn start() -> Option<Host> {
+    if !in_own_network() {
+        return None;
+    }
+    Some(Host::start(&Drawn::default()).await)
+}
+
+/// Starts a daemon, and waits until the command `is_ready` succeeds.
+async fn daemon(host: &Host, name: &str, line: &str, is_ready: &str) -> Process {
+    let process = Process::start(name, &mut command(line), host.scratch.path());
+    until_ok(is_ready, 20 * SECOND, async || host.shell(is_ready).await).await;
+    process
+}
+
+/// Moves a host whose firewall admits only some callers to `db`, and restricts egress.
+async fn moves_unchanged(host: &Host, reload: &str) {
+    let before = record(host).await;
+    assert_eq!(before[&format!("stranger {OF_FRIEND}")], "db sees 10.79.0.2");
+    assert!(!before[&format!("stranger {OF_STRANGER}")].contains("sees"));
+
+    host.weft("transparent enable").await.unwrap();
+    until_unchanged(host, &before).await;
+    host.shell(reload).await.unwrap();
+    until_unchanged(host, &before).await;
+}
+
+#[tokio::test]
+#[ignore = "needs firewalld"]
+async fn firewalld_decides_as_before() {
+    let Some(host) = start().await else { return };
+    host.shell("install -d /run/dbus").await.unwrap();
+    let _bus = daemon(&host, "dbus", "dbus-daemon --system --nofork", "test -S /run/dbus/system_bus_socket").await;
+    let _firewalld =
+        daemon(&host, "firewalld", "firewalld --nofork --log-target console", "firewall-cmd --state").await;
+
+    let zones = "set -e
+        firewall-cmd --permanent --zone work --add-source 10.79.0.2 --add-source 10.78.0.2
+        firewall-cmd --permanent --zone work --add-port 5000/tcp
+        firewall-cmd --permanent --add-port 8080/tcp --add-forward-port port=80:proto=tcp:toport=8080
+        firewall-cmd --reload";
+    host.shell(zones).await.unwrap();
+    moves_unchanged(&host, "firewall-cmd --reload").await;
+
+    let egress = "set -e
+        firewall-cmd --permanent --new-policy egress
+        firewall-cmd --permanent --policy egress --add-ingress-zone HOST --add-egress-zone ANY --add-port 7000/tcp
+        firewall-cmd --permanent --policy egress --set-target DROP
+        firewall-cmd --reload";
+    host.shell(egress).await.unwrap();
+    follow_advice(&host).await;
+    host.weft("transparent enable").await.unwrap();
+    until_result(&host.stranger, OF_FRIEND, "db sees 10.79.0.2").await;
+    until_result(&as_user(2001), ",10.79.0.2,7000", "outside sees 10.79.0.1").await;
+    until_result(&as_user(2001), ",10.79.0.2,7001", "unreachable").await;
+}
+
+#[tokio::test]
+#[ignore = "needs ufw"]
+async fn ufw_decides_as_before() {
+    let Some(host) = start().await else { return };
+    let rules = "set -e
+        echo > /etc/ufw/sysctl.conf
+        ufw allow 8080/tcp
+        ufw allow from 10.79.0.2 to any port 5000
+        ufw allow in on to78 to any port 5000
+        ufw reject out to 10.79.0.3 port 7000
+        ufw --force enable";
+    host.shell(rules).await.unwrap();
+    moves_unchanged(&host, "ufw reload").await;
+}
+
+#[tokio::test]
+#[ignore = "needs iptables"]
+async fn legacy_iptables_decides_as_before() {
+    let Some(host) = start().await else { return };
+    let rules = "set -e
+        iptables-legacy -A INPUT -s 10.79.0.3 -p tcp --dport 5000 -j REJECT
+        iptables-legacy -A OUTPUT -o lo -j ACCEPT
+        iptables-legacy -A OUTPUT -m state --state ESTABLISHED,RELATED -j ACCEPT
+        iptables-legacy -A OUTPUT -m owner --uid-owner 2001 -d 10.79.0.0/24 -j REJECT
+        iptables-legacy -A OUTPUT -p tcp --dport 7000 -m comment --comment 'not -j DROP' -j ACCEPT
+        iptables-legacy -P OUTPUT DROP";
+    host.shell(rules).await.unwrap();
+    follow_advice(&host).await;
+    moves_unchanged(&host, "iptables-legacy-save > /run/saved && iptables-legacy-restore /run/saved").await;
+}
+
+#[tokio::test]
+#[ignore = "needs fail2ban"]
+async fn bans_of_fail2ban_apply() {
+    let Some(host) = start().await else { return };
+    let jails = "[DEFAULT]\nport = 5000\nfilter = sshd\nlogpath = /run/db.log\nbackend = polling\nusedns = no\nignoreself = false\n\
+                 [sshd]\nenabled = false\n\
+                 [iptables]\nenabled = true\nbanaction = iptables-multiport\n\
+                 [nftables]\nenabled = true\nbanaction = nftables-multiport\n";
+    fs::write("/etc/fail2ban/jail.local", jails).unwrap();
+    host.shell("install -d /run/fail2ban /var/lib/fail2ban && touch /run/db.log").await.unwrap();
+    let _server =
+        daemon(&host, "fail2ban", "fail2ban-server -f --logtarget stderr start", "fail2ban-client status nftables")
+            .await;
+    host.weft("transparent enable").await.unwrap();
+
+    for jail in ["iptables", "nftables"] {
+        until_result(&host.stranger, OF_STRANGER, "db sees 10.79.0.3").await;
+        host.shell(&format!("fail2ban-client set {jail} banip 10.79.0.3")).await.unwrap();
+        until_result(&host.stranger, OF_STRANGER, "refused").await;
+        until_result(&host.stranger, "10.79.0.3,10.79.0.1,21000", "unreachable").await;
+        until_result(&host.stranger, OF_FRIEND, "db sees 10.79.0.2").await;
+        host.shell("fail2ban-client unban --all").await.unwrap();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs HAProxy"]
+async fn haproxy_notices_a_dead_backend() {
+    let Some(mut host) = start().await else { return };
+    host.weft("transparent enable").await.unwrap();
+    let config = "listen both\n bind 127.0.0.1:6000\n mode tcp\n maxconn 10\n default-server check inter 500ms\n timeout check 10s\n \
+                  server db 10.78.0.1:5000\n server api 10.78.0.1:8080\n";
+    fs::write("/run/haproxy.cfg", config).unwrap();
+
+    let mut balancers = Vec::new();
+    for (name, place) in [("meshed", host.client.clone()), ("unmeshed", host.stranger.clone())] {
+        let line = format!("{place} haproxy -n 100 -db -f /run/haproxy.cfg");
+        balancers.push((daemon(&host, name, &line, &format!("{place} ss -ltn | grep :6000")).await, place));
+    }
+
+    host.applications.remove("db");
+    for (haproxy, place) in &balancers {
+        until("HAProxy's check fails", 10 * SECOND, async || haproxy.log().contains("both/db is DOWN")).await;
+        for _ in 0..20 {
+            let results = call(place, 10.0, ",127.0.0.1,6000").await;
+            assert!(results.values().all(|result| result.starts_with("api sees")), "{results:?}");
+        }
+    }
+
+    host.serve(&as_user(2001), "db", 5000).await;
+    for (haproxy, _) in &balancers {
+        until("HAProxy's check passes", 10 * SECOND, async || haproxy.log().contains("both/db is UP")).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs version 0.3"]
+async fn a_machine_of_version_0_3_works_after_the_upgrade() {
+    let Some(mut host) = start().await else { return };
+    let admitting = |ports: &str| {
+        let rule = format!("tcp dport {ports} accept");
+        let rules = ["iif lo accept", "ct state established accept", &rule, "reject with tcp reset"];
+        firewall(&rules.map(|rule| ("input", rule)))
+    };
+    load(&admitting("21000-21255"));
+    install_program("weft", &program_from("WEFT_RELEASED_MACHINE", "scripts/released.sh e22d4e3e"));
+    host.weft("transparent enable").await.unwrap();
+    until_result(&host.stranger, OF_FRIEND, "db sees 10.79.0.2").await;
+
+    install_program("weft", &binary());
+    host.signal_unit("USR2");
+    until("the new proxies have taken over", 20 * SECOND, async || host.proxies().len() == 3).await;
+    a_restart_refuses_no_call(&host).await;
+
+    host.applications.remove("api");
+    until_result(&host.stranger, ",10.78.0.1,8080", "refused").await;
+    until_result(&host.client, ",10.78.0.1,8080", "refused").await;
+
+    load(&admitting("5000"));
+    host.shell(r#"echo 'firewall_sees = "applications"' >> /etc/weft-transparent.hcl"#).await.unwrap();
+    until_result(&host.stranger, OF_FRIEND, "db sees 10.79.0.2").await;
+    until_result(&host.client, ",10.78.0.1,5000", "db sees 10.78.0.2").await;
+
+    host.weft("transparent disable").await.unwrap();
+    assert_eq!(host.shell("nft list tables").await.unwrap(), "table inet host\n");
+}
