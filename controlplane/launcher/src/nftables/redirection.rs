@@ -153,8 +153,8 @@ impl Redirection {
     fn tproxy_chains(&self, version: IpVersion) -> Vec<Chain> {
         let mut marking = Chain::route(OUTBOUND_CHAIN, Priority::Mangle);
         marking.add(self.sent_by_excluded_users().then(Return));
-        // The application's replies to the proxy look outbound, because they are addressed to the caller.
-        marking.add(packets().conntrack(Conntrack::Reply).conntrack(Conntrack::SourceTranslated).then(Return));
+        // Replies are no outbound connections, whether they go to the proxy or to the caller of a port that is not redirected.
+        marking.add(packets().conntrack(Conntrack::Reply).then(Return));
         self.skip_excluded_destinations(&mut marking, version);
         marking.add(packets().tcp().then(SetMark(TPROXY_MARK)));
 
