@@ -13,11 +13,11 @@ unset MAKEFLAGS
 form=${1:-}
 case $form in
     nightly)
-        stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams kubernetes conformance conformance-node
+        stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams drawn-hosts kubernetes conformance conformance-node
             conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery year selftest compare)
         ;;
     soak)
-        stages=(build release clients ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults year selftest
+        stages=(build release clients ui-endurance slow-tests gateways drawn-hosts sim fuzz-api fuzz upgrades enforced random-faults year selftest
             compare)
         ;;
     *) echo "$form: expected nightly or soak" >&2; exit 2 ;;
@@ -49,6 +49,7 @@ run() {
         deadlines) WEFT_DEADLINES=1 shipped scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
         gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
         teams) seq 100 | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh --run-ignored only -E 'test(teams::actions::)' ;;
+        drawn-hosts) seq "$(size 40 400)" | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh -E 'test(real_hosts::a_drawn_host)' ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
         upgrades) make upgrades FROM="$(size "$(scripts/releases.sh | tail -n 1)" '')" ;;
         jepsen) make jepsen ;;
@@ -69,7 +70,7 @@ run() {
 group() {
     case $1 in
         build | release | linker-scripts) echo first ;;
-        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams) echo tests ;;
+        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts) echo tests ;;
         kubernetes | conformance*) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;
         *) echo alone ;;
@@ -96,6 +97,8 @@ export_programs() {
         WEFT_RELEASED=$(scripts/released.sh) && WEFT_CONSUL=$(scripts/consul.sh) && WEFT_H2SPEC=$(scripts/h2spec.sh) &&
         WEFT_RELEASED_PROXY=$(WEFT_RELEASED='' scripts/released.sh f6b08cca) && WEFT_GRPC_INTEROP=$(scripts/grpc-interop.sh) &&
         WEFT_OCICNI=$(scripts/ocicni.sh) && export WEFT_OCICNI &&
+        WEFT_FIREWALLS=$(scripts/firewalls.sh) && WEFT_RELEASED_MACHINE=$(WEFT_RELEASED='' scripts/released.sh e22d4e3e) &&
+        export WEFT_FIREWALLS WEFT_RELEASED_MACHINE &&
         export WEFT_RELEASED WEFT_RELEASED_PROXY WEFT_CONSUL WEFT_H2SPEC WEFT_GRPC_INTEROP
 }
 

@@ -16,7 +16,12 @@ async fn start() -> Option<Host> {
     if !in_own_network() {
         return None;
     }
-    Some(Host::start(&Drawn::default()).await)
+    let host = Host::start(&Drawn::default()).await;
+
+    let unpacked = program_from("WEFT_FIREWALLS", "scripts/firewalls.sh");
+    let install = format!("cp -r {0}/etc / && mount -t overlay -o lowerdir={0}/usr:/usr usr /usr", unpacked.display());
+    host.shell(&install).await.unwrap();
+    Some(host)
 }
 
 /// Starts a daemon, and waits until the command `is_ready` succeeds.
