@@ -15,6 +15,7 @@ const ASSERTION: &[Param] = &[
     param("to", Form::Text, "The called service.").names(Named::Service),
     param("assert", Form::OneOf(&["never", "always"]), "Whether the calls are never (default) or always allowed."),
     param("through", Form::Bool, "With `never`: also follow chains of calls through other services."),
+    param("except-network", Form::Texts, "With `never`: a network that intentions may allow to make the calls."),
     param("except", Form::Texts, "A service that counts neither as a caller nor as a link of a chain.")
         .names(Named::Service),
     param("method", Form::Texts, "Only requests with this method; repeat for several methods."),

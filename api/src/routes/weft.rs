@@ -11,7 +11,7 @@ use crate::route::Access::{AclRead, AclWrite, IntentionRead, Open, OperatorRead,
 use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Form, Param, Route};
 use crate::v1::connect::{revocation, rotation};
-use crate::v1::{arrival, defaults, explain, troubleshoot, weft};
+use crate::v1::{arrival, defaults, explain, network_access, troubleshoot, weft};
 
 const FROM: Param =
     param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer.")
@@ -63,6 +63,15 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Explanation")
         .about("Explain which rule allows or refuses a request between two services, and which route it takes"),
+    Route::look("/v1/weft/explain/network", IntentionRead, FullNames, network_access::explain)
+        .params(&[
+            param("from", Form::Required, "The caller's IP address, or a CIDR block."),
+            param("to", Form::Required, "The called service.").names(Named::InHandler),
+            param("port", Form::Text, "The number of the application's port; by default all its ports."),
+            AS_OF,
+        ])
+        .answers("NetworkAccess")
+        .about("Explain whether a caller without a proxy may connect to a service; also needs service:read"),
     Route::act(Get, "/v1/weft/explain/arrival", IntentionRead, FullNames, task!(arrival::arrival))
         .params(&[
             param("from", Form::Required, "The calling service or gateway, in any datacenter.").names(Named::InHandler),

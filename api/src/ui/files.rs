@@ -54,6 +54,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files! {
     "parts/machines.js",
     "parts/marks.js",
     "parts/matrix.js",
+    "parts/networks.js",
     "parts/picture.js",
     "parts/revision.js",
     "parts/remembered.js",

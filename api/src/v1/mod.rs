@@ -30,6 +30,7 @@ pub(crate) mod links;
 pub(crate) mod lint;
 pub(crate) mod machines;
 pub(crate) mod namespaces;
+pub(crate) mod network_access;
 pub(crate) mod nodes;
 pub(crate) mod operator;
 pub(crate) mod outside;

@@ -181,6 +181,7 @@ fn calls(query: &Query) -> Result<Calls, ApiError> {
     Ok(Calls {
         from: text("from").into(),
         except: query.all("except").map(Into::into).collect(),
+        except_networks: query.all("except-network").map(Into::into).collect(),
         to: text("to").into(),
         path_exact: text("path-exact"),
         path_prefix: text("path-prefix"),

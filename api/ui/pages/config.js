@@ -21,6 +21,7 @@ export const KINDS = new Map([
   ['proxy-defaults', 'mesh'],
   ['mesh', 'mesh'],
   ['service-intentions', 'intention'],
+  ['network-intentions', 'intention'],
   ['grant', 'intention'],
   ['service-router', 'service'],
   ['service-splitter', 'service'],

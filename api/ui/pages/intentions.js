@@ -9,6 +9,7 @@ import { explainBox, explainCommand } from '../parts/explain.js';
 import { grantSection, grants } from '../parts/grants.js';
 import { intentionTable } from '../parts/intention-table.js';
 import { matrix } from '../parts/matrix.js';
+import { networkSection } from '../parts/networks.js';
 import { empty, noneFits, noneInNamespace, note, shown } from '../parts/states.js';
 import { missingMetrics, readMesh } from '../parts/traffic.js';
 import { evaluator } from '../precedence.js';
@@ -32,6 +33,7 @@ export function intentions() {
     commands: [current[0] === 'explain' ? explainCommand() : weft('intention list')],
     body: html`
       ${grantSection()}
+      ${networkSection()}
       ${tabs(
         'Views of the intentions',
         VIEWS.map((view) => [view[1], href(['intentions'], { view: view[0] }), view === current]),

@@ -13,6 +13,7 @@ import { weft } from '../parts/equivalents.js';
 import { graph } from '../parts/graph.js';
 import { intentionTable } from '../parts/intention-table.js';
 import { callerLink, chips, intentionHref, mark, nodeLink, serviceLink } from '../parts/marks.js';
+import { networkSection } from '../parts/networks.js';
 import { foremost, omitted, picture } from '../parts/picture.js';
 import { rememberedSection, socket } from '../parts/remembered.js';
 import { proxyTable, shownProxies } from '../parts/rollout.js';
@@ -263,7 +264,7 @@ function intentions(name) {
   return {
     actions: html`<a class="button primary" href=${intentionHref('', name)}>New intention</a>`,
     commands: [weft('intention match', name)],
-    body: shown(answer, view),
+    body: html`${shown(answer, view)}${networkSection(name)}`,
   };
 }
 

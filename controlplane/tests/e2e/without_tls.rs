@@ -1,7 +1,9 @@
-//! Calls to sidecars without TLS: to exposed paths, and during the migration to the mesh.
+//! Calls to sidecars without TLS: to exposed paths, from allowed networks, and during the migration to the mesh.
 
 use serde_json::json;
-use weft_testkit::{Backend, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, free_port, until_ok};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpSocket, TcpStream};
+use weft_testkit::{Backend, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, free_port, run, until, until_ok};
 
 /// Waits until a request without TLS has this result: the status, or `None` if the connection fails.
 async fn until_answered(port: u16, path: &str, wanted: Option<u16>) {
@@ -68,4 +70,72 @@ async fn envoy_accepts_calls_without_tls_during_a_migration() {
 #[tokio::test]
 async fn wefts_proxy_accepts_calls_without_tls_during_a_migration() {
     a_migration_needs_no_tls(BuiltInProxy::Both).await;
+}
+
+/// Connects to a local port from `127.0.0.HOST`.
+async fn connect_from(host: u8, port: u16) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+    socket.connect(([127, 0, 0, 1], port).into()).await.unwrap()
+}
+
+/// Whether the application answers a request on this connection.
+async fn is_served(stream: &mut TcpStream) -> bool {
+    if stream.write_all(b"HEAD / HTTP/1.1\r\nhost: api\r\n\r\n").await.is_err() {
+        return false;
+    }
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        let Ok(byte) = stream.read_u8().await else { return false };
+        head.push(byte);
+    }
+    head.starts_with(b"HTTP/1.1 200")
+}
+
+async fn only_the_allowed_networks_are_admitted(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
+    let public = mesh.api.public;
+    let port = mesh.agent.get("/v1/catalog/service/api").await[0]["ServicePort"].clone();
+    let weft = async |line: &str| {
+        run(&Vec::from_iter(line.split(' ').chain(["--http-addr", &mesh.agent.address()]))).await.stdout
+    };
+
+    weft(&format!("intention create --network --port {port} 127.0.0.16/30 api")).await;
+    weft("intention create --network --port 1 127.0.0.32 api").await;
+    weft("intention create --network ::/0 api").await;
+    weft("intention create --network 127.0.0.33 web").await;
+    weft("intention create --network 127.0.0.34 api").await;
+    until("the last network is allowed", 5 * SECOND, async || is_served(&mut connect_from(34, public).await).await)
+        .await;
+    for (host, is_allowed) in [(1, false), (15, false), (16, true), (19, true), (20, false), (32, false), (33, false)] {
+        assert_eq!(is_served(&mut connect_from(host, public).await).await, is_allowed, "127.0.0.{host}");
+        let explained = weft(&format!("explain 127.0.0.{host} api")).await;
+        assert!(explained.starts_with(if is_allowed { "allowed" } else { "refused" }), "{host}: {explained}");
+    }
+
+    // A removal closes the connections of that network, and no others.
+    let mut kept = connect_from(16, public).await;
+    let mut removed = connect_from(34, public).await;
+    assert!(is_served(&mut kept).await && is_served(&mut removed).await);
+    weft("intention delete --network 127.0.0.34 api").await;
+    until("the connection is closed", 5 * SECOND, async || !is_served(&mut removed).await).await;
+    assert!(is_served(&mut kept).await);
+
+    // A caller with a certificate is judged by its identity, wherever it comes from.
+    weft("intention create --network 127.0.0.0/8 api").await;
+    until_answered(public, "/", Some(200)).await;
+    assert!(mesh.call().await.unwrap().starts_with("api-1"));
+    mesh.agent.intend("web", "api", "deny").await;
+    until("web is refused", 5 * SECOND, async || !mesh.call().await.is_ok_and(|text| text.starts_with("api-1"))).await;
+    assert!(is_served(&mut kept).await);
+}
+
+#[tokio::test]
+async fn envoy_admits_only_the_allowed_networks() {
+    only_the_allowed_networks_are_admitted(BuiltInProxy::Neither).await;
+}
+
+#[tokio::test]
+async fn wefts_proxy_admits_only_the_allowed_networks() {
+    only_the_allowed_networks_are_admitted(BuiltInProxy::Both).await;
 }

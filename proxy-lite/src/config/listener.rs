@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use weft_names::caller_address::CALLED_PORT_METADATA;
+use weft_names::caller_address::{CALLED_PORT_METADATA, NETWORKS_CHAIN};
 use weft_names::{OPTIONAL_PROXY_HEADER, detection, on_demand, outside};
 use weft_proto::Any;
 use weft_proto::envoy::core::{Metadata, TrafficDirection};
@@ -61,6 +61,8 @@ pub(crate) struct Admission {
     pub(crate) is_behind_proxies: bool,
     /// A redirected connection reaches the port of the application that it has called.
     pub(crate) keeps_called_port: bool,
+    /// Clients without TLS may connect from any address, and not only from the allowed networks.
+    pub(crate) is_permissive: bool,
     /// A further address of the listener, of IPv6.
     pub(crate) ipv6: Option<SocketAddr>,
     /// The number of open connections that the filter chain may have.
@@ -142,7 +144,7 @@ impl Listener {
         }
         // Any other listener must have a single chain, or one for TLS and one for plaintext.
         if !is_redirected && server_names.is_none() {
-            return Ok((Self::read_one(wire)?, Vec::new()));
+            return Ok((Self::read_one(wire)?.with_networks(wire)?, Vec::new()));
         }
 
         let mut chains = Vec::new();
@@ -198,6 +200,21 @@ impl Listener {
         }
     }
 
+    /// Lets a public listener serve the clients without TLS that come from the networks of its default chain.
+    fn with_networks(self, wire: &Wire) -> Result<Self, Fault> {
+        let Some(chain) = wire.default_filter_chain.as_ref().filter(|chain| chain.name == NETWORKS_CHAIN) else {
+            return Ok(self);
+        };
+        let networks = SourceRanges::read(&chain.filter_chain_match.clone().unwrap_or_default())?;
+
+        let mut plain_text = match &self.plain_text {
+            Some(permissive) => Self::clone(permissive),
+            None => Self::of_chain(wire, chain)?,
+        };
+        plain_text.source = ConnectionSource::Sources(Arc::new(networks));
+        Ok(Self { plain_text: Some(Arc::new(plain_text)), ..self })
+    }
+
     /// Builds a listener from the address and listener filters of `wire`, and the TLS and filters of one of its chains.
     fn of_chain(wire: &Wire, chain: &WireChain) -> Result<Self, Fault> {
         only!(chain, reads [name, filter_chain_match, filters, transport_socket, metadata]);
@@ -226,6 +243,7 @@ impl Listener {
             accepts_proxy_header: metadata(wire.metadata.as_ref(), OPTIONAL_PROXY_HEADER).is_some(),
             is_behind_proxies: has_trusted_hops || wire.traffic_direction() != TrafficDirection::Outbound,
             keeps_called_port: metadata(chain.metadata.as_ref(), CALLED_PORT_METADATA).is_some(),
+            is_permissive: is_for(chain, "raw_buffer"),
             ipv6: further_address(wire)?,
             connections_max,
         };

@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::first_bytes::has_mesh_tls;
+use super::plain_text::{PlainAccess, until_refused};
 use super::{Shared, age_max, suites};
 use crate::access_log::Entry;
 use crate::address::NetAddr;
@@ -66,8 +67,9 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
     let Some(live) = current.get() else { return };
     let Some(ends) = local_address(&stream, &live, called).map(|local| (remote, local)) else { return };
 
-    // A listener in permissive mode also serves clients whose first bytes are not the mesh's TLS.
-    let mut plain_text = if live.secured.is_some() { live.plain_text.as_ref() } else { None };
+    // In permissive mode and for allowed networks, the first bytes need not be the mesh's TLS.
+    let needs_tls = PlainAccess::of(&live, remote.ip()) == PlainAccess::Refused;
+    let mut plain_text = if needs_tls { None } else { live.plain_text.as_ref() };
     if plain_text.is_some() {
         let Ok(Some(is_of_mesh)) = timeout_at(deadline, has_mesh_tls(&stream, ends.1)).await else { return };
         if is_of_mesh {
@@ -78,12 +80,12 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         let accepted = ListenerHandle::new(Arc::clone(plain_text));
         let called = if plain_text.admission.keeps_called_port { called_at_other_port(&stream, ends) } else { None };
         drop(live);
+        // Reports the plaintext caller to the agent, now and every minute. It never returns.
+        let reports = crate::access_log::agent::plain_caller(remote, called.unwrap_or(ends.1));
         return tokio::select! {
             biased;
-            // Reports the plaintext caller to the agent, now and every minute. It never returns.
-            () = crate::access_log::agent::plain_caller(remote, called.unwrap_or(ends.1)) => {}
+            () = until_refused(&current, remote.ip(), reports) => {}
             () = serve(Conn::of_client(Stream::Tcp(stream), ends, called), None, None, accepted, pools) => {}
-            () = until_only_tls(&current) => {}
         };
     }
 
@@ -204,13 +206,6 @@ async fn until_tls_is_stricter(
         (newest, _) => newest.is_none(),
     };
     while current.get().is_none_or(stays) {
-        current.changed().await;
-    }
-}
-
-/// Waits until the listener accepts no connections without TLS any more.
-async fn until_only_tls(current: &ListenerHandle) {
-    while current.get().is_some_and(|live| live.plain_text.is_some()) {
         current.changed().await;
     }
 }

@@ -4,6 +4,7 @@
 mod accept;
 mod connection;
 mod first_bytes;
+mod plain_text;
 mod spread;
 #[cfg(test)]
 mod tests;

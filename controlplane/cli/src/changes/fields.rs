@@ -78,10 +78,13 @@ fn fields(document: &Value, names_sources: bool) -> Fields {
     fields
 }
 
-/// Adds the fields of an intention's source, below a path such as `Sources[web]` or `Sources[peer/web]`.
+/// Adds the fields of an intention's source, below a path such as `Sources[web]`, `Sources[peer/web]` or
+/// `Sources[10.0.0.0/24:443]`.
 fn collect_source(source: &Value, default: Option<&Value>, fields: &mut Fields) {
     let peer = source["Peer"].as_str().map(|peer| format!("{peer}/")).unwrap_or_default();
-    let path = format!("Sources[{peer}{}]", source["Name"].as_str().unwrap_or_default());
+    let name = source["Name"].as_str().or(source["Network"].as_str()).unwrap_or_default();
+    let port = source["Port"].as_u64().map(|port| format!(":{port}")).unwrap_or_default();
+    let path = format!("Sources[{peer}{name}{port}]");
 
     let mut source = source.clone();
     retain(&mut source, |name| !OMITTED_IN_SOURCES.contains(&name));

@@ -1,14 +1,16 @@
 //! `weft explain`: why calls from one service to another are allowed or refused, and where they go.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use weft_api::wire::access_logs::OutsideAnswer;
 use weft_api::wire::explain::{By, ExplanationRow, InForce, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{HttpFlags, Request, ServiceArg};
+use weft_client::{Client, HttpFlags, Request, ServiceArg};
 use weft_model::GoDuration;
 use weft_model::intention::Action;
+use weft_policy::network_access::{Admission, NetworkAccess};
 
 use crate::changes::{self, AsOfFlag};
 use crate::labels;
@@ -30,11 +32,12 @@ const USUAL_TIMEOUT: GoDuration = GoDuration::from_secs(15);
 Examples:
   weft explain web payments                                      # all rules and routes
   weft explain web https://api.pay.example
+  weft explain 10.0.0.7 payments --port 8443                     # a caller without a proxy
   weft explain web payments --method POST --path /admin/refund
   weft explain web payments --path / --header x-beta:yes --header host:pay.example.com
   weft explain web payments --path /admin --claim okta:role=admin")]
 pub(crate) struct Explain {
-    /// Name of the calling service or gateway; PEER/SERVICE for a service of a peer
+    /// Name of the calling service or gateway; PEER/SERVICE for a service of a peer; an IP address or CIDR block for callers without a proxy
     #[arg(value_name = "FROM")]
     from: ServiceArg,
     /// Name of the called service; PEER/SERVICE for a service of a peer; HOST:PORT or a URL for a host outside the mesh
@@ -93,6 +96,10 @@ type Line = (&'static str, String);
 impl Explain {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
+        if self.from.given().split('/').next().is_some_and(|first| first.parse::<IpAddr>().is_ok()) {
+            return self.explain_network(&client).await;
+        }
+
         let mut given = self.to.given().to_owned();
         let mut to = self.to.full(&client);
 
@@ -136,6 +143,30 @@ impl Explain {
         let asked = Asked { from: self.from.full(&client), to, call: &self.call };
         let (result, code) = asked.result(&explanation.typed);
         self.format.print(&explanation, |explanation| asked.listing(result, explanation))?;
+        Ok(code)
+    }
+
+    /// Explains the connections of a caller without a proxy. Their requests make no difference.
+    async fn explain_network(&self, client: &Client) -> CommandResult {
+        if self.call.to_datacenter.is_some() {
+            return Err(Failure::new("Error: an address has no upstream: use --datacenter instead of --to-datacenter"));
+        }
+        let request = client.get("/v1/weft/explain/network").param("from", self.from.given());
+        let request = request.param("to", self.to.given()).param_if("port", self.call.port.as_deref());
+        let answer =
+            self.as_of.add_to(request).read_json::<NetworkAccess>().await.context("Error explaining the call")?;
+
+        let (word, code) = match answer.typed.result {
+            Admission::Allowed => (ALLOWED, DONE),
+            Admission::Refused => ("refused", REFUSED),
+            Admission::Depends => ("depends", REFUSED),
+            Admission::Unknown => ("not known", REFUSED),
+        };
+        self.format.print(&answer, |access| {
+            let rules = access.rules.iter().map(|rule| ("rule", rule));
+            let lines = [(word, &access.reason)].into_iter().chain(rules);
+            lines.map(|(word, text)| format!("{word:<10}{}\n", printable(text))).collect()
+        })?;
         Ok(code)
     }
 }

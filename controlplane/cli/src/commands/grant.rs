@@ -176,7 +176,7 @@ impl GrantFlags {
     }
 }
 
-fn full_name(client: &Client, word: &str) -> Result<String, Failure> {
+pub(crate) fn full_name(client: &Client, word: &str) -> Result<String, Failure> {
     Ok(namespace::qualify("", &service(client.namespace(), word)?))
 }
 

@@ -39,6 +39,9 @@ pub(crate) struct Prove {
     /// Service that counts neither as a caller nor as a hop in a chain of calls; may be given several times
     #[arg(long, value_name = "SERVICE", requires = "words")]
     except: Vec<ServiceArg>,
+    /// Network that intentions may allow to make the calls; may be given several times
+    #[arg(long, value_name = "CIDR", requires = "words")]
+    except_network: Vec<String>,
     /// Only requests with this method; may be given several times
     #[arg(long, value_name = "METHOD", requires = "words")]
     method: Vec<String>,
@@ -120,6 +123,7 @@ impl Prove {
         let mut parameters = vec![("from", from), ("assert", assert), ("to", to)];
         parameters.extend(self.through.then_some(("through", "true")));
         parameters.extend(self.except.iter().map(|name| ("except", name.given())));
+        parameters.extend(self.except_network.iter().map(|network| ("except-network", network.as_str())));
         for (name, values) in [
             ("method", self.method.as_slice()),
             ("path-exact", self.path_exact.as_slice()),

@@ -143,6 +143,9 @@ pub const REVOCABLE_LEAVES: u32 = VERSION_0_3;
 /// The feature level of version 0.4.0.
 pub(crate) const VERSION_0_4: u32 = 13;
 
+/// The feature level from which intentions and invariants may name source networks.
+pub const SOURCE_NETWORKS: u32 = VERSION_0_4;
+
 /// The feature level from which the state may contain `cluster-defaults`, and apply accepts all spellings of a setting.
 pub const SETTINGS: u32 = VERSION_0_4;
 
@@ -296,6 +299,7 @@ pub const FEATURES: &[Feature] = &[
         name: "the templated policy weft/tap",
         is_written_by: |command| matches!(command, Command::Acl(op) if op.has_tap()),
     },
+    Feature { level: SOURCE_NETWORKS, name: "intentions for source networks", is_written_by: uses_networks },
     Feature {
         level: REMEMBERED_EDGES,
         name: "remembered edges",
@@ -329,6 +333,16 @@ fn uses_grants(command: &Command) -> bool {
         || copies(command, |row| matches!(row, Row::Entry(entry) if excepts(&entry.value)))
         || matches!(command, Command::Acl(op) if matches!(&**op, AclOp::PolicySet { policy, .. } if has_rule(policy)))
         || copies(command, |row| matches!(row, Row::Policy(policy) if has_rule(&policy.value)))
+}
+
+/// Whether a command names a `network-intentions` entry, or writes an invariant that excepts networks.
+fn uses_networks(command: &Command) -> bool {
+    fn excepts(entry: &ConfigEntry) -> bool {
+        entry.kind() == Kind::Invariant && entry.level() >= SOURCE_NETWORKS
+    }
+    names_kind(command, Kind::NetworkIntentions)
+        || writes_entry(command, excepts)
+        || copies(command, |row| matches!(row, Row::Entry(entry) if excepts(&entry.value)))
 }
 
 /// Whether a command stores a rebuilt datacenter, or ends a step of a recovery.

@@ -30,3 +30,6 @@ pub const CALLER_METADATA: &str = "weft.from_caller_address";
 
 /// The key in the metadata of a filter chain for callers without TLS, whose connections keep the port that they have called.
 pub const CALLED_PORT_METADATA: &str = "weft.to_called_port";
+
+/// The name of the default filter chain in which the built-in proxy serves the callers from allowed networks.
+pub const NETWORKS_CHAIN: &str = "source networks";

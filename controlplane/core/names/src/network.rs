@@ -46,6 +46,19 @@ impl Network {
     pub fn contains(&self, address: IpAddr) -> bool {
         Self::around(address, self.bits) == *self
     }
+
+    /// Whether this network contains every address of another one.
+    #[must_use]
+    pub fn covers(&self, other: Self) -> bool {
+        self.bits <= other.bits && self.contains(other.address)
+    }
+}
+
+/// The network of one address.
+impl From<IpAddr> for Network {
+    fn from(address: IpAddr) -> Self {
+        Self::around(address, u32::MAX)
+    }
 }
 
 impl fmt::Display for Network {

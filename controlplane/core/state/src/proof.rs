@@ -10,9 +10,10 @@ use weft_model::{Command, Envelope, Topic};
 use crate::state::State;
 
 /// The topics of the rules that a proof reads. Apply depends on this list, so a change needs a feature level.
-pub const PROOF_TOPICS: [Topic; 8] = [
+pub const PROOF_TOPICS: [Topic; 9] = [
     Topic::ConfigKind(Kind::Invariant),
     Topic::ConfigKind(Kind::ServiceIntentions),
+    Topic::ConfigKind(Kind::NetworkIntentions),
     Topic::ConfigKind(Kind::ServiceDefaults),
     Topic::ConfigKind(Kind::ProxyDefaults),
     Topic::ConfigKind(Kind::ClusterDefaults),

@@ -43,6 +43,7 @@ pub(crate) const CUSTOM_KINDS: &[CustomKind] = &[
     custom(Kind::JwtProvider, "JWTProvider", "jwtproviders"),
     custom(Kind::Invariant, "Invariant", "invariants"),
     custom(Kind::Canary, "Canary", "canaries"),
+    custom(Kind::NetworkIntentions, "NetworkIntentions", "networkintentions"),
 ];
 
 /// The fields of a ServiceIntentions that are read before it is decoded as a config entry.
@@ -101,7 +102,9 @@ impl CustomKind {
         let mut fields = self.decode(&document, UNQUALIFIED, name)?.to_json();
         resolve(&mut fields, own, owners);
         fields["Name"] = json!(entry.name());
-        if let Some(Value::Array(sources)) = fields.get_mut("Sources") {
+        if self.entry == Kind::ServiceIntentions
+            && let Some(Value::Array(sources)) = fields.get_mut("Sources")
+        {
             keep_strictest(sources);
         }
         checked(self.entry, fields.as_object().cloned().unwrap_or_default())

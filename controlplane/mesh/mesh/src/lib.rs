@@ -40,6 +40,7 @@ pub mod request;
 pub mod restrictions;
 pub mod routing;
 pub mod settings;
+pub mod source_networks;
 mod subscriptions;
 pub mod text;
 pub mod trust;

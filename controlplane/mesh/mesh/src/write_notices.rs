@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind};
 use weft_model::config_entry::Canary;
-use weft_model::config_entry::{Kind, ServiceDefaults};
+use weft_model::config_entry::{Kind, NetworkIntentions, ServiceDefaults};
 use weft_model::intention::Rule;
 use weft_model::registration::listeners::{self, ByPlace, Listener};
 use weft_model::registration::transparent::DEFAULTS_META;
@@ -19,7 +19,7 @@ use crate::plan::{self, ListenerForm, ProxyId, plan};
 use crate::replicas::Replica;
 use crate::{
     Mesh, Notice, authz, destination_gaps, effective, gateway, literal_matches, no_effect, outside, peers,
-    restrictions, settings,
+    restrictions, settings, source_networks,
 };
 
 /// The object that a write in the REST API has created or changed.
@@ -257,6 +257,12 @@ fn entry(
                           connect to its Destination directly";
             notices.push(Notice::new(format!("service-defaults {name}"), reason));
         }
+    }
+
+    if let Some(networks) = entry.value.document::<NetworkIntentions>()
+        && may_see(&networks.name)
+    {
+        notices.extend(source_networks::notices(view, networks));
     }
 
     if kind == Kind::ServiceIntentions {

@@ -93,6 +93,9 @@ impl<'a> Affected<'a> {
                     self.is_general = true
                 }
                 Kind::ServiceIntentions | Kind::Grant => self.services.extend(kind.destination(name)),
+                Kind::NetworkIntentions => {
+                    self.services.insert(name.into());
+                }
                 Kind::JwtProvider => {
                     let users = view
                         .documents::<ServiceIntentions>()

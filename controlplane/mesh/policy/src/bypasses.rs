@@ -5,6 +5,7 @@ use weft_mesh::destination_gaps::{self, Cause};
 use weft_mesh::{Mesh, effective, outside};
 use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
+use weft_names::Network;
 use weft_state::StateView;
 
 use crate::explain::{Explanation, Question};
@@ -86,10 +87,22 @@ pub fn find(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, explanati
             (Opening::Exposed(path), Some(request)) if request.bare_path() != path.as_str() => continue,
             (Opening::Exposed(_), None) => false,
             (Opening::Exposed(_), Some(_)) | (Opening::Permissive, _) => lacks_proxy,
+            (Opening::Network(rule), _) => lacks_proxy && may_run_in(view, from, rule.network),
         };
         add(format!("{to} is open: any client without a certificate can call {opening}"), is_usual);
     }
     bypasses
+}
+
+/// Whether a service may call from a network: an instance has an address in it, or its addresses are not known.
+fn may_run_in(view: &StateView<'_>, service: &ServiceName, network: Network) -> bool {
+    let instances = view.instances(service);
+    let mut addresses = instances.iter().flat_map(|instance| {
+        let node = &instance.node.value;
+        node.tagged_addresses.values().chain([&node.address, &instance.service.value.address])
+    });
+    let is_outside = |text: &String| text.is_empty() || text.parse().is_ok_and(|address| !network.contains(address));
+    instances.is_empty() || !addresses.all(is_outside)
 }
 
 fn of_destination(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceName) -> Vec<Bypass> {

@@ -6,7 +6,7 @@ use weft_model::ApplyError;
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::ServiceIntentions;
-use weft_model::config_entry::{Assertion, AssertionMode, Grant, Invariant, Kind};
+use weft_model::config_entry::{Assertion, AssertionMode, Grant, Invariant, Kind, NetworkIntentions};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
 use weft_state::{State, StateView};
@@ -130,6 +130,7 @@ pub fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: &dyn Fn
             .iter()
             .map(|entry| entry.value.name())
             .chain(view.documents::<Grant>().map(|grant| grant.to.as_str()))
+            .chain(view.documents::<NetworkIntentions>().map(|entry| entry.name.as_str()))
             .chain([WILDCARD])
             .all(reads)
     };
@@ -148,6 +149,7 @@ fn reads_chains(view: &StateView<'_>, assertion: Assertion<'_>, reads: &dyn Fn(&
     let named = view
         .documents::<ServiceIntentions>()
         .map(|entry| &entry.name)
+        .chain(view.documents::<NetworkIntentions>().map(|entry| &entry.name))
         .chain(view.documents::<Grant>().map(|grant| &grant.to));
     // A source with a wildcard also stands for services that do not exist yet.
     let sources = view.documents::<ServiceIntentions>().flat_map(|entry| &entry.sources).map(|source| &source.name);

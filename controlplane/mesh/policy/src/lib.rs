@@ -17,6 +17,7 @@ pub mod diagnosis;
 pub mod explain;
 pub mod invariants;
 pub mod lint;
+pub mod network_access;
 pub mod observed;
 mod openings;
 pub mod patch;

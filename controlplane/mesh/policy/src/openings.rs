@@ -1,4 +1,4 @@
-//! The settings that let clients without a certificate reach a service. No intention applies to these clients.
+//! The settings that let clients without a certificate reach a service. No intention for a service applies to them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,7 +7,7 @@ use weft_mesh::call::Basis;
 use weft_mesh::{effective, exposed_checks, plan};
 use weft_model::ServiceName;
 use weft_model::catalog::{Service, ServiceKind};
-use weft_model::config_entry::ServiceDefaults;
+use weft_model::config_entry::{NetworkIntentions, NetworkRule, ServiceDefaults};
 use weft_state::StateView;
 
 /// A way around the intentions of a service.
@@ -17,11 +17,20 @@ pub(crate) enum Opening {
     Permissive,
     /// A listener of its own forwards the requests for this path.
     Exposed(String),
+    /// The public listeners forward these connections without TLS.
+    Network(NetworkRule),
 }
 
-/// The ways in which clients without a certificate can bypass the intentions of a service: exposed paths and permissive
-/// mTLS. Config entries always count, and with `Basis::Registrations` the registered sidecars do too. `*` stands for
-/// any service without config entries of its own.
+impl Opening {
+    /// Whether all calls that pass through another opening of the same kind pass through this one.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        if let (Self::Network(own), Self::Network(other)) = (self, other) { own.covers(*other) } else { self == other }
+    }
+}
+
+/// The ways in which clients without a certificate can bypass the intentions of a service: exposed paths, source
+/// networks and permissive mTLS. Config entries always count, and with `Basis::Registrations` the registered sidecars do
+/// too. `*` stands for any service without config entries of its own.
 pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> BTreeSet<Opening> {
     let central = effective::proxy(view, &Service { name: service.clone(), ..Service::default() }).expose;
     let mut paths = central.paths;
@@ -46,13 +55,15 @@ pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> B
     } else {
         plan::is_written_permissive(view, service, &mut Vec::new()) == Some(true)
     };
-    exposed.chain(is_permissive.then_some(Opening::Permissive)).collect()
+    let networks = view.network_rules(service).into_iter().map(Opening::Network);
+    exposed.chain(networks).chain(is_permissive.then_some(Opening::Permissive)).collect()
 }
 
 /// The services whose config entries may give them other openings than `*` has.
 pub(crate) fn with_own_settings<'a>(view: &StateView<'a>) -> impl Iterator<Item = &'a str> + use<'a> {
     let is_set = |own: &&ServiceDefaults| !own.expose.paths.is_empty() || !own.mutual_tls_mode.is_empty();
-    view.documents().filter(is_set).map(|own| own.name.as_str())
+    let with_networks = view.documents::<NetworkIntentions>().map(|entry| entry.name.as_str());
+    view.documents().filter(is_set).map(|own| own.name.as_str()).chain(with_networks)
 }
 
 /// Writes the calls that pass, and the setting: `/metrics (Expose)`.
@@ -61,6 +72,7 @@ impl fmt::Display for Opening {
         match self {
             Self::Permissive => f.write_str("everything (MutualTLSMode permissive)"),
             Self::Exposed(path) => write!(f, "{path} (Expose)"),
+            Self::Network(rule) => write!(f, "{rule} (network-intentions)"),
         }
     }
 }

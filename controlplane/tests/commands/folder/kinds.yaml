@@ -36,4 +36,5 @@
 - { Kind: jwt-provider, Name: users, Issuer: users, JSONWebKeySet: { Local: { Filename: /etc/keys.json } } }
 - { Kind: invariant, Name: vault, Never: [{ From: web, To: vault }] }
 - { Kind: canary, Name: cart, From: cart-v1, To: cart-v2, Steps: [20, 100], MaxErrorRate: 0 }
+- { Kind: network-intentions, Name: lobby, Sources: [{ Network: 192.0.2.0/24, Port: 443, Description: balancer }, { Network: "2001:db8::9" }] }
 - { Kind: cluster-defaults, Name: global, Settings: { connect_retries: false, caller_address: proxy } }

@@ -91,3 +91,8 @@ apiVersion: weft.internal/v1alpha1
 kind: Canary
 metadata: {name: cart}
 spec: {from: cart, to: cart-next, steps: [20, 50.5], interval: 1s, deadline: 2s, maxErrorRate: 5}
+---
+apiVersion: weft.internal/v1alpha1
+kind: NetworkIntentions
+metadata: {name: lobby}
+spec: {sources: [{network: 192.0.2.0/24, port: 443}]}

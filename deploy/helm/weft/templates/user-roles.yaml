@@ -17,7 +17,8 @@ rules:
     # A JWTProvider can have a symmetric key, and so needs the role edit, as Secrets do.
     {{- end }}
     resources:
-      [servicedefaults, serviceintentions, servicerouters, servicesplitters, serviceresolvers, ingressgateways, terminatinggateways, canaries
+      [servicedefaults, serviceintentions, networkintentions, servicerouters, servicesplitters, serviceresolvers,
+      ingressgateways, terminatinggateways, canaries
       {{- if eq $role "view" }}, proxydefaults, meshes, exportedservices, invariants{{ end }}]
     verbs: {{ toJson $verbs }}
   # A Gateway may be of the class of another controller, so creating one stays a right of its own.

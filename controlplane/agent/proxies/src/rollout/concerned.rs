@@ -71,6 +71,8 @@ pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<Service
         if *kind == Kind::Canary || kind.chains() == Chains::OfService {
             has_routes = true;
             services.insert(name.as_str().into());
+        } else if *kind == Kind::NetworkIntentions {
+            services.insert(name.as_str().into());
         } else {
             services.insert(kind.destination(name)?);
         }

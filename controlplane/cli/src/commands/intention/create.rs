@@ -7,7 +7,9 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, ClientError, parse_value};
 use weft_model::ErrorCode;
+use weft_model::config_entry::source_network;
 
+use super::network::NetworkFlags;
 use super::selector::{IntentionSelector, service, with_services};
 use super::show;
 use crate::commands::grant::GrantFlags;
@@ -25,6 +27,7 @@ Examples:
   weft intention create --deny --replace '*' api
   weft intention create --deny --wait web api
   weft intention create --for 2h --reason INC-4711 web payments
+  weft intention create --network --port 443 0.0.0.0/0 nginx
   weft intention create --file one.json two.hcl
   echo '{\"SourceName\":\"web\",\"DestinationName\":\"api\",\"Action\":\"allow\"}' | weft intention create --file -
 
@@ -38,13 +41,13 @@ pub(crate) struct Create {
     #[arg(long)]
     allow: bool,
     /// Deny connections
-    #[arg(long, conflicts_with = "duration")]
+    #[arg(long, conflicts_with_all = ["duration", "network"])]
     deny: bool,
     /// Read intentions from files, in JSON or HCL
-    #[arg(long, conflicts_with = "duration")]
+    #[arg(long, conflicts_with_all = ["duration", "network"])]
     file: bool,
     /// Metadata of the intention; may be given several times
-    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value::parse)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value::parse, conflicts_with = "network")]
     meta: Vec<(String, String)>,
     /// Description of the intention
     #[arg(long, value_name = "TEXT")]
@@ -52,6 +55,8 @@ pub(crate) struct Create {
     /// Replace an existing intention
     #[arg(long, conflicts_with = "duration")]
     replace: bool,
+    #[command(flatten)]
+    source: NetworkFlags,
     #[command(flatten)]
     grant: GrantFlags,
     #[command(flatten)]
@@ -64,6 +69,13 @@ impl Create {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
         let client = self.write.client(env)?;
+        if self.source.network {
+            if self.grant.duration.is_some() {
+                return Err(Failure::new("Error: --for creates a grant, whose source cannot be a network"));
+            }
+            self.source.create(&client, &self.words, self.description.as_deref(), self.replace).await?;
+            return self.write.finish(&client).await;
+        }
         if self.grant.duration.is_some() {
             let note = self.description.as_deref().or(self.write.note());
             self.grant.create(&client, &self.words, note, &self.meta.iter().cloned().collect()).await?;
@@ -88,6 +100,10 @@ impl Create {
         let [source, destination] = self.words.as_slice() else {
             return Err(Failure::new("Error: Must specify two arguments: source and destination"));
         };
+        if source_network(source).is_ok() {
+            eprintln!("Notice: {source} is taken as the name of a service: add --network for callers at this address");
+        }
+
         let mut intention = Map::from_iter([
             ("SourceName".to_owned(), json!(service(namespace, source)?)),
             ("DestinationName".to_owned(), json!(service(namespace, destination)?)),

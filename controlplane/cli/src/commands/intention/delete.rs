@@ -4,6 +4,7 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
 use weft_model::intention::Action;
 
+use super::network::NetworkFlags;
 use super::selector::IntentionSelector;
 use crate::commands::grant;
 use crate::output;
@@ -13,11 +14,15 @@ use crate::wait::CutFlags;
 ///
 /// If the two services have grants, these are deleted too, and an intention that restricts the calls stays.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft intention delete web api")]
+#[command(
+    after_help = "Examples:\n  weft intention delete web api\n  weft intention delete --network --port 443 0.0.0.0/0 nginx"
+)]
 pub(crate) struct Delete {
     /// Source and destination service, or the ID of the intention
     #[arg(value_name = "SRC DST | ID", num_args = 0..)]
     target: Vec<String>,
+    #[command(flatten)]
+    source: NetworkFlags,
     #[command(flatten)]
     write: CutFlags,
 }
@@ -26,6 +31,11 @@ impl Delete {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let selector = IntentionSelector::read(&self.target)?;
         let client = self.write.client(env)?;
+        if self.source.network {
+            self.source.delete(&client, &self.target).await?;
+            return self.write.finish(&client).await;
+        }
+
         let existing = selector.fetch(&client).await.context("Error reading the intention")?;
 
         // Undoing `create --for` revokes the grant, and must not delete a deny rule that the grant has suspended.

@@ -4,7 +4,7 @@ use weft_client::HttpFlags;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
 
-use super::show;
+use super::{network, show};
 use crate::changes::AsOfFlag;
 use crate::commands::grant;
 use crate::output::{self, Format, FormatFlag};
@@ -30,13 +30,24 @@ impl List {
         let request = client.get("/v1/connect/intentions").param_if("filter", self.filter.as_deref());
         let intentions =
             self.as_of.add_to(request).read_json::<Vec<_>>().await.context("Failed to retrieve the intentions list")?;
-        let shows_grants = self.filter.is_none() && self.format.format == Format::Pretty;
-        let grants =
-            if shows_grants { grant::read(self.as_of.add_to(client.get(grant::PATH))).await? } else { Vec::new() };
-        self.format.print(&intentions, |all| match (grants.is_empty(), all.is_empty()) {
-            (true, _) => table(all),
-            (false, true) => grant::table(&grants),
-            (false, false) => format!("{}\n{}", grant::table(&grants), table(all)),
+
+        let mut tables = Vec::new();
+        if self.filter.is_none() && self.format.format == Format::Pretty {
+            let grants = grant::read(self.as_of.add_to(client.get(grant::PATH))).await?;
+            if !grants.is_empty() {
+                tables.push(grant::table(&grants));
+            }
+            let networks = network::read(self.as_of.add_to(client.get(network::PATH))).await?;
+            if !networks.is_empty() {
+                tables.push(network::table(&networks));
+            }
+        }
+
+        self.format.print(&intentions, |all| {
+            if tables.is_empty() || !all.is_empty() {
+                tables.push(table(all));
+            }
+            tables.join("\n")
         })
     }
 }

@@ -6,6 +6,7 @@ mod delete;
 mod get;
 mod list;
 mod matching;
+mod network;
 mod selector;
 mod show;
 mod suggest;

@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
+use super::network_intentions::{SOURCES_MAX, source_network};
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::{GRANTS, REVISIONS};
+use crate::feature::{GRANTS, REVISIONS, SOURCE_NETWORKS};
 use crate::intention::{HeaderPermission, HttpPermission, JwtRequirement};
 use crate::names::ServiceName;
 use crate::re2;
@@ -42,6 +43,9 @@ pub struct Calls {
     /// The services that count neither as callers nor as links of a chain.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub except: Vec<ServiceName>,
+    /// The networks that `network-intentions` may allow to make these calls.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub except_networks: Vec<String>,
     pub to: ServiceName,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_exact: String,
@@ -97,6 +101,12 @@ impl Invariant {
 }
 
 impl Calls {
+    /// Whether a network is within one of `except_networks`.
+    #[must_use]
+    pub fn excepts(&self, network: weft_names::Network) -> bool {
+        self.except_networks.iter().any(|text| source_network(text).is_ok_and(|excepted| excepted.covers(network)))
+    }
+
     /// The conditions for the path, the method and the headers.
     #[must_use]
     pub fn http(&self) -> HttpPermission {
@@ -122,6 +132,7 @@ impl Assertion<'_> {
         if !except.is_empty() && !from.is_wildcard() && self.mode != AssertionMode::NeverThrough {
             faults.add(format!("{place}.Except"), "has no effect unless From is '*', or Through is set for Never");
         }
+        self.validate_networks(&format!("{place}.ExceptNetworks"), faults);
 
         let http = self.calls.http();
         http.validate(place, faults);
@@ -135,6 +146,22 @@ impl Assertion<'_> {
             jwt.validate(&format!("{place}.JWT"), faults);
         }
     }
+
+    fn validate_networks(&self, place: &str, faults: &mut Faults) {
+        let networks = &self.calls.except_networks;
+        if networks.len() > SOURCES_MAX {
+            return faults.add(place, format!("must have at most {SOURCES_MAX} items"));
+        }
+        if !networks.is_empty() && self.mode == AssertionMode::Always {
+            faults.add(place, "has no effect in Always");
+        }
+
+        for (position, text) in networks.iter().enumerate() {
+            if let Err(error) = source_network(text) {
+                faults.add(format!("{place}[{position}]"), error.to_string());
+            }
+        }
+    }
 }
 
 impl Entry for Invariant {
@@ -145,7 +172,9 @@ impl Entry for Invariant {
     }
 
     fn level(&self) -> u32 {
-        if self.namespace().is_some() {
+        if self.assertions().any(|assertion| !assertion.calls.except_networks.is_empty()) {
+            SOURCE_NETWORKS
+        } else if self.namespace().is_some() {
             crate::feature::TEAMS
         } else if self.except_grants {
             GRANTS

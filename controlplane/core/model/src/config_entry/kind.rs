@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::{
     ApiGateway, Canary, ClusterDefaults, Entry, ExportedServices, FileSystemCertificate, Grant, HttpRoute,
-    IngressGateway, InlineCertificate, Invariant, JwtProvider, MESH_NAME, Mesh, ProxyDefaults, ServiceDefaults,
-    ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute, TerminatingGateway,
+    IngressGateway, InlineCertificate, Invariant, JwtProvider, MESH_NAME, Mesh, NetworkIntentions, ProxyDefaults,
+    ServiceDefaults, ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute, TerminatingGateway,
 };
 use crate::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use crate::catalog::Meta;
@@ -209,6 +209,7 @@ kinds! {
     Grant: "grant", Grant, None, &schema::ENTRY;
     Canary: "canary", Service, None, &schema::ENTRY;
     ClusterDefaults: "cluster-defaults", AllProxies, None, &schema::ENTRY;
+    NetworkIntentions: "network-intentions", Intention, None, &schema::ENTRY;
 }
 
 /// The config entry kinds that only Consul Enterprise has, with the error that Consul's Community Edition returns for

@@ -22,6 +22,7 @@ mod load_balancer;
 mod mesh;
 mod meta_fields;
 pub mod namespaces;
+mod network_intentions;
 mod otel_access_log;
 mod property_override;
 mod protocol;
@@ -82,6 +83,7 @@ pub use load_balancer::{
 pub use mesh::{
     EscapedSlashesAction, HttpConfig, MESH_NAME, Mesh, MeshTls, RequestNormalization, TlsDirection, UnderscoresAction,
 };
+pub use network_intentions::{NetworkIntentions, NetworkRule, NetworkSource, SourceNetworkError, source_network};
 pub use otel_access_log::{LogRetries, OtelAccessLog};
 pub use property_override::{PatchedResource, PropertyPatch};
 pub use protocol::Protocol;

@@ -85,6 +85,7 @@ const fn references(kind: Kind) -> &'static [Reference] {
         Kind::Canary
         | Kind::ProxyDefaults
         | Kind::ClusterDefaults
+        | Kind::NetworkIntentions
         | Kind::Mesh
         | Kind::InlineCertificate
         | Kind::FileSystemCertificate

@@ -1,8 +1,10 @@
 //! Queries of intentions and of the default intention policy. All lists are in the order of evaluation: by descending
 //! precedence, then by name.
 
+use std::net::IpAddr;
+
 use weft_model::catalog::Indexed;
-use weft_model::config_entry::{ConfigEntry, Grant, Kind, ServiceIntentions, Source};
+use weft_model::config_entry::{ConfigEntry, Grant, Kind, NetworkIntentions, NetworkRule, ServiceIntentions, Source};
 use weft_model::intention::{DefaultPolicy, Intention, precedence};
 use weft_model::names::WILDCARD;
 use weft_model::trial::Trial;
@@ -112,6 +114,20 @@ impl<'a> StateView<'a> {
         self.note(Topic::Intentions(destination.clone()));
         self.entry_intentions(destination.as_str())
             .find(|intention| intention.source == *source && intention.source_peer == peer)
+    }
+
+    /// The networks from which callers without a proxy may connect to a service.
+    #[must_use]
+    pub fn network_rules(&self, service: &ServiceName) -> Vec<NetworkRule> {
+        self.document::<NetworkIntentions>(service.as_str()).map(|entry| entry.rules().collect()).unwrap_or_default()
+    }
+
+    /// The rule that lets an address connect to a port of a service without mutual TLS. If the port is not known, only a
+    /// rule for all ports counts.
+    #[must_use]
+    pub fn admitting_network(&self, service: &ServiceName, address: IpAddr, port: Option<u16>) -> Option<NetworkRule> {
+        let connection = NetworkRule { network: address.to_canonical().into(), port };
+        self.network_rules(service).into_iter().find(|rule| rule.covers(connection))
     }
 
     /// The default intention policy of the cluster; `None` until a leader has written it.

@@ -1,5 +1,6 @@
 //! The inbound side of a sidecar: its public listener and the cluster of its application.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use weft_model::catalog::{
 use weft_model::config_entry::MutualTlsMode;
 use weft_model::config_entry::Protocol;
 use weft_model::registration::transparent;
+use weft_names::Network;
 use weft_state::StateView;
 
 use super::filters::Extensions;
@@ -24,7 +26,7 @@ use crate::no_effect::EXACT;
 use crate::opaque::Opaque;
 use crate::restrictions::limits;
 use crate::routing::{HashPolicy, millis};
-use crate::{Notice, effective, names};
+use crate::{Notice, effective, names, source_networks};
 
 pub(super) const CONNECT_TIMEOUT_MS: u64 = 5000;
 
@@ -51,6 +53,8 @@ pub struct Inbound {
     pub balance: bool,
     /// Whether connections without TLS are forwarded to the application, without any check: for migrations.
     pub is_permissive: bool,
+    /// The networks whose connections are forwarded in that way in strict mode too.
+    pub networks: BTreeSet<Network>,
     /// Whether the kernel redirects all ports of the application to the listener, and these connections keep their port.
     pub keeps_called_port: bool,
     /// Whether the listener tells Envoy's cluster the address of the caller; see [`Source::Caller`].
@@ -152,6 +156,7 @@ fn add_listener(
 
     let inbound = Inbound {
         form: listeners.form,
+        networks: source_networks::admitted(view, &inbound.service, &app.local),
         extensions: filters.http.clone(),
         connection_filters: filters.of_connections(inbound.protocol),
         logs: filters.logs.clone(),
@@ -166,6 +171,10 @@ fn add_listener(
     let mut custom = |key| if port.is_empty() { config.text(key, &mut plan.notices) } else { None };
     let custom_listener = custom("envoy_public_listener_json");
     let custom_cluster = custom("envoy_local_cluster_json");
+    if custom_listener.is_some() && !inbound.networks.is_empty() {
+        inbound.networks.clear();
+        plan.notice(&about, "network-intentions have no effect with envoy_public_listener_json".to_owned());
+    }
 
     let app = app.of_sidecar(view, service, proxy, inbound.form, custom_listener.is_none());
     inbound.passes_caller = app.source == Source::Caller && !app.is_for_built_in_proxy;
@@ -431,6 +440,7 @@ fn listener(
         keeps_header_case,
         balance: config.is("balance_inbound_connections", EXACT, notices).unwrap_or_default(),
         is_permissive: false,
+        networks: BTreeSet::new(),
         keeps_called_port: false,
         passes_caller: false,
         has_tokens: false,

@@ -93,6 +93,7 @@ pub fn unenforceable(entry: &ConfigEntry) -> Faults {
         // These kinds need no check.
         ConfigEntry::ServiceIntentions(_)
         | ConfigEntry::Grant(_)
+        | ConfigEntry::NetworkIntentions(_)
         | ConfigEntry::Canary(_)
         | ConfigEntry::ClusterDefaults(_)
         | ConfigEntry::ServiceRouter(_)

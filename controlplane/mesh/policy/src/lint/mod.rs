@@ -9,6 +9,7 @@
 mod access;
 mod instances;
 mod large_mesh;
+mod networks;
 mod protections;
 mod protocols;
 mod remote;
@@ -62,6 +63,8 @@ pub enum Code {
     RefusedRoute,
     PermissionsOnTcp,
     OpenService,
+    /// A source network allows more than its author may expect.
+    WideNetwork,
     /// A registration exposes a path, as those of pods do for their probes.
     ExposedPath,
     /// Calls to or from another datacenter or a peer have no way.
@@ -140,6 +143,9 @@ impl Code {
                 "Give the caller the action allow or deny, or the port an HTTP protocol",
             ),
             Self::OpenService => ("open-service", Warning, "Remove the setting, unless anybody may make these calls"),
+            Self::WideNetwork => {
+                ("wide-network", Warning, "Name only the addresses and the port that the callers need")
+            }
             Self::ExposedPath => ("exposed-path", Info, "Remove the path, unless anybody may call it"),
             Self::Unreachable => {
                 ("unreachable", Warning, "\"weft explain\" with the caller and the service says what to do")
@@ -327,6 +333,7 @@ pub fn lint(
     }
 
     findings.extend(access::findings(&context));
+    findings.extend(networks::findings(&context));
     for node in view.nodes().into_iter().map(|node| node.value) {
         if reads(NamedResource::Node, node.name.as_str()) {
             findings.extend(instances::on_node(&context, &node));

@@ -32,7 +32,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
 /// The services that a config entry names, each with its role there.
 fn named(entry: &ConfigEntry) -> Vec<(&'static str, ServiceName)> {
     let mut names = Vec::new();
-    if matches!(entry.kind(), Kind::ServiceDefaults | Kind::ServiceIntentions) {
+    if matches!(entry.kind(), Kind::ServiceDefaults | Kind::ServiceIntentions | Kind::NetworkIntentions) {
         names.push(("service", entry.name().into()));
     }
     if let Some(intentions) = entry.document::<ServiceIntentions>() {

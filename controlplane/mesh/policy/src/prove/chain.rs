@@ -10,7 +10,7 @@ use weft_mesh::authz;
 use weft_mesh::authz::space::Unknown;
 use weft_mesh::call::{Basis, Caller};
 use weft_model::ServiceName;
-use weft_model::config_entry::{Calls, ServiceDefaults, ServiceIntentions, Source};
+use weft_model::config_entry::{Calls, NetworkIntentions, ServiceDefaults, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::{ALL, WILDCARD};
 
@@ -270,6 +270,7 @@ impl<'a> Prover<'a> {
             .filter(|name| seen.insert((*name).clone(), ()).is_none())
             .cloned()
             .chain(open)
+            .chain(view.documents::<NetworkIntentions>().map(|entry| entry.name.clone()))
             .chain(self.state.grants().flat_map(|grant| [grant.from.clone(), grant.to.clone()]))
             .chain([WILDCARD.into()])
             .collect()

@@ -148,7 +148,7 @@ fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange
 
     let mut changes = Vec::new();
     for name in affected_names(&comparison, &routed).iter().filter(|name| shows(name)) {
-        // First the change for clients without a certificate: permissive mTLS and exposed paths.
+        // First the change for clients without a certificate: permissive mTLS, source networks and exposed paths.
         changes.extend(comparison.without_tls(name));
 
         let is_routed = routed.contains(name);

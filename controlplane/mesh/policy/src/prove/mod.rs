@@ -158,6 +158,12 @@ pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&Serv
     notices
 }
 
+/// The result for an assertion that clients without a certificate can bypass.
+fn open_service(service: &ServiceName, opening: &Opening) -> Proof {
+    let reason = format!("{} is open: any client without a certificate can call {opening}", Caller::own(service));
+    Proof::Unknown(Unknown::new(&reason))
+}
+
 /// The proof of one assertion in one state. All its searches share a budget.
 struct Prover<'a> {
     state: Routed<'a>,
@@ -211,9 +217,8 @@ impl<'a> Prover<'a> {
 
         // The intentions hold, but clients without a certificate may bypass them. Name the widest opening.
         let openings = self.openings();
-        let widest = Opening::Permissive.to_string();
-        match openings.iter().find(|text| text.ends_with(&widest)).or(openings.first()) {
-            Some(opening) => Proof::Unknown(Unknown::new(opening)),
+        match openings.iter().find(|(_, opening)| *opening == Opening::Permissive).or(openings.first()) {
+            Some((service, opening)) => open_service(service, opening),
             None => Proof::Holds { rests_on: self.rests_on },
         }
     }
@@ -359,31 +364,29 @@ impl<'a> Prover<'a> {
         ports.names().filter(counts).cloned().collect()
     }
 
-    /// Describes each way in which clients without a certificate can make the calls that a `never` forbids.
-    fn openings(&mut self) -> BTreeSet<String> {
+    /// The ways in which clients without a certificate can make the calls that a `never` forbids.
+    fn openings(&mut self) -> BTreeSet<(ServiceName, Opening)> {
         let Assertion { mode, calls, .. } = self.assertion;
-        let mut texts = BTreeSet::new();
+        let mut found = BTreeSet::new();
         if mode == AssertionMode::Always {
-            return texts;
+            return found;
         }
-        let text = |service: &ServiceName, opening: &Opening| {
-            format!("{} is open: any client without a certificate can call {opening}", Caller::own(service))
-        };
+        let counts = |opening: &Opening| !matches!(opening, Opening::Network(rule) if calls.excepts(rule.network));
 
         // `false`, here and below, turns off the special handling of ambiguous paths (`guard_paths`).
         let matching = space::matching(calls, Action::Allow, false);
-        for opening in &self.state.openings(&calls.to) {
+        for opening in self.state.openings(&calls.to).into_iter().filter(counts) {
             // Skip an exposed path that none of the assertion's requests has.
-            if let Opening::Exposed(path) = opening {
+            if let Opening::Exposed(path) = &opening {
                 let within = Expr::All(vec![matching.clone(), Expr::Path(Text::of(Form::Exact, path))]);
                 if space::request(&within, Action::Allow, false, &mut self.budget) == Ok(None) {
                     continue;
                 }
             }
-            texts.insert(text(&calls.to, opening));
+            found.insert((calls.to.clone(), opening));
         }
         if !self.follows_chains() {
-            return texts;
+            return found;
         }
 
         // An open service in a chain is a way in, too. The search fills `links` as a side effect.
@@ -392,15 +395,19 @@ impl<'a> Prover<'a> {
         }
         let may_be_open = self.may_be_open();
         for link in self.links.iter().filter(|link| may_be_open(link.as_str())) {
-            texts.extend(self.state.openings(link).iter().map(|opening| text(link, opening)));
+            found.extend(self.state.openings(link).into_iter().filter(counts).map(|opening| (link.clone(), opening)));
         }
-        texts
+        found
     }
 
     /// The first opening that the state of `before` does not have.
     fn opened_since(&mut self, before: &mut Prover<'_>) -> Option<Proof> {
         let openings = Some(self.openings()).filter(|openings| !openings.is_empty())?;
-        openings.difference(&before.openings()).next().map(|opening| Proof::Unknown(Unknown::new(opening)))
+        let former = before.openings();
+        let (service, opening) = openings
+            .iter()
+            .find(|(service, opening)| !former.iter().any(|(known, old)| known == service && old.covers(opening)))?;
+        Some(open_service(service, opening))
     }
 
     /// Whether this state has already had what a later one is refused for. A chain that was open excuses other chains, and

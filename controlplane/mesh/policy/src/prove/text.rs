@@ -17,7 +17,8 @@ pub fn statement(Assertion { mode, calls, except_grants }: Assertion<'_>) -> Str
     let requests = authz::requests_text(Some(&calls.http()), calls.jwt.as_ref());
     let text = format!("{} {word} {} {requests}", calls.from, calls.to);
 
-    let except: Vec<_> = calls.except.iter().map(ServiceName::as_str).collect();
+    let networks = calls.except_networks.iter().map(String::as_str);
+    let except: Vec<_> = calls.except.iter().map(ServiceName::as_str).chain(networks).collect();
     let through = (mode == AssertionMode::NeverThrough).then(|| "also through other services".to_owned());
     let except = (!except.is_empty()).then(|| format!("except {}", except.join(", ")));
     let grants = (except_grants && mode != AssertionMode::Always).then(|| "except by a grant with a reason".to_owned());

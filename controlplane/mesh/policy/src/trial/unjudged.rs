@@ -95,9 +95,14 @@ fn of_service(before: &StateView<'_>, after: &StateView<'_>, name: &ServiceName,
     let old_openings = openings::of(before, name, Basis::Registrations);
     let new_openings = openings::of(after, name, Basis::Registrations);
     // The end of permissive mTLS is left out, because a trial does check for callers without TLS.
-    if old_openings.difference(&new_openings).any(|closed| *closed != Opening::Permissive) {
+    if old_openings.difference(&new_openings).any(|closed| matches!(closed, Opening::Exposed(_))) {
         reasons
             .push(format!("a trial cannot judge the calls without TLS to a path that {shown} would no longer expose"));
+    }
+
+    let mut old_networks = old_openings.iter().filter(|old| matches!(old, Opening::Network(_)));
+    if old_networks.any(|old| !new_openings.iter().any(|new| new.covers(old))) {
+        reasons.push(format!("a trial cannot judge the calls from a network that {shown} would no longer allow"));
     }
 
     let new_consumers = peers::consumers(after, name);

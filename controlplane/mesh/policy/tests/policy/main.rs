@@ -6,6 +6,7 @@ mod explain;
 mod grants;
 mod large_mesh;
 mod namespaces;
+mod networks;
 mod prove;
 mod remembered;
 mod routes;

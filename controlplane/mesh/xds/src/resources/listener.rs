@@ -23,7 +23,7 @@ use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 
 use super::common::{bind_address, marked, millis, uint, with_ipv6};
 use super::matcher::{self, select};
-use super::{access_log, agent_log, filter, tls};
+use super::{access_log, agent_log, filter, source_networks, tls};
 use crate::set::Resource;
 
 /// How long a client may send nothing before its connection counts as one without TLS.
@@ -37,10 +37,16 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, setting
         additional_addresses: with_ipv6(&inbound.bind, inbound.has_ipv6.then_some(Ipv6Addr::UNSPECIFIED)),
         ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
     };
-    if inbound.passes_caller || (inbound.keeps_called_port && inbound.form != ListenerForm::BuiltInProxy) {
+    let has_networks = !inbound.networks.is_empty() && matches!(inbound.bind, Bind::Tcp { .. });
+    if inbound.passes_caller
+        || ((inbound.keeps_called_port || has_networks) && inbound.form != ListenerForm::BuiltInProxy)
+    {
         by_called_port(&mut listener, inbound, settings);
     } else if inbound.is_permissive {
         add_plain_text(&mut listener, filter::plain_text(inbound, settings), inbound.keeps_called_port);
+    }
+    if has_networks {
+        source_networks::add(&mut listener, inbound, settings);
     }
     Resource::of(&Listener { access_log: inbound_logs(inbound.form.reports(), settings), ..listener })
 }

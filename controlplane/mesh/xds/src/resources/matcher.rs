@@ -30,12 +30,13 @@ pub(super) fn custom<M: Message + Name, C: Message + Name>(input: &M, config: &C
 
 /// Whether the called address is in one of these networks.
 pub(super) fn in_networks<'a>(networks: impl IntoIterator<Item = &'a Network>, stat_prefix: &str) -> Predicate {
-    let range = |network: &Network| CidrRange {
-        address_prefix: network.address().to_string(),
-        prefix_len: Some(UInt32Value { value: network.bits() }),
-    };
-    let ranges = Ip { cidr_ranges: networks.into_iter().map(range).collect(), stat_prefix: stat_prefix.to_owned() };
+    let ranges =
+        Ip { cidr_ranges: networks.into_iter().map(cidr_range).collect(), stat_prefix: stat_prefix.to_owned() };
     custom(&DestinationIpInput::default(), &ranges)
+}
+
+pub(super) fn cidr_range(network: &Network) -> CidrRange {
+    CidrRange { address_prefix: network.address().to_string(), prefix_len: Some(UInt32Value { value: network.bits() }) }
 }
 
 pub(super) fn regex(pattern: &str) -> RegexMatcher {

@@ -36,6 +36,7 @@ mod route;
 pub mod runtime;
 mod secret;
 mod shared;
+mod source_networks;
 mod spans;
 mod tls;
 mod topics;

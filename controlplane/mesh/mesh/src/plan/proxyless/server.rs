@@ -99,7 +99,11 @@ fn server(
     let refuses_all = refused.is_some();
     // These settings only cause a notice. gRPC's xDS support has no field for the connection age.
     let age = "MaxConnectionAge (set the maximum connection age in the options of the gRPC server)";
-    let ignored = [("MutualTLSMode", inbound.is_permissive), (age, inbound.max_age_ms.is_some())];
+    let ignored = [
+        ("MutualTLSMode", inbound.is_permissive),
+        ("network-intentions", !inbound.networks.is_empty()),
+        (age, inbound.max_age_ms.is_some()),
+    ];
     plan.notices.extend(refused.into_iter().chain(without_effect(&about, ignored)));
 
     // gRPC needs a listener resource with its exact address, so list every address that the server may bind.

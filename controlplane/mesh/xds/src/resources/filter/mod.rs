@@ -137,6 +137,12 @@ pub(super) fn plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
     spec.passes_caller.then(application::pass_caller).into_iter().chain([proxy]).collect()
 }
 
+/// The network filters for callers from an allowed network. They may be the public, so they cause no reports to the agent.
+pub(super) fn from_network(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
+    let proxy = network(tcp_proxy::NAME, any(&tcp_proxy::inbound(spec, &[], settings)));
+    spec.passes_caller.then(application::pass_caller).into_iter().chain([proxy]).collect()
+}
+
 /// The network filters of an upstream's listener.
 pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings) -> Vec<Filter> {
     if let Some(rule) = &spec.denial {

@@ -1,0 +1,143 @@
+//! `weft intention … --network`: edits and lists the sources of `network-intentions` entries.
+
+use std::num::NonZeroU16;
+
+use weft_api::wire::config_entry::EntryRow;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError, Request, encode_segment, parse_value};
+use weft_model::ErrorCode;
+use weft_model::config_entry::{ConfigEntry, Kind, NetworkIntentions, NetworkRule, NetworkSource, source_network};
+
+use crate::commands::grant::full_name;
+use crate::output::{self, printable};
+
+pub(super) const PATH: &str = "/v1/config/network-intentions";
+
+/// The flags that make the source of an intention a network.
+#[derive(Debug, clap::Args)]
+pub(super) struct NetworkFlags {
+    /// Take SRC as the IP address or CIDR block of callers without a proxy
+    #[arg(long)]
+    pub(super) network: bool,
+    /// Port of the application that the network may call [default: all its ports]
+    #[arg(long, value_name = "NUMBER", requires = "network")]
+    port: Option<NonZeroU16>,
+}
+
+impl NetworkFlags {
+    pub(super) async fn create(
+        &self,
+        client: &Client,
+        words: &[String],
+        description: Option<&str>,
+        replace: bool,
+    ) -> Result<(), Failure> {
+        let mut edit = self.begin(client, words).await?;
+        let line = edit.line();
+        let source = NetworkSource {
+            network: edit.rule.network.to_string(),
+            port: edit.rule.port.unwrap_or_default(),
+            description: description.unwrap_or_default().to_owned(),
+        };
+
+        match edit.position() {
+            None => edit.entry.sources.push(source),
+            Some(position) if replace => edit.entry.sources[position] = source,
+            Some(_) => return Err(Failure::new(format!("Error: {line} exists already; use --replace to replace it"))),
+        }
+        edit.write().await?;
+        output::print(&format!("Created: {line}"))
+    }
+
+    pub(super) async fn delete(&self, client: &Client, words: &[String]) -> Result<(), Failure> {
+        let mut edit = self.begin(client, words).await?;
+        let Some(position) = edit.position() else {
+            let line = edit.line();
+            return Err(Failure::new(format!("Error: there is no intention {line}: see \"weft intention list\"")));
+        };
+
+        edit.entry.sources.remove(position);
+        edit.write().await?;
+        output::print("Intention deleted.")
+    }
+
+    /// Reads the entry that the arguments name.
+    async fn begin(&self, client: &Client, words: &[String]) -> Result<Edit, Failure> {
+        let [network, service] = words else {
+            return Err(Failure::new("Error: expected a network and a service, as in: --network 10.0.0.0/24 web"));
+        };
+        let network = source_network(network).map_err(|error| Failure::new(format!("Error: the source {error}")))?;
+        let rule = NetworkRule { network, port: self.port.map(NonZeroU16::get) };
+        let service = full_name(client, service)?;
+
+        let client = client.clone().without_namespace();
+        let path = format!("{PATH}/{}", encode_segment(&service));
+        let stored = client.get(path.clone()).fetch_optional().await.context("Error reading the intentions")?;
+        let row: EntryRow<'_, NetworkIntentions> = match stored {
+            Some(stored) => parse_value(&stored).context("Error reading the intentions")?,
+            None => EntryRow::default(),
+        };
+
+        let entry = NetworkIntentions { name: service.into(), ..row.document };
+        Ok(Edit { client, path, entry, index: row.modify_index, rule })
+    }
+}
+
+/// The change of one source of an entry.
+struct Edit {
+    client: Client,
+    path: String,
+    entry: NetworkIntentions,
+    /// The modify index of the entry; 0 if it is new.
+    index: u64,
+    rule: NetworkRule,
+}
+
+impl Edit {
+    fn position(&self) -> Option<usize> {
+        self.entry.sources.iter().position(|source| source.rule() == Ok(self.rule))
+    }
+
+    fn line(&self) -> String {
+        printable(&format!("{} => {} (allow {})", self.rule.network, self.entry.name, ports(self.rule)))
+    }
+
+    /// Writes the entry, or deletes it if no source is left.
+    async fn write(self) -> Result<(), Failure> {
+        let request = if self.entry.sources.is_empty() {
+            self.client.delete(self.path)
+        } else {
+            let mut document = ConfigEntry::from(self.entry).to_json();
+            document["Kind"] = Kind::NetworkIntentions.as_str().into();
+            self.client.put("/v1/config").json(document)
+        };
+
+        let written = request.param("cas", &self.index.to_string()).send().await;
+        if !written.context("Error writing the intentions")?.is_true() {
+            return Err(Failure::new("Error: the intentions were changed meanwhile: run the command again"));
+        }
+        Ok(())
+    }
+}
+
+fn ports(rule: NetworkRule) -> String {
+    rule.port.map_or_else(|| "all ports".to_owned(), |port| format!("port {port}"))
+}
+
+/// The answer to a request for [`PATH`]. Older servers and Consul do not know the kind.
+pub(super) async fn read(request: Request<'_>) -> Result<Vec<NetworkIntentions>, Failure> {
+    match request.read().await {
+        Err(ClientError::Status { code: Some(ErrorCode::UnknownKind), .. }) => Ok(Vec::new()),
+        other => other.context("Error listing the intentions for networks"),
+    }
+}
+
+pub(super) fn table(entries: &[NetworkIntentions]) -> String {
+    let rows = entries.iter().flat_map(|entry| {
+        entry.sources.iter().map(move |source| {
+            let allows = source.rule().map(ports).unwrap_or_default();
+            [source.network.clone(), allows, entry.name.to_string(), source.description.clone()]
+        })
+    });
+    output::table_with_heading(["Network", "Allows", "Destination", "Description"], rows)
+}

@@ -1,0 +1,45 @@
+//! What `network-intentions` mean for the sidecars of a service.
+
+use std::collections::BTreeSet;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::NetworkIntentions;
+use weft_names::Network;
+use weft_state::StateView;
+
+use crate::Notice;
+use crate::address::Local;
+
+/// The networks whose connections without mutual TLS a sidecar forwards to this address of its application.
+pub(crate) fn admitted(view: &StateView<'_>, service: &ServiceName, application: &Local) -> BTreeSet<Network> {
+    let port = match application {
+        Local::Tcp { port, .. } => Some(*port),
+        Local::Pipe { .. } => None,
+    };
+    view.network_rules(service).into_iter().filter(|rule| rule.has_port(port)).map(|rule| rule.network).collect()
+}
+
+/// The ports of the applications behind the sidecars of a service. Empty if it has no sidecar.
+#[must_use]
+pub fn application_ports(view: &StateView<'_>, service: &ServiceName) -> BTreeSet<u16> {
+    view.mesh_registrations(service).flat_map(|(node, sidecar)| view.sidecar_ports(node, sidecar).into_keys()).collect()
+}
+
+/// Notices about the sources of an entry that no sidecar applies.
+pub(crate) fn notices(view: &StateView<'_>, entry: &NetworkIntentions) -> Vec<Notice> {
+    let service = &entry.name;
+    let notice = |reason: String| Notice::new(format!("network-intentions {service}"), reason);
+
+    let ports = application_ports(view, service);
+    if ports.is_empty() {
+        if view.instances(service).is_empty() && !view.is_linked(service) {
+            return Vec::new();
+        }
+        return vec![notice(format!("the entry has no effect: only sidecars apply it, and {service} has none"))];
+    }
+
+    let known = Vec::from_iter(ports.iter().map(u16::to_string)).join(", ");
+    let named: BTreeSet<u16> = entry.rules().filter_map(|rule| rule.port).collect();
+    let unknown = named.difference(&ports);
+    unknown.map(|port| notice(format!("Port {port} has no effect: the application listens on {known}"))).collect()
+}
