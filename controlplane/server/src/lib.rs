@@ -26,6 +26,7 @@ mod joining;
 mod listener_tls;
 mod listeners;
 mod log;
+mod own_addresses;
 mod pid_file;
 pub mod preflight;
 mod proxy_runtime;

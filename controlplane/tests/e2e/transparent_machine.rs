@@ -255,6 +255,42 @@ impl Machine {
         .await;
     }
 
+    async fn a_network_passes_strict_mode(&self) {
+        let sources = json!([{ "Network": "10.79.0.0/24", "Port": 8443 }, { "Network": "fd79::2" }]);
+        for service in ["db", "blog"] {
+            self.agent
+                .write_config(&json!({ "Kind": "network-intentions", "Name": service, "Sources": sources }))
+                .await;
+        }
+        until_answered(&self.stranger, "https://10.79.0.1:8443", "10.79.0.2").await;
+        until_answered(&self.stranger, "[fd79::1]:5432", "fd79::2").await;
+        assert_eq!(call(&self.stranger, "10.79.0.1:5432").await, "");
+
+        for service in ["db", "blog"] {
+            self.agent.delete(&format!("/v1/config/network-intentions/{service}")).await;
+        }
+        until_answered(&self.stranger, "[fd79::1]:5432", "").await;
+    }
+
+    async fn a_floating_address_joins_the_mesh(&self) {
+        // A crashed machine still claims the second address, and its sidecar had another port.
+        let proxy = json!({ "DestinationServiceName": "db", "LocalServicePort": 5432, "Mode": "transparent" });
+        let crashed = json!({
+            "Node": "0-crashed", "Address": "10.78.0.99", "TaggedAddresses": { "weft_machine_0": "10.78.0.51" },
+            "Service": { "Kind": "connect-proxy", "Service": "db-sidecar-proxy", "Port": 21999, "Proxy": proxy },
+        });
+        self.agent.put("/v1/catalog/register", &crashed).await;
+
+        sh("ip addr add 10.78.0.50/24 dev to78");
+        sh("ip addr add 10.78.0.51/24 dev to78");
+        for url in ["10.78.0.50:5432", "10.78.0.51:5432"] {
+            until_answered(&self.container, url, "10.78.0.2").await;
+            until("a service of the same machine gets in", 10 * SECOND, async || !call(API, url).await.is_empty())
+                .await;
+        }
+        self.agent.put("/v1/catalog/deregister", &json!({ "Node": "0-crashed" })).await;
+    }
+
     async fn each_owner_has_its_own_identity(&self) {
         for (caller, url) in
             [(DB, "10.78.0.2:6379"), (BLOG, "10.78.0.2:6379"), (DB, "127.0.0.1:5000"), (BLOG, "10.78.0.1:5432")]
@@ -380,6 +416,8 @@ async fn all_steps(proxy: &str) -> Option<Machine> {
     let machine = Machine::start(proxy).await;
     machine.strangers_go_on_until_the_mode_is_strict().await;
     machine.applications_see_their_callers().await;
+    machine.a_network_passes_strict_mode().await;
+    machine.a_floating_address_joins_the_mesh().await;
     other_names_go_to_their_former_server().await;
     machine.a_sidecar_reaches_only_its_own_application().await;
     machine.each_owner_has_its_own_identity().await;

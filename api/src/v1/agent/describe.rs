@@ -1,9 +1,12 @@
 //! `/v1/agent/self` and `/v1/agent/version`: the first requests of most clients.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 use weft_host::AgentInfo;
+use weft_model::catalog::{AddressScope, Node};
 use weft_state::StateView;
 use weft_state::wire::service::MachineAddresses;
 
@@ -34,7 +37,7 @@ pub(crate) fn itself(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
             weft_version: agent.weft_version.clone(),
             build_date: BUILD_DATE,
         },
-        debug_config: debug_config(call),
+        debug_config: debug_config(call, &current_node(call, view)),
         coord: coordinate(call, view)?,
         member: own_member(call),
         stats: stats(call),
@@ -45,15 +48,11 @@ pub(crate) fn itself(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 }
 
 /// Returns the part of `/v1/agent/self` that a sidecar needs to start. Allowed with write access to any service.
-pub(crate) fn xds(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
+pub(crate) fn xds(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let agent = &call.host.agent;
     let config = AgentNode { datacenter: agent.node.datacenter.to_string(), node_name: agent.node.name.to_string() };
     let machine = MachineAddresses {
-        addresses: [&agent.node.address]
-            .into_iter()
-            .chain(agent.node.tagged_addresses.get("lan_ipv6"))
-            .filter_map(|address| address.parse().ok())
-            .collect(),
+        addresses: addresses(&current_node(call, view)),
         dns: agent.dns_addresses.first().copied(),
         dns_domains: call.host.mesh.scope().dns_domains.clone(),
     };
@@ -79,14 +78,31 @@ fn coordinate(call: &ApiCall, view: &StateView<'_>) -> Result<Value, ApiError> {
     weft_codec::json::to_value(&CoordinateRow::from(&place)).map_err(|error| ApiError::failed(error.to_string()))
 }
 
+/// The agent's node with the addresses that its machine has now.
+pub(super) fn current_node(call: &ApiCall, view: &StateView<'_>) -> Arc<Node> {
+    view.node(call.own_node()).map_or_else(|| Arc::new(Node::clone(&call.host.agent.node)), |stored| stored.value)
+}
+
+/// The addresses by which the mesh knows a node, beginning with the advertised one.
+fn addresses(node: &Node) -> Vec<IpAddr> {
+    let registered = [&node.address].into_iter().chain(node.tagged_addresses.get("lan_ipv6"));
+    let mut addresses: Vec<IpAddr> = registered.filter_map(|address| address.parse().ok()).collect();
+    for reported in node.reported_addresses() {
+        if reported.scope == AddressScope::Network && !addresses.contains(&reported.address) {
+            addresses.push(reported.address);
+        }
+    }
+    addresses
+}
+
 /// The agent's configuration values that API clients read. None is secret.
-fn debug_config(call: &ApiCall) -> Value {
+fn debug_config(call: &ApiCall, current: &Node) -> Value {
     let agent: &AgentInfo = &call.host.agent;
     let node = &agent.node;
     json!({
         "ACLDefaultPolicy": agent.default_policy.as_str(),
         "ACLsEnabled": call.host.access.enabled(),
-        "AdvertiseAddrLAN": node.address,
+        "AdvertiseAddrLAN": current.address,
         "ConnectEnabled": true,
         "ConnectSidecarMinPort": agent.sidecar_ports.0,
         "ConnectSidecarMaxPort": agent.sidecar_ports.1,
@@ -107,7 +123,7 @@ fn debug_config(call: &ApiCall) -> Value {
         // There is no gossip: other agents join at the server port.
         "SerfAdvertiseAddrLAN": format!("tcp://{}", agent.server_address),
         "ServerMode": call.host.server.is_some(),
-        "TaggedAddresses": node.tagged_addresses,
+        "TaggedAddresses": current.tagged_addresses,
         "Version": agent.version,
         "WeftVersion": agent.weft_version,
     })

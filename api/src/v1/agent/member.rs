@@ -9,6 +9,7 @@ use weft_model::datacenter::FederationOp;
 use weft_model::{Datacenter, NodeName};
 use weft_state::StateView;
 
+use super::describe::current_node;
 use super::local::SERVERS;
 use crate::access;
 use crate::answer::{Answer, ApiResult};
@@ -118,7 +119,7 @@ fn describe(call: &ApiCall) -> Member {
 
     Member::from(weft_host::Member {
         name: node.name.clone(),
-        address: node.address.clone(),
+        address: current_node(call, &StateView::untracked(&call.host.store.current())).address.clone(),
         port,
         tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value)).collect::<BTreeMap<_, _>>(),
         status: MemberStatus::Alive,

@@ -15,11 +15,16 @@ impl TransparentSidecars {
         self.0.store(is_on, Ordering::Relaxed);
     }
 
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Gives the sidecars of a registration at this agent the defaults of the setting, or takes them back.
     pub fn apply(&self, view: &StateView<'_>, registration: &mut Registration) {
         let sidecars =
             registration.services.iter_mut().map(|entry| &mut entry.service).filter(|service| service.proxy.is_some());
-        if !self.0.load(Ordering::Relaxed) {
+        if !self.is_on() {
             sidecars.for_each(transparent::remove_defaults);
             return;
         }

@@ -41,17 +41,23 @@ pub fn describe(agent: &weft_settings::Config, id: String, weft_version: String)
     if !agent.is_consul {
         meta.insert(WEFT_VERSION_META.to_owned(), weft_version);
     }
-    Node {
+    let mut node = Node {
         id,
         name: config.name.clone(),
         datacenter: config.datacenter.clone(),
         tagged_addresses: config.tagged_addresses.clone(),
         address,
         meta,
+    };
+
+    // A restart must not withdraw these addresses for a moment. The task that follows them logs errors.
+    if agent.definitions.transparent_sidecars {
+        node.report_addresses(&weft_settings::interfaces::addresses().unwrap_or_default());
     }
+    node
 }
 
-/// This agent's catalog node, whose metadata a reload can change. Cheap to clone.
+/// This agent's catalog node, whose metadata and addresses can change. Cheap to clone.
 #[derive(Clone)]
 pub struct OwnNode(Arc<RwLock<Arc<Node>>>);
 
@@ -81,8 +87,29 @@ impl OwnNode {
         store.propose(Command::Register(Box::new(registration))).await.context("node_meta")?;
         // Replace the node in memory only after the write has succeeded, so that the next reload retries a failed
         // write.
-        *self.0.write() = Arc::new(node);
+        Arc::make_mut(&mut *self.0.write()).meta = node.meta;
         Ok(())
+    }
+
+    /// Takes the addresses of `changed`, and registers the node with them.
+    ///
+    /// # Errors
+    /// The write fails.
+    pub async fn set_addresses(&self, store: &Store, changed: Node) -> Result<(), ProposeError> {
+        {
+            let mut own = self.0.write();
+            *own = Arc::new(Node { meta: own.meta.clone(), ..changed });
+        }
+
+        loop {
+            let node = self.get();
+            let registration = Registration { node: Node::clone(&node), ..Registration::default() };
+            store.propose(Command::Register(Box::new(registration))).await?;
+            // This write may have replaced the metadata of a concurrent reload.
+            if self.get() == node {
+                return Ok(());
+            }
+        }
     }
 }
 

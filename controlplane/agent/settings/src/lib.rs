@@ -21,6 +21,7 @@ mod federation;
 mod file;
 mod flags;
 mod http;
+pub mod interfaces;
 pub mod join;
 pub mod join_secret;
 mod join_token;
@@ -220,6 +221,8 @@ pub struct NodeConfig {
     pub datacenter: Datacenter,
     /// The advertised address.
     pub address: IpAddr,
+    /// Whether no setting names the address, so that the agent has chosen one of its machine.
+    pub is_address_detected: bool,
     /// Consul's `TaggedAddresses`.
     pub tagged_addresses: BTreeMap<String, String>,
     pub meta: weft_model::catalog::Meta,

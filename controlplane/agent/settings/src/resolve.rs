@@ -53,6 +53,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     validate_role(&mut draft, dev, faults);
 
     let (bind, address) = own_addresses(&mut draft, dev);
+    let configured = [draft.advertise_addr, draft.advertise.lan_ipv4, draft.advertise.lan_ipv6, Some(bind)];
     draft.advertise.validate(faults);
     // An earlier error may be the reason why the address is missing.
     if address.is_none() && faults.0.is_empty() {
@@ -100,6 +101,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
             id: node::id(draft.node_id.as_deref(), faults),
             datacenter,
             address: address?,
+            is_address_detected: !configured.contains(&address),
             tagged_addresses: draft.advertise.tags(address?),
             meta: draft.node_meta,
             locality: draft.locality,
@@ -183,7 +185,7 @@ fn own_addresses(draft: &mut Draft, dev: bool) -> (IpAddr, Option<IpAddr>) {
 }
 
 /// The private IPv4 address of this machine, if it has exactly one.
-fn only_private_ipv4() -> Option<IpAddr> {
+pub(super) fn only_private_ipv4() -> Option<IpAddr> {
     let all = super::sockaddr::expand("{{ GetPrivateIPs }}").ok()?;
     let addresses: Vec<Ipv4Addr> = all.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     match addresses[..] {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 use weft_model::acl::{SecretHash, Token};
-use weft_model::catalog::{Node, Service};
+use weft_model::catalog::{Node, ReportedAddress, Service};
 use weft_model::health::Check;
 use weft_model::prepared_query::PreparedQuery;
 use weft_model::registration::listeners;
@@ -26,6 +26,8 @@ pub(crate) struct Derived {
     pub(crate) nodes_at: OrdSet<(IpAddr, NodeName)>,
     /// Nodes by their second address, of IPv6.
     pub(crate) nodes_also_at: OrdSet<(IpAddr, NodeName)>,
+    /// Nodes by the further addresses that they report.
+    pub(crate) reported: OrdSet<(ReportedAddress, NodeName)>,
     /// Instances by their own address. Instances whose address is a host name are left out.
     pub(crate) instances_at: OrdSet<(IpAddr, ServiceName, NodeName, ServiceId)>,
     pub(crate) by_name: OrdSet<(ServiceName, NodeName, ServiceId)>,
@@ -66,10 +68,14 @@ impl Derived {
         }
         self.nodes_at.extend(node.address.parse().ok().map(|address| (address, name.clone())));
         self.nodes_also_at.extend(Sidecar::second_address(node).map(|address| (address, name.clone())));
+        self.reported.extend(node.reported_addresses().map(|reported| (reported, name.clone())));
     }
 
     pub(crate) fn remove_node(&mut self, name: &NodeName, node: &Node) {
         self.node_ids.remove(&node.id);
+        for reported in node.reported_addresses() {
+            self.reported.remove(&(reported, name.clone()));
+        }
         if let Some(address) = Sidecar::second_address(node) {
             self.nodes_also_at.remove(&(address, name.clone()));
         }

@@ -16,6 +16,7 @@ use weft_names::Network;
 
 use crate::diff::differences;
 use crate::mesh_networks::MeshNetworks;
+use crate::reported_addresses::Claim;
 use crate::state::State;
 use crate::view::StateView;
 use crate::virtual_ips::NET;
@@ -40,6 +41,7 @@ pub struct MeshDestination {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sidecar {
     pub address: IpAddr,
+    pub claim: Claim,
     /// The port of the sidecar for each port of the application.
     pub ports: BTreeMap<u16, u16>,
     /// Whether its registration lets transparent proxies call this instance by its own address.
@@ -85,7 +87,7 @@ impl Sidecar {
         if service.address.is_empty() { Self::second_address(node) } else { Self::second_of_pod(service) }
     }
 
-    fn at_each_address(
+    pub(crate) fn at_each_address(
         view: &StateView<'_>,
         node: &Node,
         service: &Arc<Service>,
@@ -95,7 +97,7 @@ impl Sidecar {
         first.into_iter().chain(second)
     }
 
-    fn of(view: &StateView<'_>, node: &Node, service: &Arc<Service>) -> Option<Self> {
+    pub(crate) fn of(view: &StateView<'_>, node: &Node, service: &Arc<Service>) -> Option<Self> {
         let exposed = service.proxy.as_ref()?.expose.paths.iter().map(|path| path.listener_port);
         let listed = |key: &str| Some(service.meta.get(key)?.split(',').filter_map(|port| port.parse().ok()));
         let redirection = listed(REDIRECTED_PORTS_META).map(|redirected| Redirection {
@@ -107,6 +109,7 @@ impl Sidecar {
         let ports = view.sidecar_ports(&node.name, service);
         Some(Self {
             address,
+            claim: Claim::Registered,
             ports,
             is_dialed_directly: is_dialed_directly(service),
             redirection,
@@ -269,6 +272,14 @@ impl StateView<'_> {
     #[must_use]
     pub fn sidecars_at(&self, address: IpAddr) -> Vec<(ServiceName, Sidecar)> {
         self.note(Topic::Transparent(TransparentTopic::Address(address)));
+        let mut sidecars = self.registered_sidecars_at(address);
+        sidecars.extend(self.reporting_sidecars_at(address));
+        sidecars.sort_by(|(left, _), (right, _)| left.cmp(right));
+        sidecars
+    }
+
+    /// The sidecars that have this address by their registration, or by that of their node.
+    pub(crate) fn registered_sidecars_at(&self, address: IpAddr) -> Vec<(ServiceName, Sidecar)> {
         let State { derived, services, nodes, .. } = self.state;
 
         let first = (address, ServiceName::default(), NodeName::default(), ServiceId::default());
@@ -293,7 +304,6 @@ impl StateView<'_> {
                 sidecars.push((destination.clone(), sidecar));
             }
         }
-        sidecars.sort_by(|(left, _), (right, _)| left.cmp(right));
         sidecars
     }
 
@@ -312,15 +322,19 @@ impl StateView<'_> {
         ports
     }
 
-    /// The sidecars of a service whose applications have an IP address.
+    /// The sidecars of a service whose applications have an IP address, once for each address.
     #[must_use]
     pub fn sidecars_of(&self, service: &ServiceName) -> Vec<Sidecar> {
         self.note(Topic::Connect(service.clone()));
         let sidecars = self.state.instances_in(&self.state.derived.by_destination, service);
         let stored = |node: &Node, sidecar: &Service| self.state.services.get(&(node.name.clone(), sidecar.id.clone()));
-        sidecars
-            .filter_map(|(node, sidecar)| Some(Sidecar::at_each_address(self, node, &stored(node, sidecar)?.value)))
-            .flatten()
-            .collect()
+
+        let mut found = Vec::new();
+        for (node, sidecar) in sidecars {
+            let Some(sidecar) = stored(node, sidecar) else { continue };
+            found.extend(Sidecar::at_each_address(self, node, &sidecar.value));
+            found.extend(self.at_reported_addresses(node, &sidecar.value));
+        }
+        found
     }
 }

@@ -14,6 +14,7 @@ use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 use crate::diff::differences;
 use crate::mesh_destinations::Sidecar;
 use crate::mesh_networks::{Member, MeshNetworks};
+use crate::reported_addresses::listening_addresses;
 use crate::state::State;
 use crate::view::StateView;
 use crate::virtual_ips::address;
@@ -121,6 +122,8 @@ impl State {
                 && self.node_addresses(name) != older.node_addresses(name)
             {
                 instances.extend(older.services_on(name).map(|service| (name.clone(), service.value.id.clone())));
+                let claimed = [older.claimed_addresses(name), self.claimed_addresses(name)].concat();
+                topics.extend(claimed.into_iter().map(TransparentTopic::Address));
             } else if let Topic::Intentions(destination) = topic {
                 // A plan watches a caller's rules for all destinations (`None`) or for single ones. `watched_as` turns
                 // every wildcard into `*`.
@@ -168,10 +171,10 @@ impl State {
         }
     }
 
-    /// The main address of a node, and its second one.
-    fn node_addresses(&self, name: &NodeName) -> Option<(&str, Option<IpAddr>)> {
+    /// The main address of a node, and its tagged ones.
+    fn node_addresses(&self, name: &NodeName) -> Option<(&str, &BTreeMap<String, String>)> {
         let node = &self.nodes.get(name)?.value;
-        Some((&node.address, Sidecar::second_address(node)))
+        Some((&node.address, &node.tagged_addresses))
     }
 
     fn has_closed_ports(&self, key: &(NodeName, ServiceId)) -> bool {
@@ -212,10 +215,12 @@ impl State {
         let service = self.services.get(key).filter(|service| service.value.proxy.is_some());
         let is_pod = service.is_some_and(|service| service.value.meta.contains_key(REDIRECTED_PORTS_META));
         let both = service.and_then(|service| Some((&self.nodes.get(&key.0)?.value, &service.value)));
+        let reported = both.map(|(node, service)| listening_addresses(node, service)).unwrap_or_default();
         both.map(|(node, service)| [Sidecar::address(node, service), Sidecar::at_second(node, service)])
             .into_iter()
             .flatten()
             .flatten()
+            .chain(reported)
             .map(if is_pod { Member::Pod } else { Member::Machine })
     }
 

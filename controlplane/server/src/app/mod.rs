@@ -164,7 +164,7 @@ impl Server {
         // requests. In a cluster, or if the disk is full, background tasks do that later.
         let is_registered = is_alone(config) && try_first_writes(config, &registration).await?;
         let registration = if is_registered { registration.keep().boxed() } else { registration.run().boxed() };
-        tasks.start(tasks::after_registration(config, &member, &host, registration, runner, reloader));
+        tasks.start(tasks::after_registration(&common, &member, &host, registration, runner, reloader));
 
         let stop = common.stop.clone();
         let handle = runtime.handle.clone();

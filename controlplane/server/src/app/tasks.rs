@@ -8,12 +8,11 @@ use weft_host::Host;
 use weft_membership::autopilot::Autopilot;
 use weft_membership::{coordinates, heartbeats};
 use weft_proxies::authority;
-use weft_settings::Config;
 use weft_telemetry::span_export;
 
 use super::cluster_member::ClusterMember;
 use super::components::Components;
-use crate::common::push_metrics;
+use crate::common::{Common, push_metrics};
 use crate::reload::Reloader;
 use crate::tasks::{Task, always, optional, when};
 use crate::{bootstrap_entries, clear_text, duties};
@@ -38,13 +37,14 @@ pub(super) fn before_registration(components: &Components, member: &ClusterMembe
 /// starts them after registering itself in the catalog. A server in a cluster starts them without waiting, and the
 /// `registration` task registers it.
 pub(super) fn after_registration(
-    config: &Config,
+    common: &Common,
     member: &ClusterMember,
     host: &Host,
     registration: BoxFuture<'static, ()>,
     runner: Runner,
     reloader: Reloader,
 ) -> Vec<Task> {
+    let config = &common.config;
     let store = || Arc::clone(&member.cluster.store);
     let raft = || Arc::clone(&member.cluster.raft);
     let keys = || config.ca_seal_keys.clone();
@@ -64,6 +64,7 @@ pub(super) fn after_registration(
 
     vec![
         always("self registration", registration),
+        always("addresses", crate::own_addresses::follow(common.clone())),
         always("grants", duties::grants::run(store(), raft())),
         always("autopilot", autopilot.run()),
         when(config.has_server_port(), "heartbeats", heartbeats::run(store(), raft(), member.last_seen.clone())),

@@ -96,6 +96,7 @@ impl ClientAgent {
             when(!is_registered, "definitions", definitions::register_later(common.clone())),
             always("reloads", reloader.run()),
             always("sweeps", sweeps::run(vec![sweeps::of(&host.mesh, |mesh| mesh.sweep())])),
+            always("addresses", crate::own_addresses::follow(common.clone())),
             always("heartbeats", while_staying(departure.clone(), heartbeat::run(servers.clone()))),
             when(config.tells_coordinates, "coordinates", while_staying(departure.clone(), coordinates)),
             always("anti-entropy", while_staying(departure, sync.run())),

@@ -28,6 +28,7 @@ use weft_tasks::spawn_blocking;
 use super::anti_entropy::Local;
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
 use super::tag_override::PendingTags;
+use crate::own_addresses::LOST_ADDRESS;
 
 /// Changed check outputs are saved to disk this long after the first change, together with later ones. A changed status
 /// is saved at once: a restarted agent begins with the saved status, and an outdated one could make a healthy service
@@ -80,8 +81,8 @@ impl Tokens {
     /// The token for writes about the service or check `key`: the one it was registered with, else the agent's token
     /// for registrations, else the agent token.
     pub(super) fn token_for(&self, key: &Key, acl: &Acl) -> Secret {
-        // Maintenance mode is a state of the node, which a token for services may not write.
-        if matches!(key, Key::Check(id) if *id == NODE_MAINTENANCE) {
+        // These checks are states of the node, which a token for services may not write.
+        if matches!(key, Key::Check(id) if *id == NODE_MAINTENANCE || *id == LOST_ADDRESS) {
             return acl.agent_token();
         }
 

@@ -3,6 +3,7 @@
 //! The serde names are Consul's JSON names, because these types are also read from request bodies and files. The API
 //! crate defines the shapes of responses.
 
+mod addresses;
 mod locality;
 mod ports;
 mod proxy;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::is_default;
 use crate::names::{Datacenter, NodeName, ServiceId, ServiceName};
 
+pub use addresses::{AddressScope, ReportedAddress};
 pub use locality::{LOCALITY_META, Locality};
 pub use ports::{
     EXCLUDED_PORTS_META, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServicePort, find_port,

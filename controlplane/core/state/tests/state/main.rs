@@ -1,6 +1,7 @@
 //! Tests of the state: commands in, replies and views out.
 #![allow(clippy::unwrap_used)]
 
+mod reported_addresses;
 mod support;
 
 mod apply;

@@ -11,13 +11,13 @@ use weft_model::discovery_chain::{Target, protocol, set_protocol};
 use weft_model::health::CheckStatus;
 use weft_model::settings::{DIRECT_CALLS, DirectCalls};
 use weft_names::outside::Called;
-use weft_state::{MeshDestination, Sidecar, StateView};
+use weft_state::{Claim, MeshDestination, Sidecar, StateView};
 
 use super::inbound::admits_plain_text;
 use super::outbound::NamedChain;
 use super::transparent::{Access, REFUSED, SidecarContext, upstream};
 use super::{
-    Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, destinations, outbound,
+    Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, claims, destinations, outbound,
 };
 use crate::effective;
 
@@ -139,11 +139,12 @@ impl TransparentListener {
         let is_virtual_ip = |address| mesh.owners(view.state()).value.contains_key(&address);
         instances
             .retain(|(service, instance)| is_addressable(view, service, instance) && !is_virtual_ip(instance.address));
+        let destination_ips = destinations::ips(mesh, view);
+        claims::settle(&mut instances, plan, view, &destination_ips);
         let (own_instances, mut others): (Vec<_>, Vec<_>) =
             instances.into_iter().partition(|(service, instance)| is_own_instance(plan, view, service, instance));
 
         // The application's calls to its own address pass through without TLS.
-        let destination_ips = destinations::ips(mesh, view);
         for (_, instance) in &own_instances {
             if !destination_ips.contains(&instance.address) {
                 self.add_own(instance);
@@ -229,7 +230,9 @@ impl TransparentListener {
 
         for (port, public) in &instance.ports {
             let called = SocketAddr::new(instance.address, *port);
-            let listener = SocketAddr::new(instance.address, *public);
+            // The sidecars at a shared address have different ports. The machine that has it redirects the called one.
+            let listener =
+                if instance.claim == Claim::Shared { called } else { SocketAddr::new(instance.address, *public) };
             let named = instance.registration.ports.iter().find(|named| named.port == *public && !named.default);
             let port_name = named.map(|named| named.name.clone()).unwrap_or_default();
             let name = format!("{service}?instance={called}");

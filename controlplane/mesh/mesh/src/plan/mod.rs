@@ -9,6 +9,7 @@
 pub(crate) mod application;
 mod authorizer;
 mod callout;
+mod claims;
 mod closed_ports;
 mod cluster;
 mod denied;

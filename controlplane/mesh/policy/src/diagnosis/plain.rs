@@ -73,5 +73,7 @@ fn has_address(instance: &Instance, address: IpAddr) -> bool {
     }
 
     let node = &instance.node.value;
-    is_same(&node.address) || node.tagged_addresses.get("lan_ipv6").is_some_and(is_same)
+    is_same(&node.address)
+        || node.tagged_addresses.get("lan_ipv6").is_some_and(is_same)
+        || node.reported_addresses().any(|reported| reported.address == address)
 }

@@ -1,0 +1,49 @@
+//! Chooses among the instances whose machines report an address, for one caller.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use weft_model::ServiceName;
+use weft_state::{Claim, Sidecar, StateView};
+
+use super::Plan;
+
+/// Removes the claims that do not hold for the proxy of `plan`, and puts registered addresses first. `destinations` are
+/// the addresses that config entries place outside the mesh.
+pub(super) fn settle(
+    instances: &mut Vec<(ServiceName, Sidecar)>,
+    plan: &Plan,
+    view: &StateView<'_>,
+    destinations: &BTreeSet<IpAddr>,
+) {
+    let mut taken = BTreeSet::new();
+    instances.retain_mut(|(service, instance)| {
+        if instance.claim == Claim::Registered {
+            return true;
+        }
+        if destinations.contains(&instance.address) || !holds_for_caller(plan, view, service, instance) {
+            return false;
+        }
+
+        // Instances of one service have the same identity, so one of them stands for all.
+        let address = instance.address;
+        instance.ports.retain(|port, _| taken.insert((service.clone(), address, *port)));
+        !instance.ports.is_empty()
+    });
+    instances.sort_by_key(|(_, instance)| instance.claim);
+}
+
+fn holds_for_caller(plan: &Plan, view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
+    if instance.claim == Claim::Reported && *service != plan.service {
+        return true;
+    }
+
+    // The answer depends on the caller's node. This read keeps the replicas of the caller from sharing it.
+    let caller = view.own_service(&plan.proxy.node, &plan.proxy.id);
+    if instance.node == plan.proxy.node {
+        // The rules of a machine keep an application's calls to itself away from its proxy.
+        return caller.is_some_and(|caller| caller.value.id != instance.registration.id);
+    }
+    // A call to an address of the caller's machine never leaves that machine.
+    !view.reports_address(&plan.proxy.node, instance.address)
+}
