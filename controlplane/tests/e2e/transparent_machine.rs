@@ -291,6 +291,15 @@ impl Machine {
         self.agent.put("/v1/catalog/deregister", &json!({ "Node": "0-crashed" })).await;
     }
 
+    async fn a_bound_source_address_is_kept(&self) {
+        sh(&format!("{} ip addr add 10.78.0.60/24 dev own", self.container));
+        // TCP and HTTP to instances, a virtual address, and a port outside the mesh.
+        for url in ["10.78.0.1:5432", "10.78.0.1:8080", "db.virtual.consul:5432", "10.78.0.1:9100"] {
+            until_answered(&self.container, &format!("{url} --interface 10.78.0.60"), "10.78.0.60").await;
+            assert_eq!(call(&self.container, url).await, "10.78.0.2", "{url}");
+        }
+    }
+
     async fn each_owner_has_its_own_identity(&self) {
         for (caller, url) in
             [(DB, "10.78.0.2:6379"), (BLOG, "10.78.0.2:6379"), (DB, "127.0.0.1:5000"), (BLOG, "10.78.0.1:5432")]
@@ -447,6 +456,7 @@ async fn a_machine_with_wefts_proxies() {
                 &["from 10.78.0.1, the address of db, that had no identity"],
             )
             .await;
+        machine.a_bound_source_address_is_kept().await;
         machine.the_machine_starts_without_its_agent().await;
     }
 }

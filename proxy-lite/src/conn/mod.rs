@@ -12,7 +12,7 @@ mod tunnel;
 mod unsent;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -101,6 +101,8 @@ pub(crate) struct Conn {
     pub(crate) ends: Option<Ends>,
     /// The address that the client has called, if the kernel has redirected the connection.
     pub(crate) called: Option<SocketAddr>,
+    /// The source address that the client of a redirected connection has chosen.
+    pub(crate) bound_source: Option<IpAddr>,
     /// The client has announced that it sends nothing more, and its response is small enough to leave at once.
     pub(crate) has_sent_all: bool,
     /// The connection is closed after the message that is being written.
@@ -143,6 +145,7 @@ impl Conn {
             stream,
             ends: None,
             called: None,
+            bound_source: None,
             has_sent_all: false,
             is_last_message: false,
             interrupted: None,
@@ -168,6 +171,10 @@ impl Conn {
     /// The connection of a client. `called` replaces the local address if the kernel has redirected the connection.
     pub(crate) fn of_client(stream: Stream, (remote, local): Ends, called: Option<SocketAddr>) -> Self {
         Self { ends: Some((remote, called.unwrap_or(local))), called, ..Self::new(stream) }
+    }
+
+    pub(crate) fn with_source(self, bound_source: Option<IpAddr>) -> Self {
+        Self { bound_source, ..self }
     }
 
     /// Counts the connection as open in the statistics of its cluster, until it is dropped.

@@ -32,6 +32,7 @@ pub(crate) struct Caller {
     pub(super) ends: Option<Ends>,
     /// The same for the access log.
     pub(super) addresses: Option<(NetAddr, NetAddr)>,
+    pub(super) bound_source: Option<IpAddr>,
     /// The remote IP address as text, for the headers of a gateway.
     source_text: OnceCell<String>,
     tls: Option<TlsSession>,
@@ -63,6 +64,7 @@ impl Caller {
         Rc::new(Self {
             peer,
             ends: conn.ends,
+            bound_source: conn.bound_source,
             addresses,
             source_text: OnceCell::new(),
             tls: conn.tls().cloned(),

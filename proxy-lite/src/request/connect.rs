@@ -22,7 +22,12 @@ impl Forwarding<'_> {
 
         // A route with state can prefer or avoid endpoints. Otherwise any endpoint will do.
         let any_endpoint = Choice {
-            client: caller.ends.map(|ends| Client { ends, has_identity: caller.peer.is_some(), port: None }),
+            client: caller.ends.map(|ends| Client {
+                ends,
+                has_identity: caller.peer.is_some(),
+                port: None,
+                bound_source: caller.bound_source,
+            }),
             ..Choice::default()
         };
         if let Some(state) = state {

@@ -188,7 +188,7 @@ fn choice_for(down: &Conn, log: &Log<'_>, tcp: &Tcp) -> Choice {
 
     let hash = tcp.proxy.hashes_source.then(|| hash_of_source(remote.ip()));
     let port = if log.live.admission.keeps_called_port { down.called.map(|called| called.port()) } else { None };
-    let client = Client { ends, has_identity: log.caller.is_some(), port };
+    let client = Client { ends, has_identity: log.caller.is_some(), port, bound_source: down.bound_source };
     Choice { hash, client: Some(client), ..Choice::default() }
 }
 
@@ -264,7 +264,7 @@ async fn serve_called(
     mut detection: Detection<'_>,
 ) -> Next {
     let Some(address) = down.called.map(NetAddr::Ip) else { return Next::Close };
-    let connected = connect(target, &address, None, Want::Raw, None).await;
+    let connected = connect(target, &address, None, Want::Raw, Client::bound(down)).await;
     target.stats.connected(connected.is_ok());
     let mut up = match connected {
         Ok(Connected::Single(conn) | Connected::Shared { conn, .. }) => conn,

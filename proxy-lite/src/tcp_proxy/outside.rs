@@ -28,7 +28,7 @@ use crate::clock;
 use crate::conn::{Conn, HalfClose, tunnel};
 use crate::inspect::{INSPECTED_MAX, Unparsed, host, proxy_header};
 use crate::listener::{ListenerHandle, Service, Tcp};
-use crate::upstream::{Connected, Target, Want, connect};
+use crate::upstream::{Client, Connected, Target, Want, connect};
 
 /// How long a silent client waits before the hosts of the rules are resolved, and before it is refused.
 const SILENCE: Duration = Duration::from_millis(100);
@@ -184,7 +184,7 @@ pub(super) async fn serve(
             break;
         }
         address.set_ip(*candidate);
-        opened = open(target, address).await;
+        opened = open(target, address, Client::bound(down)).await;
     }
     let address = NetAddr::Ip(address);
     let entry = Entry { upstream: Some(&address), attempts: 1, ..log.entry() };
@@ -228,7 +228,7 @@ async fn inspect(
         return first_bytes_within(SILENCE, down).await;
     }
 
-    *early = open(target, called).await.map_or(EarlyConnection::Failed, EarlyConnection::Open);
+    *early = open(target, called, Client::bound(down)).await.map_or(EarlyConnection::Failed, EarlyConnection::Open);
     let EarlyConnection::Open(up) = early else { return first_bytes_within(Duration::ZERO, down).await };
     tokio::select! {
         biased;
@@ -260,8 +260,8 @@ fn current_rules(current: &ListenerHandle) -> Option<Arc<Rules>> {
     Some(if rules.next_end().is_some_and(|end| end <= now) { Arc::new(rules.at_time(now)) } else { Arc::clone(rules) })
 }
 
-async fn open(target: &Target, address: SocketAddr) -> Option<Conn> {
-    let connected = connect(target, &NetAddr::Ip(address), None, Want::Raw, None).await;
+async fn open(target: &Target, address: SocketAddr, client: Option<Client>) -> Option<Conn> {
+    let connected = connect(target, &NetAddr::Ip(address), None, Want::Raw, client).await;
     target.stats.connected(connected.is_ok());
     let connected =
         connected.inspect_err(|why| tracing::debug!("a connection to {address} cannot be forwarded: {why}"));

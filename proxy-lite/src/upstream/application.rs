@@ -13,7 +13,7 @@ use weft_names::caller_address::{HOP_LIMIT, OF_PROXY, PROBE};
 
 use super::listener_owner;
 use crate::config::Source;
-use crate::conn::Ends;
+use crate::conn::{Conn, Ends};
 
 /// The client for which the proxy connects.
 #[derive(Clone, Copy, Debug)]
@@ -23,13 +23,22 @@ pub(crate) struct Client {
     pub(crate) has_identity: bool,
     /// The port that a client without a certificate has called, and would reach without the mesh.
     pub(crate) port: Option<u16>,
+    /// The source address that the local application has chosen.
+    pub(crate) bound_source: Option<IpAddr>,
+}
+
+impl Client {
+    /// The client of a connection, if it has chosen its source address.
+    pub(crate) fn bound(conn: &Conn) -> Option<Self> {
+        Some(Self { ends: conn.ends?, has_identity: false, port: None, bound_source: Some(conn.bound_source?) })
+    }
 }
 
 /// Connects to `application` for a client. With [`Source::Caller`], it tries to show the client's IP address as the
 /// source, and falls back to the proxy's. The application may then listen on the address that the client has called, on
 /// `application`, or on both.
 pub(super) async fn connect(source: Source, application: SocketAddr, client: Option<Client>) -> io::Result<TcpStream> {
-    let Client { ends: (remote, local), has_identity, port } = match client {
+    let Client { ends: (remote, local), has_identity, port, .. } = match client {
         Some(client) if source == Source::Caller => client,
         _ => return from_proxy(application).await,
     };
@@ -84,7 +93,7 @@ async fn exchanged(host_ip: IpAddr, caller: SocketAddr) -> io::Result<TcpStream>
     Ok(stream)
 }
 
-async fn from(source: Option<IpAddr>, to: SocketAddr, hop_limit: Option<u32>) -> io::Result<TcpStream> {
+pub(super) async fn from(source: Option<IpAddr>, to: SocketAddr, hop_limit: Option<u32>) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     match hop_limit {
         Some(limit) if to.is_ipv4() => SockRef::from(&socket).set_ttl_v4(limit)?,

@@ -11,9 +11,9 @@ use tokio::time::timeout;
 use weft_proto::envoy::core::proxy_protocol_config::Version;
 
 use super::application::{self, Client};
-use super::internal;
 use super::pool::Want;
 use super::target::Target;
+use super::{bound_source, internal};
 use crate::address::NetAddr;
 use crate::config::{Protocol, Source};
 use crate::conn::{Conn, Stream, prepare};
@@ -92,9 +92,13 @@ async fn establish(
 ) -> Result<Connected, ConnectError> {
     let open = target.stats.connection();
     let source = target.cluster.source;
+    let bound = client.and_then(|client| client.bound_source);
     let stream = match address {
         NetAddr::Ip(address) if source != Source::Any => {
             Box::pin(application::connect(source, *address, client)).await.map(Stream::Tcp)
+        }
+        NetAddr::Ip(address) if bound.is_some_and(|bound| bound_source::reaches(bound, *address)) => {
+            Box::pin(application::from(bound, *address, None)).await.map(Stream::Tcp)
         }
         NetAddr::Ip(address) => TcpStream::connect(address).await.map(Stream::Tcp),
         NetAddr::Name(host, port) => TcpStream::connect((host.as_str(), *port)).await.map(Stream::Tcp),

@@ -3,6 +3,7 @@
 
 mod application;
 mod balance;
+pub(crate) mod bound_source;
 mod connect;
 mod endpoint_pool;
 mod health_check;

@@ -84,7 +84,7 @@ pub(crate) struct Pools {
     /// The pools of each cluster (`Target`), in the order of its endpoints. The key is the location of the `Target` in
     /// memory, which stays unique while the `Target` exists.
     by_target: RefCell<IdMap<*const Target, Rc<Slots>>>,
-    /// The same for each client of the HTTP clusters that show their clients, with the address that it has called.
+    /// The same for each client whose address the connections show, with the address that it has called.
     by_client: RefCell<HashMap<ClientKey, Rc<Slots>>>,
 }
 
@@ -358,15 +358,15 @@ impl Pools {
     /// This thread's load balancer and endpoint pools for a cluster, which are created on first use.
     fn slots(&self, target: &Arc<Target>, client: Option<Client>, want: Want) -> Rc<Slots> {
         // Connections that show the address of a client cannot be shared with other clients.
-        if target.cluster.shows_clients()
-            && let Some(Client { ends: (remote, local), .. }) = client
+        if let Some(Client { ends: (remote, local), bound_source, .. }) = client
+            && (target.cluster.shows_clients() || bound_source.is_some())
         {
             let private_pools = || {
                 let pools = target.endpoints.list.iter().map(|_| EndpointPool::new(self.threads, client));
                 self.with_pools(target, pools.collect())
             };
             // No other request can use such a connection, and its header of the PROXY protocol has the client's port.
-            if want == Want::Raw || target.speaks() == Protocol::Tcp {
+            if target.cluster.shows_clients() && (want == Want::Raw || target.speaks() == Protocol::Tcp) {
                 return private_pools();
             }
             let key = (Arc::as_ptr(target), remote.ip(), local.ip());

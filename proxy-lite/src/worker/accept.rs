@@ -117,7 +117,9 @@ async fn serve_redirected(
 ) {
     match timeout(Duration::from_millis(WAIT_MS), find_chain(&stream, called, &current, &shared)).await {
         Ok(Some((chain, _in_use))) => {
-            let new = NewConnection { called: Some(called), ..NewConnection::new(stream, remote, &shared) };
+            let bound_source = crate::upstream::bound_source::of(remote, called);
+            let new =
+                NewConnection { called: Some(called), bound_source, ..NewConnection::new(stream, remote, &shared) };
             serve_tcp(new, chain.begun(), Rc::clone(&shared.pools)).await;
         }
         Ok(None) => {}

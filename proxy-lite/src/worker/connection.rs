@@ -2,7 +2,7 @@
 //! configuration no longer allows.
 
 use std::cell::Cell;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -37,6 +37,7 @@ pub(super) struct NewConnection {
     pub(super) remote: SocketAddr,
     /// The address that the client has called, if the kernel or a load balancer has passed the connection on.
     pub(super) called: Option<SocketAddr>,
+    pub(super) bound_source: Option<IpAddr>,
     /// When the handshake has to be complete.
     pub(super) deadline: Instant,
     pub(super) client: Option<Rc<Client>>,
@@ -51,6 +52,7 @@ impl NewConnection {
             stream,
             remote,
             called: None,
+            bound_source: None,
             deadline: clock::now() + limits.handshake_timeout,
             client: None,
             target: None,
@@ -63,7 +65,7 @@ impl NewConnection {
 ///
 /// `live` is dropped before each long wait, so that an open connection does not keep an old configuration in memory.
 pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools: Rc<Pools>) {
-    let NewConnection { stream, remote, called, deadline, client, target } = new;
+    let NewConnection { stream, remote, called, bound_source, deadline, client, target } = new;
     let Some(live) = current.get() else { return };
     let Some(ends) = local_address(&stream, &live, called).map(|local| (remote, local)) else { return };
 
@@ -108,7 +110,7 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
 
     let certificates =
         if let Stream::Tls(tls) = &mut stream { std::mem::take(&mut tls.external_chain) } else { Vec::new() };
-    let conn = Conn::of_client(stream, ends, called).limited(client.as_ref());
+    let conn = Conn::of_client(stream, ends, called).with_source(bound_source).limited(client.as_ref());
     let suite = conn.tls().and_then(|session| session.suite);
     // Through this handle, the connection keeps the protocol that the listener has now: HTTP or TCP.
     let speaking = current.speaking(&live);
