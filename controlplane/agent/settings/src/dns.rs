@@ -1,7 +1,7 @@
 //! `dns_config`, the domains and the recursors: from configured values to the settings of the DNS server.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -96,7 +96,7 @@ fn seconds(seconds: u64) -> Result<u32, String> {
     u32::try_from(seconds).map_err(|_| format!("{seconds}s is too long: a DNS TTL is at most {}s", u32::MAX))
 }
 
-/// Reads recursors as `IP` or `IP:PORT`; one or a list.
+/// Reads recursors as `HOST` or `HOST:PORT`; one or a list.
 pub(super) fn recursors(value: &Value) -> Result<Vec<SocketAddr>, String> {
     let mut addresses = Vec::new();
     for written in read::texts(value)?.iter().filter(|text| !text.is_empty()) {
@@ -111,7 +111,25 @@ fn recursor_address(text: &str) -> Result<SocketAddr, String> {
     if let Ok(ip) = text.parse::<IpAddr>() {
         return Ok(SocketAddr::new(ip, DNS_PORT));
     }
-    text.parse().map_err(|_| format!("{text:?} is not an address: expected IP or IP:PORT, like 192.0.2.1:53"))
+    if let Ok(address) = text.parse() {
+        return Ok(address);
+    }
+
+    let invalid = || format!("{text:?} is not an address: expected HOST or HOST:PORT, like 192.0.2.1:53");
+    let (host, port) = match text.split_once(':') {
+        Some((host, port)) => (host, port.parse::<u16>().map_err(|_| invalid())?),
+        None => (text, DNS_PORT),
+    };
+    // The resolver would read a mistyped address such as 10.0.1 as another one.
+    let is_name = host.bytes().any(|byte| byte.is_ascii_alphabetic())
+        && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    if !is_name {
+        return Err(invalid());
+    }
+
+    // As in Consul, the name is resolved once, and IPv4 is preferred.
+    let resolved = (host, port).to_socket_addrs().map_err(|error| format!("cannot resolve {host:?}: {error}"))?;
+    resolved.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| format!("{host:?} has no address"))
 }
 
 pub(super) fn order(value: &Value) -> Result<Order, String> {

@@ -256,12 +256,18 @@ fn dns_keys_are_read() {
     assert_eq!((dns.soa.min_ttl, dns.soa.refresh, dns.udp_answer_limit), (11, 3600, 7));
     assert_eq!((dns.staleness, dns.recursor_order), (Staleness::Allowed(Duration::from_secs(5)), Order::Random));
     assert!(dns.only_passing && !dns.enable_truncate);
-    let wrong = r#"{"domain": ".", "recursors": ["nobody"], "dns_config": {"node_ttl": 3, "recursor_strategy": "best", "nodettl": 1}}"#;
+    let wrong = r#"{"domain": ".", "recursors": ["10.0.1"], "dns_config": {"node_ttl": 3, "recursor_strategy": "best", "nodettl": 1}}"#;
     let found = faults(&[("a.json", wrong)], dev());
     assert_eq!(found.len(), 5, "{found:#?}");
     assert!(
         found.iter().any(|fault| fault.ends_with("dns_config.nodettl: is not a known key; did you mean \"node_ttl\"?"))
     );
+}
+
+#[test]
+fn a_recursor_may_be_a_host_name() {
+    let found = crate::dns::recursors(&serde_json::json!(["localhost", "localhost:5353"])).unwrap();
+    assert_eq!(Vec::from_iter(found.iter().map(ToString::to_string)), ["127.0.0.1:53", "127.0.0.1:5353"]);
 }
 
 #[test]

@@ -90,7 +90,8 @@ const NOT_FORWARDED: &[&str] = &[
 ];
 
 /// The value that a function of a go-sockaddr template passes to the next one in the pipeline.
-enum Value {
+#[derive(Clone)]
+pub(super) enum Value {
     Addresses(Vec<Interface>),
     Text(String),
 }
@@ -98,21 +99,12 @@ enum Value {
 /// Decides whether an interface matches a condition of a go-sockaddr template.
 type Selector = Box<dyn Fn(&Interface) -> bool>;
 
-/// Runs the functions of a go-sockaddr template in their order; the resulting text is empty if no address matches.
-pub(super) fn run(commands: &[Command], all: &[Interface]) -> Result<String, String> {
-    let mut value = None;
-    for command in commands {
-        value = Some(match value {
-            None => source(command, all)?,
-            Some(Value::Addresses(interfaces)) => stage(command, interfaces)?,
-            Some(Value::Text(_)) => return Err(format!("{} cannot follow a function that returns text", command.name)),
-        });
-    }
-    match value {
-        Some(Value::Text(text)) => Ok(text),
-        Some(Value::Addresses(_)) | None => {
-            Err("the result is not text: end the template with attr \"address\" or join \"address\" \" \"".to_owned())
-        }
+/// Calls a function of a go-sockaddr template with the result of the previous one.
+pub(super) fn call(command: &Command, input: Option<Value>, all: &[Interface]) -> Result<Value, String> {
+    match input {
+        None => source(command, all),
+        Some(Value::Addresses(interfaces)) => stage(command, interfaces),
+        Some(Value::Text(_)) => Err(format!("{} cannot follow a function that returns text", command.name)),
     }
 }
 

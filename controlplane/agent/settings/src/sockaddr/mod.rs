@@ -8,9 +8,10 @@
 mod functions;
 mod interface;
 mod parse;
+mod render;
 
 use interface::Interface;
-use parse::Piece;
+use render::Scope;
 
 /// Why a go-sockaddr template gives no addresses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,16 +43,8 @@ pub fn expand(text: &str) -> Result<String, TemplateError> {
 
 fn expand_for(text: &str, interfaces: &[Interface]) -> Result<String, TemplateError> {
     let invalid = |reason| TemplateError::Invalid { template: text.to_owned(), reason };
-    let mut expanded = String::new();
-    for piece in parse::pieces(text).map_err(invalid)? {
-        match piece {
-            Piece::Literal(literal) => expanded.push_str(&literal),
-            Piece::Pipeline(commands) => {
-                let found = functions::run(&commands, interfaces).map_err(invalid)?;
-                expanded.push_str(&found);
-            }
-        }
-    }
+    let pieces = parse::pieces(text).map_err(invalid)?;
+    let expanded = Scope::of(interfaces).render(&pieces).map_err(invalid)?;
     if expanded.trim().is_empty() { Err(TemplateError::NoMatch { template: text.to_owned() }) } else { Ok(expanded) }
 }
 
@@ -88,6 +81,15 @@ mod tests {
             ("{{ GetPublicIPs }}", "8.8.4.4"),
             ("127.0.0.1 {{ GetPrivateIP }}", "127.0.0.1 10.1.2.3"),
             ("{{ GetPrivateIP }}:8300", "10.1.2.3:8300"),
+            ("{{ range GetDefaultInterfaces | limit 2 }}{{ . | attr `address` }} {{ end }}", "10.1.2.3 fd00::3 "),
+            (
+                "{{ with $all := GetPublicInterfaces }}{{ range $all -}} {{ attr `address` . }}{{ end }}{{ end }}",
+                "8.8.4.4",
+            ),
+            (
+                "{{range $i, $e := GetDefaultInterfaces}}{{if $i}},{{end}}{{attr `address` $e}}{{end}}",
+                "10.1.2.3,fd00::3,fe80::1",
+            ),
             // Examples from Consul's documentation.
             ("{{ GetPrivateInterfaces | include \"network\" \"10.0.0.0/8\" | attr \"address\" }}", "10.1.2.3"),
             (
@@ -134,7 +136,8 @@ mod tests {
             ("{{ GetPrivateInterfaces | include \"colour\" \"red\" | attr \"address\" }}", "\"colour\""),
             ("{{ GetAllInterfaces | include \"name\" \"(\" | attr \"address\" }}", "regular expression"),
             ("{{ GetAllInterfaces | include \"network\" \"ten\" | attr \"address\" }}", "\"ten\" is not a network"),
-            ("{{ range GetAllInterfaces }}{{ end }}", "range is not supported"),
+            ("{{ range GetAllInterfaces }}", "is not closed by {{ end }}"),
+            ("{{ range GetPrivateIP }}{{ end }}", "range needs a list"),
         ] {
             let fault = expand_for(template, &machine()).unwrap_err().to_string();
             assert!(fault.contains(why) && fault.contains("{{"), "{template}: {fault}");
