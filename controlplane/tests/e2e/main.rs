@@ -38,6 +38,7 @@ mod intentions_tcp;
 mod mixed_load;
 mod mtls;
 mod namespaces;
+mod new_lease;
 mod on_demand;
 mod outside;
 mod outside_ca;

@@ -80,7 +80,7 @@ fn coordinate(call: &ApiCall, view: &StateView<'_>) -> Result<Value, ApiError> {
 
 /// The agent's node with the addresses that its machine has now.
 pub(super) fn current_node(call: &ApiCall, view: &StateView<'_>) -> Arc<Node> {
-    view.node(call.own_node()).map_or_else(|| Arc::new(Node::clone(&call.host.agent.node)), |stored| stored.value)
+    view.node(call.own_node()).map_or_else(|| Arc::new(call.host.agent.node.clone()), |stored| stored.value)
 }
 
 /// The addresses by which the mesh knows a node, beginning with the advertised one.

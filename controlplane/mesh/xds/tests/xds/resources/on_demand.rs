@@ -121,6 +121,59 @@ fn proxies_of_an_upgraded_cluster_get_all_destinations_until_a_setting_says_othe
 }
 
 #[test]
+fn a_reported_address_leads_only_to_itself_and_yields_to_stronger_claims() {
+    const FLOATING: &str = "10.5.0.5";
+    let run = |state: State, command| step(&state, state.index() + 1, command).0;
+    let reporting = |name: &str, node_address: &str, tag: &str| {
+        let proxy = json!({ "Config": { "direct_calls": true } });
+        let mut command = register(name, node_address, &json!({ "Connect": { "SidecarService": { "Proxy": proxy } } }));
+        if let Command::Register(registration) = &mut command {
+            registration.node.tagged_addresses.insert(tag.to_owned(), FLOATING.to_owned());
+        }
+        command
+    };
+    let on_third_node = |mut command: Command| {
+        if let Command::Register(registration) = &mut command {
+            registration.node.name = "n3".into();
+        }
+        command
+    };
+    let claim = reporting("db", "10.0.0.2", "weft_machine_0");
+    let setup = [entry("service-defaults", "db", json!({ "Protocol": "tcp" })), claim.clone()];
+    let state = setup.into_iter().fold(mesh(1, true), run);
+
+    let outside = json!({ "Destination": { "Addresses": [FLOATING], "Port": 80 } });
+    let cases = [
+        (claim, Some(21000)),
+        (on_third_node(reporting("db", "10.0.0.3", "weft_machine_0")), Some(80)),
+        (on_third_node(register("other", FLOATING, &json!({ "Port": 81 }))), None),
+        (reporting("s0", "10.0.0.1", "weft_bridge_0"), None),
+        (reporting("s0", "10.0.0.1", "weft_machine_0"), None),
+        (entry("service-defaults", "legacy", outside), None),
+    ];
+    let address: IpAddr = FLOATING.parse().unwrap();
+    let asked = Asked::from([address]);
+    for (row, (command, port)) in cases.into_iter().enumerate() {
+        let (next, changed) = step(&state, state.index() + 1, command);
+        for asked in [Some(&asked), None] {
+            let dialed = match chains(&next, ListenerForm::LATEST, asked).remove(&(address, 80)) {
+                Some(TransparentChain::Passthrough(Passthrough::Sidecar(_, listener))) => Some(listener),
+                _ => None,
+            };
+            assert_eq!(dialed, port.map(|port| std::net::SocketAddr::new(address, port)), "row {row}");
+        }
+
+        let mut compiler = compiled(&shared(Allow), &state, ("s0", FORMS[0]), &asked);
+        let fired: BTreeSet<_> = compiler.topics().intersection(&changed.0).cloned().collect();
+        let _ = compiler.update(&next, &fired);
+        assert!(
+            compiler.resources() == compiled(&shared(Allow), &next, ("s0", FORMS[0]), &asked).resources(),
+            "row {row}"
+        );
+    }
+}
+
+#[test]
 fn a_registration_neither_opens_nor_closes_the_address_of_another_service() {
     let run = |state: State, command| step(&state, state.index() + 1, command).0;
     let outside = json!({ "Destination": { "Addresses": ["10.5.0.5"], "Port": 80 } });
