@@ -85,7 +85,7 @@ async fn send<T: DeserializeOwned>(
 }
 
 /// The client has not named the datacenter, so that must not learn a token that it cannot check.
-fn check_token(call: &ApiCall, datacenter: &Datacenter) -> Result<(), String> {
+pub(crate) fn check_token(call: &ApiCall, datacenter: &Datacenter) -> Result<(), String> {
     let state = call.host.store.current();
     if !state.other_members().contains(datacenter) {
         return Err("it is not in the federation of this datacenter".to_owned());

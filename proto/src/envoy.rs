@@ -101,6 +101,7 @@ pub mod extension {
     pub use v3::matching::input_matchers::ip::v3 as ip_matcher;
     pub use v3::rate_limit_descriptors::expr::v3 as rate_limit_expression;
     pub use v3::retry::host::previous_hosts::v3 as previous_hosts;
+    pub use v3::string_matcher::lua::v3 as lua_matcher;
     pub use v3::tracers::opentelemetry::samplers::v3 as trace_samplers;
     pub use v3::transport_sockets::internal_upstream::v3 as internal_upstream;
     pub use v3::transport_sockets::proxy_protocol::v3 as proxy_protocol;

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
 use weft_base::backoff::Backoff;
+use weft_names::holder::REVOKED_LIST_FEATURE;
 use weft_names::{PLAIN_CALLERS_FEATURE, nonce};
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy::core::Node;
@@ -327,8 +328,12 @@ impl Proxy {
         let leaf = || self.credentials.as_ref().map(|credentials| Arc::clone(&credentials.leaf));
         self.session.resources.leaf_source =
             issuing.as_ref().map_or(LeafSource::Secret, |_| LeafSource::Requested(leaf()));
-        self.node.client_features =
-            issuing.iter().map(|_| OWN_KEY).chain([PLAIN_CALLERS_FEATURE]).map(str::to_owned).collect();
+        self.node.client_features = issuing
+            .iter()
+            .map(|_| OWN_KEY)
+            .chain([PLAIN_CALLERS_FEATURE, REVOKED_LIST_FEATURE])
+            .map(str::to_owned)
+            .collect();
         issuing
     }
 

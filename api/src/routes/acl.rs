@@ -24,6 +24,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AclToken")
         .about("Log in through an auth method and get a token"),
     Route::act(Post, "/v1/acl/logout", Own, Refused, task!(login::logout))
+        .params(&[super::REVOKE])
         .about("Log out: delete the request's token, which a login created"),
     Route::look("/v1/acl/replication", Open, Refused, replication::replication)
         .answers("Anything")
@@ -63,11 +64,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AclToken")
         .about("Clone a token: create one with the same permissions"),
     Route::act(Delete, "/v1/acl/token/{accessor_id}", AclWrite, AclObjects, task!(token::delete))
-        .params(&[super::param(
-            "revoke",
-            crate::route::Form::Bool,
-            "Revoke its certificates; the default in a cluster that version 0.3 or later has created.",
-        )])
+        .params(&[super::REVOKE, super::CLOSE_STREAMS])
         .answers("True")
         .about("Delete a token"),
     Route::read("/v1/acl/policies", AclRead, AclObjects, policy::list)
@@ -133,6 +130,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AclAuthMethod")
         .about("Update an auth method"),
     Route::act(Delete, "/v1/acl/auth-method/{name}", AclWrite, AclObjects, task!(auth_method::delete))
+        .params(&[super::REVOKE])
         .answers("True")
         .about("Delete an auth method with its binding rules and tokens"),
     Route::read("/v1/acl/binding-rules", AclRead, AclObjects, binding_rule::list)

@@ -20,11 +20,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[409])
         .about("Create a token with which a machine joins once as a client agent"),
     Route::act(Delete, "/v1/weft/machines/{node}", AclWrite, FullNames, task!(machines::remove))
-        .params(&[super::param(
-            "revoke",
-            crate::route::Form::Bool,
-            "Revoke its certificates; the default in a cluster that version 0.3 or later has created.",
-        )])
+        .params(&[super::REVOKE, super::CLOSE_STREAMS])
         .answers("Bool")
         .statuses(&[404])
         .about("Revoke the credentials and the join token of a machine, and deregister its node"),

@@ -67,6 +67,16 @@ const TAG: Param =
     param("tag", Form::Texts, "Only instances with this tag (case-insensitive); repeat to require several.");
 const CAS: Param =
     param("cas", Form::Number, "Write only if the ModifyIndex still has this value; 0: only if nothing is stored yet.");
+const REVOKE: Param = param(
+    "revoke",
+    Form::Bool,
+    "Revoke its certificates; the default in a cluster that version 0.3 or later has created.",
+);
+const CLOSE_STREAMS: Param = param(
+    "close-streams",
+    Form::Bool,
+    "Make Envoy close all connections to the HTTP services that admit the revoked certificates.",
+);
 const DRY_RUN: Param = param("dry-run", Form::Bool, "Write nothing, and answer with the plan of what would change.");
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");
 const SERVICE: Param = param("service", Form::Text, "Only calls from or to this service.").names(Named::Service);

@@ -114,11 +114,13 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/ca/revocations", AclRead, FullNames, task!(revocation::list))
         .params(&[
             param("wait", Form::Duration, "How long to wait until all proxies refuse the certificates."),
+            param("limit", Form::Number, "List only this many of the revoked holders, the newest ones."),
             param("roots", Form::Bool, "Ask only about distrusted roots, which programs without a sidecar refuse too."),
         ])
         .answers("Revocations")
         .about("List the revoked certificates, and who is not known to refuse them"),
     Route::act(Put, "/v1/weft/ca/revocations", AclWrite, FullNames, task!(revocation::put))
+        .params(&[super::CLOSE_STREAMS])
         .body("RevocationRequests")
         .answers("Bool")
         .statuses(&[409])

@@ -1,6 +1,5 @@
 //! `/v1/weft/machines`: the join tokens of client agents, and the machines that have used one.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -9,6 +8,7 @@ use weft_model::acl::{MachineGrant, MachineOp, MachineServices, is_identity_name
 use weft_model::catalog::ServiceKind;
 use weft_model::command::Target;
 use weft_model::names::{SERVERS, namespace};
+use weft_model::revocation::Deletion;
 use weft_model::secret::Secret;
 use weft_model::{Command, GoDuration, NodeName, rfc3339};
 use weft_state::wire::service::ServiceTokensAnswer;
@@ -93,33 +93,23 @@ pub(crate) async fn remove(call: ApiCall) -> ApiResult {
         return Err(ApiError::not_found(format!("No machine has the name {node}: see `weft machine list`")));
     }
 
-    let revokes = revocation::is_wanted(&call, &state)?;
-    let subject = format!("machine {node}");
-    call.propose(MachineOp::Remove(node.clone()).into()).await?;
+    let closes = revocation::wanted(&call, &state)?;
+    let deletion = Deletion::Machine(node.clone());
     if !has_joined {
+        revocation::delete(&call, deletion, None).await?;
         return Ok(Answer::json(true));
     }
+    if closes.is_none() {
+        revocation::note_valid(&call, &state, &format!("machine {node}"), state.tokens_deleted_by(&deletion));
+    }
 
-    // The node is deregistered even if the revocation fails.
-    let revoked = if revokes {
-        revocation::revoke(&call, &subject, tokens(&state, &node), true).await
-    } else {
-        revocation::note_valid(&call, &state, &subject, tokens(&state, &node));
-        Ok(())
-    };
-    if !is_server(&StateView::new(&state), &node) {
+    // With older servers, the revocation is a second write. The node is deregistered even if that one fails.
+    let deleted = revocation::delete(&call, deletion, closes).await;
+    let is_removed = deleted.is_ok() || !StateView::new(&call.host.store.current()).machines().contains_key(&node);
+    if is_removed && !is_server(&StateView::new(&state), &node) {
         call.propose(Command::Deregister { node, target: Target::Node }).await?;
     }
-    revoked.map(|()| Answer::json(true))
-}
-
-/// The accessor IDs of a machine's tokens, also of former ones that have got certificates.
-pub(crate) fn tokens(state: &weft_state::State, node: &NodeName) -> std::collections::BTreeSet<Uuid> {
-    let machine = StateView::untracked(state).machines().get(node);
-    let present = machine.into_iter().flat_map(|machine| machine.service_tokens.values().chain([&machine.agent_token]));
-    let former =
-        state.holdings().filter(|(_, holding)| holding.machine.as_ref() == Some(node)).map(|(accessor, _)| accessor);
-    BTreeSet::from_iter(present.chain(former).copied())
+    deleted.map(|()| Answer::json(true))
 }
 
 pub(crate) fn token_directory(call: &ApiCall, _: &StateView<'_>) -> ApiResult {

@@ -39,6 +39,9 @@ pub struct Revocations {
     pub peers: Vec<String>,
     /// Each proxy, program, datacenter and peer for which that is not known, with the reason.
     pub not_known: Vec<String>,
+    /// The Envoys that call other services. Envoy cannot check whether the certificate of a server is revoked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accept_revoked_servers: Vec<String>,
 }
 
 /// What one datacenter knows about the certificates of its proxies.
@@ -53,4 +56,7 @@ pub struct LocalCertificates {
     pub not_enforcing: Vec<String>,
     /// The proxies that may still have a certificate of a former root.
     pub not_replaced: Vec<String>,
+    /// The Envoys that call other services. Envoy cannot check whether the certificate of a server is revoked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accept_revoked_servers: Vec<String>,
 }

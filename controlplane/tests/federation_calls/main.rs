@@ -12,4 +12,5 @@ mod enforced;
 mod failover;
 mod names;
 mod operations;
+mod revoked;
 mod year;

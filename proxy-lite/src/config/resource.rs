@@ -149,7 +149,12 @@ impl Resources {
     pub(crate) fn set_secret(&mut self, name: String, content: SecretContent) {
         match content {
             SecretContent::Leaf(leaf) => drop(self.leaves.insert(name, leaf.into())),
-            SecretContent::Roots(roots) => drop(self.roots.insert(name, roots.into())),
+            SecretContent::Roots(mut roots) => {
+                if let Some(replaced) = self.roots.get(&name) {
+                    roots.inherit_revoked(replaced);
+                }
+                self.roots.insert(name, roots.into());
+            }
             SecretContent::Files(files) => {
                 // The CAs of a former file are not trusted any more, also if the new file cannot be read.
                 self.roots.remove(&name);

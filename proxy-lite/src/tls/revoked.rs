@@ -1,27 +1,91 @@
 //! The holders whose certificates are revoked. The control plane lists them after the roots of a trust bundle.
+//!
+//! A bundle has only the holders that the proxy's rules would admit, and arrives before these rules. So a holder that
+//! leaves the bundle stays refused for a while, until the rule that admitted it has gone too.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use weft_names::holder::REVOKED_LINE;
+use weft_names::holder::{REVOKED_LINE, REVOKED_LIST, SHORT_LENGTH};
+
+/// How long a holder stays refused after it has left a bundle.
+const KEPT: Duration = Duration::from_secs(3600);
 
 /// The flags of the endpoints that have a connection, by their trust domain and holder.
 static ENDPOINTS: Mutex<BTreeMap<String, Weak<AtomicBool>>> = Mutex::new(BTreeMap::new());
 
-/// The trust domains and holders in a trust bundle. The open connections to such endpoints pass no further byte.
-pub(super) fn read(bundle: &[u8]) -> BTreeSet<String> {
-    let text = String::from_utf8_lossy(bundle);
-    let endpoints = ENDPOINTS.lock();
-    let revoked =
-        BTreeSet::from_iter(text.lines().filter_map(|line| line.strip_prefix(REVOKED_LINE)).map(str::to_owned));
-    revoked
-        .iter()
-        .filter_map(|holder| endpoints.get(holder)?.upgrade())
-        .for_each(|flag| flag.store(true, Ordering::Relaxed));
-    revoked
+/// The revoked holders of one trust bundle, in their short form and by trust domain.
+#[derive(Debug, Default)]
+pub(super) struct Revoked {
+    /// Sorted.
+    listed: BTreeMap<String, Vec<u64>>,
+    /// Those that only former versions of the bundle had, each with the time until which it is refused.
+    former: BTreeMap<String, BTreeMap<u64, Instant>>,
+}
+
+impl Revoked {
+    /// Adds the holders after some roots. The open connections to such endpoints pass no further byte.
+    pub(super) fn read(&mut self, bundle: &[u8]) {
+        for line in String::from_utf8_lossy(bundle).lines() {
+            if let Some((domain, list)) = line.strip_prefix(REVOKED_LIST).and_then(|rest| rest.split_once(' ')) {
+                let holders = (0..list.len()).step_by(SHORT_LENGTH).filter_map(|start| short(list.get(start..)?));
+                self.listed.entry(domain.to_owned()).or_default().extend(holders);
+            } else if let Some((domain, holder)) = line.strip_prefix(REVOKED_LINE).and_then(split) {
+                self.listed.entry(domain.to_owned()).or_default().push(holder);
+            }
+        }
+        for holders in self.listed.values_mut() {
+            holders.sort_unstable();
+        }
+
+        let now = Instant::now();
+        for (holder, flag) in ENDPOINTS.lock().iter() {
+            if self.contains(holder, now)
+                && let Some(flag) = flag.upgrade()
+            {
+                flag.store(true, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Keeps refusing the holders of the bundle that this one replaces.
+    pub(super) fn inherit(&mut self, replaced: &Self, now: Instant) {
+        let mut former = replaced.former.clone();
+        for (domain, holders) in &replaced.listed {
+            let gone = holders.iter().filter(|holder| !self.lists(domain, **holder));
+            former.entry(domain.clone()).or_default().extend(gone.map(|holder| (*holder, now + KEPT)));
+        }
+
+        former.retain(|_, holders| {
+            holders.retain(|_, until| *until > now);
+            !holders.is_empty()
+        });
+        self.former = former;
+    }
+
+    /// Whether a holder, which follows its trust domain and a space, is refused.
+    pub(super) fn contains(&self, holder: &str, now: Instant) -> bool {
+        let Some((domain, holder)) = split(holder) else { return false };
+        let kept_until = self.former.get(domain).and_then(|holders| holders.get(&holder));
+        self.lists(domain, holder) || kept_until.is_some_and(|until| *until > now)
+    }
+
+    fn lists(&self, domain: &str, holder: u64) -> bool {
+        self.listed.get(domain).is_some_and(|holders| holders.binary_search(&holder).is_ok())
+    }
+}
+
+fn split(text: &str) -> Option<(&str, u64)> {
+    let (domain, holder) = text.split_once(' ')?;
+    Some((domain, short(holder)?))
+}
+
+fn short(digits: &str) -> Option<u64> {
+    u64::from_str_radix(digits.get(..SHORT_LENGTH)?, 16).ok()
 }
 
 /// Tells a connection to an endpoint that the endpoint's certificate was revoked.
@@ -46,5 +110,35 @@ impl Revocable {
         } else {
             Ok(())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_holder_outlasts_its_place_in_the_bundle() {
+        let holder = |digit: &str| format!("t.consul {}", digit.repeat(32));
+        let text =
+            format!("{REVOKED_LIST}t.consul {}{}\n{REVOKED_LINE}{}\n", "b".repeat(16), "c".repeat(16), holder("a"));
+        let now = Instant::now();
+        let mut bundle = Revoked::default();
+        bundle.read(text.as_bytes());
+
+        for _ in 0..3 {
+            assert_eq!(
+                ["a", "b", "c", "d"].map(|digit| bundle.contains(&holder(digit), now)),
+                [true, true, true, false]
+            );
+            assert!(!bundle.contains(&format!("other-{}", holder("a")), now));
+
+            let replaced = std::mem::take(&mut bundle);
+            bundle.inherit(&replaced, now);
+        }
+
+        let mut last = Revoked::default();
+        last.inherit(&bundle, now + KEPT);
+        assert!(!bundle.contains(&holder("a"), now + KEPT) && last.former.is_empty());
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Instant;
 
 use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
@@ -20,6 +21,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::der;
 use super::pem::{self, Bundle};
+use super::revoked::Revoked;
 use crate::decode::refuse::only;
 use crate::decode::{Fault, unpack};
 
@@ -37,7 +39,7 @@ pub(crate) struct Roots {
     /// The roots of each trust domain. Empty if all roots vouch for all identities.
     by_domain: BTreeMap<String, Arc<RootCertStore>>,
     pub(crate) bundle: Bundle,
-    revoked: std::collections::BTreeSet<String>,
+    revoked: Revoked,
 }
 
 /// The supported types of SDS secrets.
@@ -162,12 +164,9 @@ impl SecretContent {
 impl Roots {
     pub(crate) fn from_pem(pem: &[u8]) -> Result<Self, Fault> {
         let bundle = Bundle::read(pem)?;
-        Ok(Self {
-            store: store(&bundle.certificates)?,
-            by_domain: BTreeMap::new(),
-            bundle,
-            revoked: super::revoked::read(pem),
-        })
+        let mut revoked = Revoked::default();
+        revoked.read(pem);
+        Ok(Self { store: store(&bundle.certificates)?, by_domain: BTreeMap::new(), bundle, revoked })
     }
 
     pub(super) fn read(context: &CertificateValidationContext) -> Result<Self, Fault> {
@@ -178,10 +177,10 @@ impl Roots {
         let config = validator.typed_config.as_ref().ok_or("the certificate validator has no typed_config")?;
         let mut all = Vec::new();
         let mut by_domain = BTreeMap::new();
-        let mut revoked = std::collections::BTreeSet::new();
+        let mut revoked = Revoked::default();
         for domain in unpack::<SpiffeCertValidatorConfig>(config)?.trust_domains {
             let certificates = Bundle::read(bytes(domain.trust_bundle.as_ref())?)?.certificates;
-            revoked.extend(super::revoked::read(bytes(domain.trust_bundle.as_ref())?));
+            revoked.read(bytes(domain.trust_bundle.as_ref())?);
             by_domain.insert(domain.name, store(&certificates)?);
             all.extend(certificates);
         }
@@ -191,8 +190,13 @@ impl Roots {
         Ok(Self { store: store(&all)?, by_domain, revoked, bundle: Bundle { certificates: all, ..Bundle::default() } })
     }
 
+    /// Keeps refusing, for a while, the revoked holders of the roots that these replace.
+    pub(crate) fn inherit_revoked(&mut self, replaced: &Self) {
+        self.revoked.inherit(&replaced.revoked, Instant::now());
+    }
+
     pub(super) fn has_revoked(&self, peer: &super::Peer) -> bool {
-        peer.holder.as_ref().is_some_and(|holder| self.revoked.contains(holder))
+        peer.holder.as_ref().is_some_and(|holder| self.revoked.contains(holder, Instant::now()))
     }
 
     /// Whether each root vouches only for the identities of its trust domain.

@@ -62,7 +62,11 @@ impl Session {
         self.subscribed.clear();
         let mut node = Some(node.clone());
         let mut first = Vec::new();
-        for kind in Kind::ALL {
+
+        // The revoked holders come with the roots, and must not arrive after a rule that admits their service.
+        let mut kinds = Kind::ALL;
+        kinds.sort_by_key(|kind| *kind != Kind::Secret);
+        for kind in kinds {
             let names: BTreeSet<String> = self.resources.wanted(kind).into_iter().collect();
             if names.is_empty() && !kind.is_wildcard() {
                 continue;

@@ -5,12 +5,14 @@ use serde_json::{Map, Value};
 use weft_model::GoDuration;
 use weft_model::acl::{AclOp, AuthMethod};
 use weft_model::decode::DefaultPartition;
+use weft_model::revocation::Deletion;
 use weft_state::StateView;
 
 use super::{check_same, propose, secret};
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
+use crate::v1::connect::revocation;
 use crate::wire::acl::{HIDDEN, MethodRow};
 
 const DECODE_FAILED: &str = "Bad request: AuthMethod decoding failed";
@@ -112,6 +114,6 @@ pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
 /// Deletes an auth method with its binding rules and tokens. Succeeds if it does not exist.
 pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let name = call.path_name("Bad request: Missing auth method name")?.to_owned();
-    propose(&call, AclOp::MethodDelete(name)).await?;
+    revocation::delete_logins(&call, Deletion::AuthMethod(name)).await?;
     Ok(Answer::json(true))
 }

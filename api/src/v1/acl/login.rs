@@ -8,12 +8,14 @@ use weft_host::documents::acl::LoginRequest;
 use weft_host::now;
 use weft_model::ErrorCode;
 use weft_model::acl::{AclOp, Token, TokenForm, TokenLocality};
+use weft_model::revocation::Deletion;
 use weft_state::{StateView, secret_hash};
 
 use super::{propose, secret, token};
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
+use crate::v1::connect::revocation;
 
 const DECODE_FAILED: &str = "Bad request: Failed to decode request body";
 const META_MAX: usize = 64;
@@ -93,6 +95,7 @@ pub(crate) async fn logout(call: ApiCall) -> ApiResult {
         return Err(ApiError::forbidden(ErrorCode::Denied));
     }
     call.mark_authorized();
-    propose(&call, AclOp::TokenDelete(token.accessor)).await?;
+
+    revocation::delete_logins(&call, Deletion::Token(token.accessor)).await?;
     Ok(Answer::empty())
 }

@@ -1,13 +1,12 @@
 //! ACL tokens.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 use uuid::Uuid;
 use weft_host::documents::acl::{CloneBody, TokenBody, identities};
 use weft_host::now;
 use weft_model::acl::{AclOp, Link, Token, TokenForm, is_reserved};
 use weft_model::names::parse_uuid;
+use weft_model::revocation::Deletion;
 use weft_model::{ErrorCode, GoDuration, Timestamp};
 use weft_state::{StateView, secret_hash};
 
@@ -262,21 +261,6 @@ pub(crate) async fn delete(call: ApiCall) -> ApiResult {
         return Err(ApiError::failed("Deletion of the request's authorization token is not permitted"));
     }
 
-    let revokes = revocation::is_wanted(&call, &state)?;
-    let view = StateView::new(&state);
-    let is_local = view.token(accessor).is_some_and(|token| token.value.local);
-    // The deletion of an agent's token removes its machine.
-    let machine =
-        view.machines().iter().find(|(_, machine)| machine.agent_token == accessor).map(|(node, _)| node.clone());
-    let accessors = match machine {
-        Some(node) => crate::v1::machines::tokens(&state, &node),
-        None => BTreeSet::from([accessor]),
-    };
-    drop(view);
-
-    propose(&call, AclOp::TokenDelete(accessor)).await?;
-    if revokes {
-        revocation::revoke(&call, &format!("token {accessor}"), accessors, is_local).await?;
-    }
+    revocation::delete(&call, Deletion::Token(accessor), revocation::wanted(&call, &state)?).await?;
     Ok(Answer::json(true))
 }

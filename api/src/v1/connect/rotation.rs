@@ -59,7 +59,7 @@ async fn distrust_former(call: &ApiCall) -> ApiResult {
     let open = match is_staged {
         true => vec!["the new root is not active yet: see `weft connect ca rotation`".to_owned()],
         false if call.flag("force")? => Vec::new(),
-        false => super::revocation::in_all_datacenters(call, |found| found.not_replaced).await?,
+        false => super::revocation::in_all_datacenters(call).await?.not_replaced,
     };
     if !open.is_empty() {
         let text = format!("The former root stays trusted:\n{}", open.join("\n"));

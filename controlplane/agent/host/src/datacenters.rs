@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use serde::{Deserialize, Serialize};
 use weft_model::prepared_query::ServiceQuery;
+use weft_model::revocation::Issued;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_policy::canary::Observation;
@@ -44,6 +45,14 @@ pub trait Datacenters: Send + Sync {
         Box::pin(std::future::ready(Vec::new()))
     }
 
+    /// Asks the other datacenters of the federation which certificates they have issued to these tokens.
+    fn issued(
+        &self,
+        _accessors: Vec<uuid::Uuid>,
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Issued, DatacenterError>>> {
+        Box::pin(std::future::ready(BTreeMap::new()))
+    }
+
     /// Observes the step of a canary in the other datacenters of the federation.
     fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, DatacenterError>>>;
 
@@ -74,6 +83,8 @@ pub enum DatacenterError {
     Unknown,
     #[error("the server that should ask it does not have the change yet")]
     ChangeNotApplied,
+    #[error("its servers run an older version")]
+    Older,
     /// The datacenter could not be reached, has not answered in time, or has refused the request.
     #[error("{0}")]
     Request(String),

@@ -8,13 +8,17 @@ use weft_client::failure::{CommandResult, Context, DONE};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  weft logout --token-file weft.token")]
 pub(crate) struct Logout {
+    /// Revoke the token's certificates too [default: true in a cluster that version 0.3 or later has created]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    revoke: Option<bool>,
     #[command(flatten)]
     http: HttpFlags,
 }
 
 impl Logout {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let client =
+            self.http.client(env)?.writing_with("revoke", self.revoke.map(|wanted| wanted.to_string()).as_slice());
         client.post("/v1/acl/logout").send().await.context("Error destroying token")?;
         Ok(DONE)
     }

@@ -118,7 +118,8 @@ pub struct CaState {
     /// The private key of the certificate request for an outside CA, until the signed certificate is installed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_key: Option<PrivateKeyPem>,
-    /// The holders whose leaves no proxy accepts, and the IDs of distrusted roots. Apply keeps each one until its end.
+    /// The IDs of distrusted roots, and the revoked holders of a mesh that has no [rows](crate::revocation) for them yet.
+    /// Apply keeps each one until its end.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub revoked: std::collections::BTreeMap<String, Revocation>,
 }
@@ -136,7 +137,7 @@ pub struct Revocation {
 }
 
 impl Revocation {
-    /// The largest number of revocations. Envoy compares each request with all of them.
+    /// The largest number of revocations in [`CaState::revoked`].
     pub const COUNT_MAX: usize = 1000;
 }
 

@@ -146,6 +146,9 @@ pub(crate) const VERSION_0_4: u32 = 13;
 /// The feature level from which intentions and invariants may name source networks.
 pub const SOURCE_NETWORKS: u32 = VERSION_0_4;
 
+/// The feature level from which each revoked holder of certificates has a row of its own.
+pub const REVOCATION_ROWS: u32 = VERSION_0_4;
+
 /// The feature level from which the state may contain `cluster-defaults`, and apply accepts all spellings of a setting.
 pub const SETTINGS: u32 = VERSION_0_4;
 
@@ -306,6 +309,14 @@ pub const FEATURES: &[Feature] = &[
         is_written_by: |command| {
             matches!(command, Command::Edges(_))
                 || matches!(command, Command::TrialStart(trial) if trial.remembered.is_some())
+        },
+    },
+    Feature {
+        level: REVOCATION_ROWS,
+        name: "revocations without a limit",
+        is_written_by: |command| {
+            matches!(command, Command::Acl(op) if matches!(**op, AclOp::Revocation(_)))
+                || copies(command, |row| matches!(row, Row::Revocation(..) | Row::RevokedThrough(_)))
         },
     },
     Feature {

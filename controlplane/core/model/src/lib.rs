@@ -39,6 +39,7 @@ pub mod regexp;
 pub mod registration;
 pub mod remembered;
 pub mod replication;
+pub mod revocation;
 pub mod secret;
 pub mod session;
 pub mod settings;

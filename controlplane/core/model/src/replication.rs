@@ -14,6 +14,7 @@ use crate::datacenter::OtherDatacenter;
 use crate::health::Check;
 use crate::intention::DefaultPolicy;
 use crate::peering::PeerCluster;
+use crate::revocation::{Holder, RevokedHolder};
 use crate::{Datacenter, NodeName, ServiceId, ServiceName};
 
 /// The cluster in which imported instances run.
@@ -68,6 +69,10 @@ pub enum Row {
     Instance(Listing, ImportedInstance),
     /// How a cluster peer describes itself.
     Peer(Arc<PeerCluster>),
+    /// The receiver merges a revocation into its own version, and keeps it until it ends.
+    Revocation(Holder, Arc<RevokedHolder>),
+    /// The log index up to which a cluster peer has sent its revocations.
+    RevokedThrough(u64),
 }
 
 /// Identifies a row within its feed.
@@ -82,6 +87,8 @@ pub enum RowKey {
     Datacenter(Datacenter),
     Instance(Listing, NodeName, ServiceId),
     Peer,
+    Revocation(Holder),
+    RevokedThrough,
 }
 
 impl Row {
@@ -95,6 +102,8 @@ impl Row {
             Self::DefaultPolicy(_) => RowKey::DefaultPolicy,
             Self::Roots(_) => RowKey::Roots,
             Self::Peer(_) => RowKey::Peer,
+            Self::Revocation(holder, _) => RowKey::Revocation(*holder),
+            Self::RevokedThrough(_) => RowKey::RevokedThrough,
             Self::Datacenter(other) => RowKey::Datacenter(other.name.clone()),
             Self::Instance(listing, instance) => {
                 RowKey::Instance(listing.clone(), instance.node.name.clone(), instance.service.id.clone())

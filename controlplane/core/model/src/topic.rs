@@ -11,6 +11,7 @@ use crate::config_entry::Kind;
 use crate::kv::Key;
 use crate::names::{NodeName, ServiceId, ServiceName};
 use crate::replication::{Listing, Origin};
+use crate::revocation::RevokedTopic;
 use crate::session::SessionId;
 
 /// A part of the replicated state that readers can wait for.
@@ -94,6 +95,8 @@ pub enum Topic {
     MeshDestinations,
     /// A fact on which the plans of transparent proxies depend.
     Transparent(TransparentTopic),
+    /// Revoked certificates.
+    Revoked(RevokedTopic),
     /// The whole state, which changes when a snapshot is restored.
     Everything,
 }

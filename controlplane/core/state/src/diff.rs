@@ -29,6 +29,8 @@ impl State {
             .chain(differences(&older.narrow.0, &self.narrow.0));
         let mut topics: Vec<Topic> = touched.map(|(topic, ..)| topic.clone()).collect();
         topics.extend(self.transparent_indexes.since(&older.transparent_indexes));
+        let revoked = differences(&older.revoked_holders.touched, &self.revoked_holders.touched);
+        topics.extend(revoked.map(|(topic, ..)| Topic::Revoked(*topic)));
 
         // The others are found by comparing the data itself.
         topics.extend(differences(&older.kv.entries, &self.kv.entries).map(|(key, ..)| Topic::Kv(key.clone())));

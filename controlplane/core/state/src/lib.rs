@@ -39,6 +39,7 @@ mod replication;
 mod reported_addresses;
 mod requests;
 mod retention;
+pub mod revoked;
 mod rows;
 mod settings;
 mod state;

@@ -10,24 +10,26 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use weft_model::acl::{AclOp, AclTable, Token};
-use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem};
+use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem, Revocation};
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::KINDS;
 use weft_model::datacenter::OtherDatacenter;
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Change, Cursor, Feed, Listing, Origin, Row};
+use weft_model::revocation::RevocationOp;
 use weft_model::{Command, Datacenter, Topic, TxnOp};
 
 use crate::PromotionError;
 use crate::diff::differences;
+use crate::revoked::OWN_REVOCATIONS;
 use crate::state::State;
 
 /// The topics of the rows that a primary datacenter owns.
 pub fn primary_topics() -> impl Iterator<Item = Topic> {
     let acl = [AclTable::Tokens, AclTable::Policies, AclTable::Roles].map(Topic::Acl);
     let entries = KINDS.iter().map(|row| Topic::ConfigKind(row.kind));
-    entries.chain(acl).chain([Topic::DefaultPolicy, Topic::Ca, Topic::Datacenters])
+    entries.chain(acl).chain([Topic::DefaultPolicy, Topic::Ca, Topic::Datacenters, OWN_REVOCATIONS])
 }
 
 /// The changes that turn the rows `present` into the rows `wanted`. Equal rows cause none.
@@ -125,6 +127,10 @@ impl State {
             AclOp::TokensReseal(all) => {
                 all.iter().any(|(accessor, ..)| self.acl.tokens.get(accessor).is_some_and(|token| !is_local(token)))
             }
+            AclOp::Revocation(op) => match &**op {
+                RevocationOp::Delete { deletion, .. } => self.writes_global_acl(&deletion.op()),
+                RevocationOp::Merge(_) | RevocationOp::Sweep => false,
+            },
             AclOp::TokenReap
             | AclOp::Machine(_)
             | AclOp::MethodSet(_)
@@ -147,7 +153,26 @@ impl State {
     pub fn primary_changes(&self, older: &Self) -> Vec<Change> {
         let mut changes = self.table_changes(older);
         changes.extend(reconcile(older.small_rows(older.public_roots()), self.small_rows(self.public_roots())));
+        changes.extend(
+            self.revocations_since(older).map(|(holder, row)| Change::Set(Row::Revocation(holder, Arc::clone(row)))),
+        );
         changes.sort_by_key(|change| matches!(change, Change::Set(_)));
+        changes
+    }
+
+    /// Like [`Self::primary_changes`], for a secondary that cannot store revocations as rows. It gets the newest ones
+    /// with the roots.
+    #[must_use]
+    pub fn primary_changes_with_list(&self, older: &Self) -> Vec<Change> {
+        let mut changes = self.primary_changes(older);
+        let count = changes.len();
+        changes.retain(|change| !matches!(change, Change::Set(Row::Revocation(..) | Row::Roots(_))));
+
+        let has_other_list = changes.len() < count || self.revocation_count() != older.revocation_count();
+        if has_other_list && let Some(mut roots) = self.public_roots() {
+            Arc::make_mut(&mut roots).revoked = self.revocation_list(Revocation::COUNT_MAX);
+            changes.push(Change::Set(Row::Roots(roots)));
+        }
         changes
     }
 
@@ -156,7 +181,13 @@ impl State {
     pub fn copies(&self, feed: &Feed) -> Vec<Row> {
         match feed {
             Feed::Primary(_) => {
-                self.table_rows().chain(self.small_rows(self.federation.primary_roots.clone())).collect()
+                let table = &self.revoked_holders;
+                let delivered = table.rows.iter().filter(|(holder, _)| !table.undelivered.contains_key(*holder));
+                let revocations = delivered.map(|(holder, row)| Row::Revocation(*holder, Arc::clone(row)));
+                self.table_rows()
+                    .chain(self.small_rows(self.federation.primary_roots.clone()))
+                    .chain(revocations)
+                    .collect()
             }
             Feed::Instances(origin) => {
                 let rows = self.federation.imported_from(origin, &Listing::MeshGateways);

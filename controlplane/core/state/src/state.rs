@@ -114,6 +114,9 @@ pub struct State {
     /// The revocable leaves, by the accessor ID of their token.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) holdings: OrdMap<Uuid, crate::holders::Holding>,
+    /// An unused table is not encoded, because older servers must get the same bytes and hashes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) revoked_holders: crate::revoked::RevokedHolders,
     /// See [`crate::StateView::last_revoked_caller`].
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) revoked_callers: OrdMap<ServiceName, u64>,
@@ -179,6 +182,7 @@ impl State {
             Topic::AclObject(_) => self.acl.changed_at,
             Topic::TrustDomain | Topic::ListenerDefaults => self.narrow.0.get(topic).copied().unwrap_or(0),
             Topic::JwtKeys => self.jwt_keys.values().map(|keys| keys.modify_index).max().unwrap_or(0),
+            Topic::Revoked(topic) => self.revoked_holders.touched.get(topic).copied().unwrap_or(0),
             Topic::MeshDestinations => self.destinations_changed_at.0,
             Topic::Transparent(topic) => self.transparent_indexes.of(topic),
 
@@ -226,6 +230,7 @@ impl State {
                     | Topic::DefaultPolicy
                     | Topic::AclObject(_)
                     | Topic::JwtKeys
+                    | Topic::Revoked(_)
                     | Topic::MeshDestinations
                     | Topic::Transparent(_)
                     | Topic::Everything
@@ -284,6 +289,7 @@ impl State {
         }
         self.destinations_changed_at = ChangedAt(self.index);
         self.transparent_indexes = TransparentIndexes::all_at(self.index, self);
+        self.revoked_holders.derive();
         self.derive_virtual_ips();
         self.derive_narrow_topics();
     }

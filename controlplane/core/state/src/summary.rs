@@ -21,6 +21,7 @@ pub fn summary(state: &State) -> Vec<Table> {
         table("ConfigEntries", state.config.len(), &state.config),
         table("Revisions", state.revisions().count(), &state.history),
         table("ConnectCA", usize::from(state.ca.is_some()), &state.ca),
+        table("Revocations", state.revocation_count(), &state.revoked_holders),
         table("KVs", state.kv.entries.len(), &state.kv.entries),
         table("Tombstones", state.kv.graves.len(), &state.kv.graves),
         table("Sessions", state.sessions.len(), &state.sessions),

@@ -38,6 +38,7 @@ pub mod replicas;
 pub mod report_interval;
 pub mod request;
 pub mod restrictions;
+pub mod revoked;
 pub mod routing;
 pub mod settings;
 pub mod source_networks;

@@ -25,6 +25,7 @@ use weft_membership::formation::Formation;
 use weft_model::acl::AclTable;
 use weft_model::config_entry::Kind;
 use weft_model::intention::DefaultPolicy;
+use weft_model::revocation::RevocationOp;
 use weft_model::{ApplyError, Author, Command, Timestamp, Topic};
 use weft_raft::{Raft, Role};
 use weft_state::{ProposeError, State, Store};
@@ -69,6 +70,10 @@ const DUTIES: &[Duty] = &[
     // Encrypting the CA's private keys comes before the other duties of the CA, which copy the private keys unchanged.
     Duty { name: "seal the CA's private keys", plan: ca::seal_keys },
     Duty { name: "replace an ageing root", plan: ca::replace_ageing },
+    Duty {
+        name: "drop ended revocations",
+        plan: |state, context| Ok(state.has_ended_holders(context.now).then(|| RevocationOp::Sweep.into())),
+    },
     Duty { name: "prune old roots", plan: ca::prune },
     Duty {
         name: "prune deleted names",

@@ -16,16 +16,17 @@ use weft_model::Datacenter;
 use weft_model::ErrorCode::Unsupported;
 use weft_model::datacenter::{FederationOp, OtherDatacenter};
 use weft_model::secret::Secret;
-use weft_state::secret_hash;
+use weft_state::{State, secret_hash};
 
 use super::Datacenters;
 use super::canary::CANARY;
 use super::certificates::INTERMEDIATE;
-use super::feeds::{INSTANCE_FEED, PRIMARY_FEED};
+use super::feeds::{INSTANCE_FEED, PRIMARY_FEED, PRIMARY_FEED_WITH_ROWS};
 use super::introduction::{self, INTRODUCTION, Introduction};
 use super::joining::{JOIN, JoinRequest};
 use super::lookup::{DNS, MACHINE_DNS, MACHINE_QUERY, QUERY};
 use super::promotion::HANDOVER;
+use super::revocations::{DELIVER, ISSUED};
 use super::rollout::{CUT, ROLLOUT};
 use super::root_rollout::{ROOT_PEERS, ROOT_ROLLOUT};
 use super::succession::CROSS_SIGN;
@@ -118,7 +119,14 @@ impl Datacenters {
         let body = bytes(request, MESSAGE_MAX).await?;
 
         let answer = match path.as_str() {
-            PRIMARY_FEED => return self.send_primary(caller.clone(), Message::decode(&body)?).await,
+            PRIMARY_FEED => {
+                return self
+                    .send_primary(caller.clone(), Message::decode(&body)?, State::primary_changes_with_list)
+                    .await;
+            }
+            PRIMARY_FEED_WITH_ROWS => {
+                return self.send_primary(caller.clone(), Message::decode(&body)?, State::primary_changes).await;
+            }
             INSTANCE_FEED => return self.send_instances(caller.clone(), Message::decode(&body)?),
             _ if path == INTERMEDIATE.name => {
                 INTERMEDIATE.answer(&body, async |key| self.sign_intermediate(caller, &key).await).await
@@ -134,6 +142,8 @@ impl Datacenters {
                 ROLLOUT.answer(&body, async |change| self.answer_rollout(caller, &change, &token).await).await
             }
             _ if path == CANARY.name => CANARY.answer(&body, |step| self.answer_canary(caller, step)).await,
+            _ if path == DELIVER.name => DELIVER.answer(&body, |rows| self.accept_revocations(caller, rows)).await,
+            _ if path == ISSUED.name => ISSUED.answer(&body, |accessors| self.answer_issued(caller, accessors)).await,
             _ if path == CUT.name => CUT.answer(&body, |cut| self.answer_cut(caller, cut)).await,
             _ if path == HANDOVER.name => HANDOVER.answer(&body, |begins| self.hand_over(caller, begins)).await,
             _ if path == QUERY.name => QUERY.answer(&body, async |query| self.answer_query(&query, &token)).await,
@@ -205,6 +215,8 @@ mod tests {
         CROSS_SIGN.assert_wire_format();
         ROLLOUT.assert_wire_format();
         CUT.assert_wire_format();
+        DELIVER.assert_wire_format();
+        ISSUED.assert_wire_format();
         HANDOVER.assert_wire_format();
         QUERY.assert_wire_format();
         DNS.assert_wire_format();

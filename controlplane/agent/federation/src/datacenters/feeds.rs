@@ -14,8 +14,8 @@ use weft_host::pool::Queue;
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::OtherDatacenter;
 use weft_model::names::WILDCARD;
-use weft_model::replication::{Feed, ImportedInstance, Listing, Origin};
-use weft_model::{Datacenter, ServiceName};
+use weft_model::replication::{Change, Feed, ImportedInstance, Listing, Origin};
+use weft_model::{Datacenter, ErrorCode, ServiceName};
 use weft_state::{Instance, State, StateView, primary_topics};
 
 use super::succession::Knowledge;
@@ -24,6 +24,9 @@ use crate::replication::{self, Export, InstanceExport, Selection, Update};
 
 /// The HTTP path of the stream of the rows that the primary owns. For a first copy, the body is [`Knowledge`].
 pub(super) const PRIMARY_FEED: &str = "/weft/datacenter/primary";
+
+/// The same stream for a secondary that stores revocations as rows.
+pub(super) const PRIMARY_FEED_WITH_ROWS: &str = "/weft/datacenter/primary-with-revocations";
 
 /// The HTTP path of the stream of mesh gateways and mesh endpoints. The body names the services, or `*`.
 pub(super) const INSTANCE_FEED: &str = "/weft/datacenter/instances";
@@ -37,7 +40,8 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// A stream that this datacenter needs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Stream {
-    Primary(Datacenter),
+    /// With the HTTP path of the stream.
+    Primary(Datacenter, &'static str),
     Instances(Datacenter, BTreeSet<ServiceName>),
 }
 
@@ -45,7 +49,7 @@ impl Stream {
     /// The stream as problems name it.
     fn subject(&self) -> String {
         match self {
-            Self::Primary(name) => format!("replication from {name}"),
+            Self::Primary(name, _) => format!("replication from {name}"),
             Self::Instances(name, _) => format!("instances of {name}"),
         }
     }
@@ -106,7 +110,8 @@ impl Datacenters {
             Stream::Instances(other.name.clone(), names.into_iter().take(SERVICES_MAX).collect())
         });
         let is_copied = place.is_secondary() && others.contains_key(&place.primary);
-        instances.chain(is_copied.then(|| Stream::Primary(place.primary.clone()))).collect()
+        let path = if view.state().has_revocation_rows() { PRIMARY_FEED_WITH_ROWS } else { PRIMARY_FEED };
+        instances.chain(is_copied.then(|| Stream::Primary(place.primary.clone(), path))).collect()
     }
 
     /// Copies the rows of a stream, and opens it again whenever it ends. Runs forever.
@@ -135,12 +140,16 @@ impl Datacenters {
 
     /// Copies the rows of a stream until it ends, and returns the reason.
     async fn copy(&self, stream: &Stream, caught_up: impl Fn()) -> String {
-        let (Stream::Primary(name) | Stream::Instances(name, _)) = stream;
+        let (Stream::Primary(name, _) | Stream::Instances(name, _)) = stream;
         let Some(link) = self.link(name) else { return "the datacenter is not known".to_owned() };
         let (feed, opened) = match stream {
-            Stream::Primary(_) => {
+            Stream::Primary(_, path) => {
                 let known = Knowledge::of(&self.registry().store.current(), name);
-                (Feed::Primary(name.clone()), link.open(PRIMARY_FEED, &known).await)
+                let mut opened = link.open(path, &known).await;
+                if opened.as_ref().is_err_and(|why| ErrorCode::of(why) == Some(ErrorCode::Unsupported)) {
+                    opened = link.open(PRIMARY_FEED, &known).await;
+                }
+                (Feed::Primary(name.clone()), opened)
             }
             Stream::Instances(_, services) => {
                 (Feed::Instances(Origin::Datacenter(name.clone())), link.open(INSTANCE_FEED, services).await)
@@ -156,7 +165,12 @@ impl Datacenters {
         why
     }
 
-    pub(super) async fn send_primary(&self, secondary: Datacenter, known: Option<Knowledge>) -> Result<Body, String> {
+    pub(super) async fn send_primary(
+        &self,
+        secondary: Datacenter,
+        known: Option<Knowledge>,
+        changes: PrimaryChanges,
+    ) -> Result<Body, String> {
         let registry = self.registry();
         check_secondary(&registry.store.current(), &secondary)?;
         if let Some(known) = known {
@@ -167,7 +181,7 @@ impl Datacenters {
         {
             return Err("the primary was rebuilt, and waits until the secondary has stored that".to_owned());
         }
-        let export = PrimaryExport { secondary, sent: Arc::default() };
+        let export = PrimaryExport { secondary, sent: Arc::default(), changes };
         Ok(replication::send(Arc::clone(&registry.store), &registry.raft, export))
     }
 
@@ -192,11 +206,15 @@ pub(super) fn check_secondary(state: &State, secondary: &Datacenter) -> Result<(
     }
 }
 
+/// Finds the changes since an older state, in the form that a secondary can store.
+type PrimaryChanges = fn(&State, &State) -> Vec<Change>;
+
 /// The rows that the primary owns.
 struct PrimaryExport {
     secondary: Datacenter,
     /// The state whose rows the secondary has.
     sent: Arc<State>,
+    changes: PrimaryChanges,
 }
 
 impl Export for PrimaryExport {
@@ -204,7 +222,7 @@ impl Export for PrimaryExport {
 
     fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
         check_secondary(state, &self.secondary)?;
-        let changes = state.primary_changes(&self.sent);
+        let changes = (self.changes)(state, &self.sent);
         self.sent = Arc::clone(state);
         Ok(Update { changes, index: state.primary_index(), topics: primary_topics().collect() })
     }

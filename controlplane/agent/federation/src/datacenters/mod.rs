@@ -18,6 +18,7 @@ mod operations;
 mod promotion;
 mod registry;
 mod rest;
+mod revocations;
 mod rollout;
 mod root_rollout;
 mod succession;
@@ -139,7 +140,13 @@ impl Datacenters {
 
     /// Joins other datacenters and stays connected to them. On the leader, also copies their rows. Runs forever.
     pub async fn run(self) {
-        tokio::join!(self.keep_links(), self.keep_joining(), self.keep_feeds(), self.keep_certificates());
+        tokio::join!(
+            self.keep_links(),
+            self.keep_joining(),
+            self.keep_feeds(),
+            self.keep_certificates(),
+            self.keep_delivering()
+        );
     }
 
     /// Keeps one link, with a task that maintains it, to each known datacenter. Runs forever.

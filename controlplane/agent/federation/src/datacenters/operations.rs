@@ -14,6 +14,7 @@ use weft_host::{Change, ClusterError, DatacenterError, DatacenterLink, VisibleEn
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::{Feed, Origin};
+use weft_model::revocation::Issued;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
 use weft_policy::canary::Observation;
@@ -79,6 +80,13 @@ impl weft_host::Datacenters for Datacenters {
 
     fn distribute_revocations(&self, id: String) -> BoxFuture<'_, Vec<weft_host::OpenCluster>> {
         async move { self.distribute_root(&id).await }.boxed()
+    }
+
+    fn issued(
+        &self,
+        accessors: Vec<uuid::Uuid>,
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Issued, DatacenterError>>> {
+        self.ask_issued(accessors).boxed()
     }
 
     fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, DatacenterError>>> {

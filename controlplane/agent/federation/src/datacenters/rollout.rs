@@ -161,7 +161,9 @@ impl Datacenters {
             return Err("it has not confirmed the cut".to_owned());
         }
 
-        let indexes = || question.topics.iter().map(|topic| state.touched_at(topic)).filter(|index| *index > 0);
+        let changed_at =
+            |topic: &Topic| if *topic == Topic::Ca { state.trust_changed_at() } else { state.touched_at(topic) };
+        let indexes = || question.topics.iter().map(changed_at).filter(|index| *index > 0);
         let change = indexes().max().zip(indexes().min()).map(|(index, since)| Change { index, since });
         let enforcement = match change {
             Some(change) => {
@@ -299,13 +301,12 @@ fn named(state: &State, change: Change) -> BTreeSet<Topic> {
         return revision.subjects().map(Subject::topic).collect();
     }
     let is_cut = is_cut(state, change);
-    let is_named = |topic: &&Topic| {
-        matches!(topic, Topic::ConfigEntry(..))
-            || (**topic == Topic::Ca && state.touched_at(topic) >= change.index)
-            || (is_cut && matches!(topic, Topic::Cut(_)))
-    };
+    let is_named =
+        |topic: &&Topic| matches!(topic, Topic::ConfigEntry(..)) || (is_cut && matches!(topic, Topic::Cut(_)));
     let policy = Some(Topic::DefaultPolicy).filter(|topic| state.touched_at(topic) >= change.since);
-    state.touched_since(change.since).filter(is_named).cloned().chain(policy).collect()
+    // The topic of the CA also stands for the revocations, whose topics older servers do not know.
+    let trust = (state.trust_changed_at() >= change.index).then_some(Topic::Ca);
+    state.touched_since(change.since).filter(is_named).cloned().chain(policy).chain(trust).collect()
 }
 
 /// Whether a change may be a cut of connections. The state has only the last cut of each service, so a log entry counts too
@@ -316,6 +317,7 @@ fn is_cut(state: &State, change: Change) -> bool {
     let is_at_change = |topic: &&Topic| state.touched_at(topic) == change.index;
     let is_in_history = state.history_floor().is_some_and(|floor| floor.index < change.index);
     state.revision(change.index).is_none()
+        && state.touched_at(&weft_state::revoked::OWN_REVOCATIONS) != change.index
         && !others.iter().any(is_at_change)
         && (cuts.iter().any(is_at_change) || (is_in_history && !cuts.is_empty()))
 }

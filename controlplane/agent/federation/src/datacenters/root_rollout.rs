@@ -11,9 +11,10 @@ use weft_model::ca::CaState;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ErrorCode, Topic};
 use weft_state::StateView;
-use weft_state::holders::{REVOCATIONS_ID, revocations_id};
+use weft_state::holders::REVOCATIONS_ID;
 
 use super::{Datacenters, RETRY_MIN};
+use crate::peering::revocations::Awaited;
 
 /// Asks a secondary to wait until its proxies trust a root. The question is the root's ID; the answer says
 /// whether all do.
@@ -66,12 +67,14 @@ impl Datacenters {
 
     /// Waits until the proxies of this secondary trust a root of the primary. Returns whether all do.
     pub(super) async fn root_rollout(&self, root_id: &str) -> bool {
+        // For revocations, the primary asks about the proxies with `ROLLOUT`, and here only whether this datacenter answers.
+        if root_id.starts_with(REVOCATIONS_ID) {
+            return false;
+        }
+
         let store = &self.registry().store;
         let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication]));
-        let has_root = |ca: &CaState| {
-            ca.roots.iter().any(|root| root.id == root_id)
-                || revocations_id(ca.revoked.keys()).is_some_and(|id| id == root_id)
-        };
+        let has_root = |ca: &CaState| ca.roots.iter().any(|root| root.id == root_id);
 
         let copied = async {
             loop {
@@ -120,10 +123,14 @@ impl Datacenters {
             return Vec::new();
         }
 
+        let revocations = root_id.starts_with(REVOCATIONS_ID).then(|| Awaited::of(&registry.store.current(), root_id));
+
         // A peer with an older version of weft acknowledges no roots. Its stream has brought it the root if it still works.
         let trusts = |stream: &StreamStatus| match &stream.trusted_roots {
-            Some(roots) => roots.contains(root_id),
-            None if root_id.starts_with(REVOCATIONS_ID) => false,
+            Some(ids) => {
+                revocations.as_ref().map_or_else(|| ids.contains(root_id), |awaited| awaited.is_confirmed_by(ids))
+            }
+            None if revocations.is_some() => false,
             None => stream.working > 0 && stream.last_heartbeat > Some(begun.plus(PEERS_MAX / 4)),
         };
 

@@ -11,6 +11,7 @@ use weft_base::backoff::Backoff;
 use weft_ca::cert::CertificateInfo;
 use weft_host::Change;
 use weft_model::Topic;
+use weft_state::revoked::PEER_REVOCATIONS;
 use weft_state::{StateView, Store};
 
 use crate::datacenters::{LocalRollouts, RETRY_MIN};
@@ -33,14 +34,16 @@ impl TrustedRoots {
 }
 
 async fn run(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String, ids: watch::Sender<BTreeSet<String>>) {
-    let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
+    let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings, PEER_REVOCATIONS]));
     let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     loop {
-        let Some(row) = StateView::new(&store.current()).peering(&peer) else { return };
+        let state = store.current();
+        let Some(row) = StateView::new(&state).peering(&peer) else { return };
         let roots = row.value.peer().into_iter().flat_map(|cluster| &cluster.roots);
-        let revoked = row.value.peer().and_then(|cluster| weft_state::holders::revocations_id(&cluster.revoked));
+        let revoked = super::revocations::confirmations(&state, &peer);
         let mut stored: BTreeSet<_> = roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect();
-        let change = Change::at(row.modify_index);
+        let change = Change::at(row.modify_index.max(state.touched_at(&PEER_REVOCATIONS)));
+        drop(state);
 
         let known = ids.borrow().clone();
         if stored.iter().chain(&revoked).cloned().collect::<BTreeSet<_>>() == known {
@@ -50,7 +53,7 @@ async fn run(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String, 
         }
 
         if rollouts.of_change(change, ATTEMPT).await.open.is_empty() {
-            let enforces_revocations = revoked.is_none()
+            let enforces_revocations = revoked.is_empty()
                 || (!rollouts.ignores_revocations(&peer).await
                     && rollouts.of_policy(change, ATTEMPT).await.open.is_empty());
             if enforces_revocations {

@@ -18,6 +18,9 @@ use crate::datacenters::host_and_port;
 const ROOTS_MAX: usize = 64;
 const ADDRESSES_MAX: usize = 256;
 
+/// The number of IDs about revocations that a peer may list with its trusted roots.
+const OTHER_IDS_MAX: usize = 3;
+
 /// The size limits of the ID of a root certificate, and of the certificate in PEM, in bytes.
 const ROOT_ID_MAX: usize = 128;
 const ROOT_SIZE_MAX: usize = 16 << 10;
@@ -89,7 +92,10 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     {
         return Err("the peer has revoked more certificates than a cluster can".to_owned());
     }
-    if cluster.trusted_roots.iter().any(|ids| ids.len() > ROOTS_MAX + 1 || ids.iter().any(|id| id.len() > ROOT_ID_MAX))
+    if cluster
+        .trusted_roots
+        .iter()
+        .any(|ids| ids.len() > ROOTS_MAX + OTHER_IDS_MAX || ids.iter().any(|id| id.len() > ROOT_ID_MAX))
     {
         return Err(fault("list of trusted roots", format!("expected at most {ROOTS_MAX} IDs")));
     }

@@ -15,12 +15,17 @@ use weft_model::health::{Check, CheckStatus, Definition, aggregate};
 use weft_model::peering::PeerCluster;
 use weft_model::replication::{Change, Feed, ImportedInstance, Listing, Row};
 use weft_model::{CheckId, ServiceName};
+use weft_state::revoked::OWN_REVOCATIONS;
 use weft_state::{Instance, State, StateView};
 
 use super::Peerings;
 use super::acknowledgement::TrustedRoots;
+use super::revocations::{self, READS_ROWS};
 use super::streams::Session;
 use crate::replication::{Export, InstanceExport, Selection, Update};
+
+/// How often a stream checks whether the peer has announced [`READS_ROWS`] in the other direction.
+const ANNOUNCEMENT_CHECK: Duration = Duration::from_millis(200);
 
 /// The rows of one direction of a peering's stream.
 pub(super) struct PeerExport {
@@ -29,6 +34,9 @@ pub(super) struct PeerExport {
     instances: InstanceExport<Exported>,
     trusted: TrustedRoots,
     sent: Option<Arc<PeerCluster>>,
+    peer_reads_rows: bool,
+    /// The state whose revocations the peer has as rows.
+    revocations_sent: Arc<State>,
     /// The log index of the last state in which a row had changed.
     changed_at: u64,
 }
@@ -41,7 +49,16 @@ impl PeerExport {
         let store = Arc::clone(&peerings.registry.store);
         let rollouts = Arc::clone(&peerings.rollouts);
         let trusted = TrustedRoots::watch(store, rollouts, session.name.clone());
-        Self { peerings: peerings.clone(), session: session.clone(), instances, trusted, sent: None, changed_at: 1 }
+        Self {
+            peerings: peerings.clone(),
+            session: session.clone(),
+            instances,
+            trusted,
+            sent: None,
+            peer_reads_rows: false,
+            revocations_sent: Arc::default(),
+            changed_at: 1,
+        }
     }
 }
 
@@ -74,8 +91,22 @@ impl Export for PeerExport {
             routes_bytes <= super::description::ROUTES_BYTES_MAX
         });
 
-        cluster.revoked = view.ca().iter().flat_map(|ca| ca.value.revoked.keys().cloned()).collect();
-        cluster.trusted_roots = Some(self.trusted.ids.borrow_and_update().clone());
+        let mut trusted = self.trusted.ids.borrow_and_update().clone();
+        if state.has_revocation_rows() {
+            trusted.insert(READS_ROWS.to_owned());
+        }
+        cluster.trusted_roots = Some(trusted);
+
+        view.note(OWN_REVOCATIONS);
+        self.peer_reads_rows |= self.peerings.streams.reads_rows(self.session.id);
+        let mut revoked = Vec::new();
+        if self.peer_reads_rows && state.has_revocation_rows() {
+            cluster.revoked = revocations::distrusted_roots(state);
+            revoked = revocations::changes(state, &self.revocations_sent);
+            self.revocations_sent = Arc::clone(state);
+        } else {
+            cluster.revoked = revocations::newest(state);
+        }
         let cluster = Arc::new(cluster);
 
         let Update { mut changes, mut topics, .. } = self.instances.update(state)?;
@@ -83,6 +114,8 @@ impl Export for PeerExport {
             changes.insert(0, Change::Set(Row::Peer(Arc::clone(&cluster))));
             self.sent = Some(cluster);
         }
+        // The rows come before a description that no longer lists their holders.
+        changes.splice(..0, revoked);
         if !changes.is_empty() {
             self.changed_at = state.index();
         }
@@ -92,8 +125,15 @@ impl Export for PeerExport {
     }
 
     async fn changed(&mut self) {
-        if self.trusted.ids.changed().await.is_err() {
-            std::future::pending().await
+        loop {
+            tokio::select! {
+                Ok(()) = self.trusted.ids.changed() => return,
+                () = tokio::time::sleep(ANNOUNCEMENT_CHECK), if !self.peer_reads_rows => {}
+                else => std::future::pending::<()>().await,
+            }
+            if self.peerings.streams.reads_rows(self.session.id) {
+                return;
+            }
         }
     }
 }

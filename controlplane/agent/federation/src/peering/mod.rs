@@ -14,6 +14,7 @@ mod description;
 mod dialer;
 mod export;
 mod quota;
+pub(crate) mod revocations;
 mod routes;
 mod streams;
 mod token;

@@ -22,6 +22,11 @@ impl Quota {
         if let Change::Set(Row::Peer(cluster)) = change {
             description::check(cluster)?;
         }
+        // No change removes a revocation, so the state limits their number instead.
+        if matches!(change, Change::Set(Row::Revocation(..))) {
+            return Ok(());
+        }
+
         self.total -= self.sizes.remove(&change.key()).unwrap_or(0);
         if let Change::Set(row) = change {
             let size = weft_state::row_size(row).map_err(|error| error.to_string())?;

@@ -16,12 +16,14 @@ use weft_model::Topic;
 use weft_model::feature::PEER_ROUTES;
 use weft_model::peering::{Peering, Side};
 use weft_model::replication::{Change, Feed, Origin, Row};
+use weft_model::revocation::Holder;
 use weft_state::{State, StateView};
 
 use super::Peerings;
 use super::addresses::AddressGuard;
 use super::export::PeerExport;
 use super::quota::Quota;
+use super::revocations::READS_ROWS;
 use crate::replication::{self, Admission};
 
 /// The length limit of the reason for the end of a stream, in characters.
@@ -69,6 +71,12 @@ pub(super) struct Streams {
 impl Streams {
     pub(super) fn update(&self, id: Uuid, change: impl FnOnce(&mut StreamStatus)) {
         change(self.statuses.lock().entry(id).or_default());
+    }
+
+    /// Whether a peer has announced that it stores revocations as rows.
+    pub(super) fn reads_rows(&self, id: Uuid) -> bool {
+        let statuses = self.statuses.lock();
+        statuses.get(&id).and_then(|status| status.trusted_roots.as_ref()).is_some_and(|ids| ids.contains(READS_ROWS))
     }
 
     /// Records why a stream has ended or cannot be opened, and logs the reason unless it is the same as before.
@@ -152,7 +160,20 @@ impl Admission for PeerAdmission<'_> {
             if self.store.current().level() < weft_model::feature::REVOCABLE_LEAVES {
                 Arc::make_mut(cluster).revoked.clear();
             }
+
+            // Such a peer lists holders only until it learns that this cluster reads rows. A new holder in the list would
+            // close connections, so only the stored ones stay until the rows have arrived.
+            let state = self.store.current();
+            if state.has_revocation_rows() && trusted.as_ref().is_some_and(|ids| ids.contains(READS_ROWS)) {
+                let stored = StateView::untracked(&state).peer(&self.working.session.name).unwrap_or_default();
+                Arc::make_mut(cluster)
+                    .revoked
+                    .retain(|key| Holder::parse(key).is_none() || stored.revoked.contains(key));
+            }
             self.working.streams.update(self.working.session.id, |status| status.trusted_roots = trusted);
+        }
+        if let Change::Set(Row::Revocation(_, row)) = change {
+            *row = Arc::new(row.for_peer());
         }
         self.guard.mark(change).await
     }

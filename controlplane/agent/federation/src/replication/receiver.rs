@@ -7,8 +7,8 @@ use axum::body::Body;
 use futures::FutureExt as _;
 use tokio::time::timeout;
 use weft_model::datacenter::FederationOp;
-use weft_model::replication::{Change, Feed, Replication, Row};
-use weft_state::{Store, reconcile};
+use weft_model::replication::{Change, Feed, Origin, Replication, Row};
+use weft_state::{State, StateView, Store, reconcile};
 
 use super::frame::{BEAT, Frame, FrameReader, batches};
 
@@ -71,6 +71,9 @@ async fn copy(
                 let rows = changes.into_iter().filter_map(Change::into_row);
                 changes = reconcile(state.copies(feed), rows);
             }
+            if let Feed::Instances(Origin::Peer(peer)) = feed {
+                drop_stored(&mut changes, &state, peer);
+            }
 
             let mut after = written_at.unwrap_or(cursor.written_at);
             // Clients wait for the cursor of the primary's feed only.
@@ -88,6 +91,18 @@ async fn copy(
             written_at = Some(after);
         }
         caught_up();
+    }
+}
+
+/// Keeps out of the log what a peer repeats: its revocations on each new stream, and its description with each confirmation.
+fn drop_stored(changes: &mut Vec<Change>, state: &State, peer: &str) {
+    changes.retain(|change| {
+        !matches!(change, Change::Set(Row::Revocation(holder, row)) if state.has_revocation_of_peer(peer, *holder, row))
+    });
+    if let [Change::Set(Row::Peer(cluster))] = changes.as_slice()
+        && StateView::untracked(state).peer(peer).as_ref() == Some(cluster)
+    {
+        changes.clear();
     }
 }
 

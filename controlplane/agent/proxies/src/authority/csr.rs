@@ -9,9 +9,10 @@ use weft_ca::cert::CertificateInfo;
 use weft_ca::csr::{self, Grant};
 use weft_ca::renewal::Schedule;
 use weft_host::{AuthorityError, now};
-use weft_model::ca::{CaState, Leaf, PrivateKeyPem};
+use weft_model::ca::{Leaf, PrivateKeyPem};
+use weft_model::revocation::Holder;
 use weft_model::{ServiceName, Timestamp, Topic};
-use weft_state::Subscription;
+use weft_state::{State, StateView, Subscription};
 
 use super::issue::{KeyHolder, identity, issue};
 use super::leaf_renewal::due;
@@ -70,7 +71,7 @@ impl LocalAuthority {
         let checked = checked.map_err(|fault| invalid(format!("invalid CSR: {fault}")))?;
 
         // The proxy keeps a valid leaf until its renewal is due. The answer then has no chain.
-        if let Some(leaf) = reusable_leaf(current, &uri, key.holder, &ca, now()) {
+        if let Some(leaf) = reusable_leaf(current, &uri, key.holder, &leaves.store.current(), now()) {
             let schedule = Schedule::of(&leaf, rand::random());
             if !schedule.is_due(now()) {
                 return Ok(answer(None, &leaf, schedule));
@@ -96,14 +97,17 @@ impl CsrResponse {
 /// Returns the metadata of the first certificate in `chain`, if it has the SPIFFE ID `uri`, is valid, and was signed by
 /// the active root. If leaves are revocable, `holder` is the accessor ID of the requesting ACL token, and the
 /// certificate's subject must identify that token.
-fn reusable_leaf(chain: &str, uri: &str, holder: Option<uuid::Uuid>, ca: &CaState, now: Timestamp) -> Option<Leaf> {
+fn reusable_leaf(chain: &str, uri: &str, holder: Option<uuid::Uuid>, state: &State, now: Timestamp) -> Option<Leaf> {
     let end = chain.find(END)? + END.len();
     let info = CertificateInfo::from_pem(chain.get(..end)?).ok()?;
+    let ca = StateView::untracked(state).ca()?.value;
     let root = ca.active_root()?;
 
     let is_in_subject = |holder: String| info.subject.windows(holder.len()).any(|part| part == holder.as_bytes());
     // With revocation turned off again, no holder is expected, but earlier revocations still apply.
-    let is_revoked = holder.is_none() && ca.revoked.keys().cloned().any(is_in_subject);
+    let parts = info.subject.windows(weft_names::holder::LENGTH);
+    let mut named = parts.filter_map(|part| Holder::parse(std::str::from_utf8(part).ok()?));
+    let is_revoked = holder.is_none() && named.any(|named| state.is_revoked(named));
     let is_reusable = info.uris == [uri]
         && !is_revoked
         && holder.map(weft_state::holders::holder_text).is_none_or(is_in_subject)

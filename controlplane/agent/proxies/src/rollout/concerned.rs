@@ -13,6 +13,7 @@ use weft_model::config_entry::{Chains, Kind, PROXY_DEFAULTS_NAME};
 use weft_model::{NodeName, ServiceName, Topic};
 use weft_policy::affected::Affected;
 use weft_state::history::{Revision, Subject};
+use weft_state::revoked::{OWN_REVOCATIONS, PEER_REVOCATIONS};
 use weft_state::{State, StateView};
 use weft_xds::resources::{ProxyCompiler, SharedResources};
 
@@ -98,6 +99,9 @@ pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bo
         // The history does not say which of these a revision has changed.
         _ if matches!(topic, Topic::Transparent(_)) => state.changed_at(topic) >= change.since,
         Some(known) => known.contains(topic),
+        // A wait for revocations is about all that were written so far, so it concerns every proxy, as a new root does.
+        None if *topic == Topic::Ca && state.touched_at(&OWN_REVOCATIONS) >= change.index => true,
+        None if *topic == Topic::Peerings && state.touched_at(&PEER_REVOCATIONS) >= change.index => true,
         // A peer waits until the proxies here have its roots.
         None => (is_policy(topic) || *topic == Topic::Peerings) && state.touched_at(topic) >= change.since,
     }

@@ -40,6 +40,7 @@ use weft_host::PROXY_RESOURCES;
 use weft_host::access::{AccessControl, UnknownToken};
 use weft_host::forwarded::OnBehalf;
 use weft_mesh::plan::ListenerForm;
+use weft_mesh::revoked::RevokedForm;
 use weft_mesh::{Mesh, Notice, ProxyId};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Node;
@@ -373,7 +374,9 @@ fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
     } else {
         listeners.reports_plain_callers()
     };
-    ProxyFeatures { key_holder, listeners, reports_plain_callers }
+    let revoked_form =
+        if has_feature(weft_names::holder::REVOKED_LIST_FEATURE) { RevokedForm::List } else { RevokedForm::Lines };
+    ProxyFeatures { key_holder, listeners, reports_plain_callers, revoked_form }
 }
 
 /// The form of the listeners for which a proxy asks.

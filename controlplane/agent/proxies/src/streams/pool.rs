@@ -46,7 +46,10 @@ impl CompilePool {
             matches!(
                 topic,
                 Topic::Intentions(_) | Topic::Cut(_) | Topic::DefaultPolicy | Topic::AclObject(_) | Topic::Acl(_)
-            ) || matches!(topic, Topic::Peerings | Topic::JwtKeys | Topic::ConfigEntry(Kind::ExportedServices, _))
+            ) || matches!(
+                topic,
+                Topic::Peerings | Topic::Revoked(_) | Topic::JwtKeys | Topic::ConfigEntry(Kind::ExportedServices, _)
+            )
         };
         Arc::clone(if has_waiting_call || changed.iter().any(revokes) { &self.revocations } else { &self.bulk })
     }

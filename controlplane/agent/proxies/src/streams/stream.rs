@@ -9,6 +9,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use weft_mesh::ProxyId;
 use weft_mesh::plan::{Asked, ListenerForm};
+use weft_mesh::revoked::RevokedForm;
 use weft_model::secret::Secret;
 use weft_model::{ServiceName, Topic};
 use weft_state::{State, Subscription, secret_hash};
@@ -45,6 +46,7 @@ pub(super) struct ProxyFeatures {
     pub(super) key_holder: KeyHolder,
     pub(super) listeners: ListenerForm,
     pub(super) reports_plain_callers: bool,
+    pub(super) revoked_form: RevokedForm,
 }
 
 /// The resources of one xDS stream: implements [`source::Subscription`].
@@ -98,11 +100,13 @@ impl ProxyStream {
         features: ProxyFeatures,
         tap: Tap,
     ) -> Result<Self, StreamRefused> {
-        let ProxyFeatures { key_holder, listeners, reports_plain_callers } = features;
+        let ProxyFeatures { key_holder, listeners, reports_plain_callers, revoked_form } = features;
         let has_revocable_leaves = shared.store.current().has_revocable_leaves();
 
         // A proxy with its own key gets its certificate from the certificate service, and not over xDS.
-        let compiler = ProxyCompiler::new(Arc::clone(&shared.resources), proxy.clone()).with_listeners(listeners);
+        let compiler = ProxyCompiler::new(Arc::clone(&shared.resources), proxy.clone())
+            .with_listeners(listeners)
+            .with_revoked_form(revoked_form);
         let (compiler, leaf, held_leaf) = match key_holder {
             KeyHolder::Agent => (compiler, Some(watch_leaf(&shared, &service, &token)?), HeldLeaves::default()),
             KeyHolder::Proxy => (compiler.without_leaf(), None, shared.own_leaves.of(&proxy)),

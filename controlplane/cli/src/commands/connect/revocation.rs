@@ -14,6 +14,9 @@ use crate::view::FOUND_FAULT;
 
 const PATH: &str = "/v1/weft/ca/revocations";
 
+/// The number of calling Envoys that the text names. JSON has more.
+const NAMED_MAX: usize = 20;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct RevokeFlags {
     /// Revoke the certificates too [default: true in a cluster that version 0.3 or later has created]
@@ -28,6 +31,9 @@ pub(crate) struct RevocationWait {
     /// Wait until every proxy refuses the certificates; exit code 2 means that this is not known of some
     #[arg(long)]
     wait: bool,
+    /// Also end running HTTP requests and streams at Envoy, including those of the other callers of the same services
+    #[arg(long)]
+    close_streams: bool,
     /// Longest time of --wait
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = GoDuration::parse)]
     timeout: GoDuration,
@@ -52,7 +58,7 @@ impl RevokeFlags {
     /// The client for the deletion. A wait needs a revocation.
     pub(crate) fn add_to(&self, client: Client) -> Client {
         let wanted = self.revoke.or(self.wait.wait.then_some(true));
-        client.writing_with("revoke", wanted.map(|wanted| wanted.to_string()).as_slice())
+        self.wait.add_to(client).writing_with("revoke", wanted.map(|wanted| wanted.to_string()).as_slice())
     }
 
     pub(crate) async fn finish(&self, client: &Client) -> CommandResult {
@@ -61,6 +67,10 @@ impl RevokeFlags {
 }
 
 impl RevocationWait {
+    fn add_to(&self, client: Client) -> Client {
+        client.writing_with("close-streams", self.close_streams.then(|| true.to_string()).as_slice())
+    }
+
     async fn finish(&self, client: &Client) -> CommandResult {
         if self.wait { wait(client, self.timeout, false).await } else { Ok(DONE) }
     }
@@ -68,7 +78,7 @@ impl RevocationWait {
 
 impl Revoke {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let client = self.wait.add_to(self.http.client(env)?);
         client
             .put(PATH)
             .json(json!([{ "AccessorID": self.accessor_id }]))
@@ -83,7 +93,8 @@ impl Revoke {
 /// Waits until all proxies and peers refuse what is revoked, or with `only_roots` the distrusted roots.
 pub(super) async fn wait(client: &Client, time: GoDuration, only_roots: bool) -> CommandResult {
     let request = client.get(PATH).param("wait", &time.to_string()).param_if("roots", only_roots.then_some(""));
-    let request = request.timeout(time.0 + Duration::from_secs(30));
+    // A secondary may first wait for the delivery to its primary.
+    let request = request.param("limit", "1").timeout(time.0 * 2 + Duration::from_secs(30));
     let answer: Revocations = request.read().await.context("Error waiting for the proxies")?;
     output::print(&enforcement(&answer))?;
     Ok(if answer.not_known.is_empty() { DONE } else { FOUND_FAULT })
@@ -115,5 +126,21 @@ fn enforcement(answer: &Revocations) -> String {
         format!("The revoked certificates are refused by {all}{} proxies.", answer.enforced)
     };
     let peers = answer.peers.iter().map(|name| format!("The peer {} has confirmed that for its own.", printable(name)));
-    Vec::from_iter(std::iter::once(first).chain(peers).chain(open)).join("\n")
+    Vec::from_iter(std::iter::once(first).chain(peers).chain(calling_envoys(answer)).chain(open)).join("\n")
+}
+
+fn calling_envoys(answer: &Revocations) -> Option<String> {
+    let envoys = &answer.accept_revoked_servers;
+    if envoys.is_empty() {
+        return None;
+    }
+
+    let mut names = envoys[..envoys.len().min(NAMED_MAX)].join(", ");
+    if envoys.len() > NAMED_MAX {
+        names.push_str(", and more");
+    }
+    Some(format!(
+        "Envoy checks only its callers. These proxies still call a registered address that presents a revoked certificate: {}.",
+        printable(&names)
+    ))
 }

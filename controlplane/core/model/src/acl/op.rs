@@ -9,6 +9,7 @@ use super::policy::Policy;
 use super::role::Role;
 use super::rules::Rules;
 use super::token::{Token, TokenForm};
+use crate::revocation::RevocationOp;
 
 /// A write to the ACL tables. The proposer sets ids and times, and replaces token secrets by their hashes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -59,6 +60,7 @@ pub enum AclOp {
     /// Replaces the sealed secrets of tokens, each given by its accessor ID and its expected modify index.
     TokensReseal(Vec<(Uuid, u64, String)>),
     Machine(Box<MachineOp>),
+    Revocation(Box<RevocationOp>),
 }
 
 impl AclOp {

@@ -44,8 +44,7 @@ table! {
             summary: "Deleting a token or a machine revokes its certificates, unless the request says otherwise.",
             page: "revocation.md",
             adoption: Adoption::Caution(
-                "Jobs that routinely delete tokens should pass --revoke=false, because a revocation closes \
-                connections to Envoy.",
+                "Jobs that delete a token while its certificates are still in use must pass --revoke=false.",
             ),
         },
         first_default: false,
@@ -56,6 +55,21 @@ table! {
             off: false,
             risk: "the certificates of a deleted token or machine stay valid",
         }),
+    };
+
+    CUT_ON_DELETE: bool = Setting {
+        about: About {
+            key: "cut_on_delete",
+            scope: Scope::Cluster,
+            summary: "Even without --revoke or --wait, a deletion makes Envoy close all connections to the TCP services \
+                that admit the revoked certificates.",
+            page: "revocation.md",
+            adoption: Adoption::Caution("Scripts that respond to a theft must pass --revoke or --wait."),
+        },
+        first_default: true,
+        later_defaults: &[(Release::V0_4, false)],
+        consul_default: None,
+        protection: None,
     };
 
     NAMESPACE_ISOLATION: bool = Setting {

@@ -10,15 +10,16 @@ use weft_model::catalog::Indexed;
 use weft_model::config_entry::ServiceDefaults;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
+use weft_model::revocation::bounded;
 use weft_model::{ApplyError, Reply, Topic};
 use weft_model::{ServiceName, Timestamp};
 
 use super::Txn;
 use crate::Legacy;
-use crate::holders::{Holding, holder_text};
+use crate::holders::{self, Holding, holder_text};
 use crate::{State, StateView};
 
-/// The records of deleted tokens are swept once per this many leaf certificates.
+/// Until revocations are rows, the records of deleted tokens are swept once per this many leaf certificates.
 const SWEEP_EVERY: u64 = 1024;
 
 impl Txn {
@@ -83,22 +84,37 @@ impl Txn {
         }
 
         if let Some(accessor) = holder {
-            let revocation = StateView::untracked(&self.state).revoked().get(&holder_text(accessor));
-            if revocation.is_some_and(|revocation| revocation.until > self.at) {
+            if self.refuses_leaves(accessor) {
                 return Err(ApplyError::Refused(
                     "the certificates of this token are revoked: use another token".into(),
                 ));
             }
+
+            let has_rows = self.state.has_revocation_rows();
             let holding = self.state.holdings.entry(accessor).or_default();
             holding.services.insert(service.clone());
+            if has_rows {
+                holding.services = bounded(std::mem::take(&mut holding.services));
+            }
             holding.until = holding.until.max(until.unwrap_or_default());
         }
 
         self.state.serial += 1;
-        if self.state.serial.is_multiple_of(SWEEP_EVERY) {
+        if self.state.serial.is_multiple_of(SWEEP_EVERY) && !self.state.has_revocation_rows() {
             self.sweep_holdings();
         }
         Ok(Reply::Serial(self.state.serial))
+    }
+
+    fn refuses_leaves(&self, accessor: Uuid) -> bool {
+        let listed = StateView::untracked(&self.state).revoked().get(&holder_text(accessor));
+        if listed.is_some_and(|revocation| revocation.until > self.at) {
+            return true;
+        }
+
+        // The accessor ID of a token that never had a leaf can be used again.
+        let row = self.state.revoked_holders.rows.get(&holders::holder(accessor));
+        row.is_some_and(|row| !row.services.is_empty() || !self.state.acl.tokens.contains_key(&accessor))
     }
 
     /// Drops the records of deleted tokens. Those of a machine stay for as long as the machine does.
@@ -149,7 +165,7 @@ fn lasting(ca: &CaState, now: Timestamp) -> impl Iterator<Item = (String, Revoca
 }
 
 /// The registered services, and the external destinations that `service-defaults` entries declare.
-fn callable_services(view: &StateView<'_>) -> BTreeSet<ServiceName> {
+pub(super) fn callable_services(view: &StateView<'_>) -> BTreeSet<ServiceName> {
     let mut names = BTreeSet::new();
     for service in view.registered_services() {
         names.insert(service.proxy_identity().unwrap_or(&service.name).clone());
@@ -163,7 +179,7 @@ fn callable_services(view: &StateView<'_>) -> BTreeSet<ServiceName> {
 }
 
 /// Whether any of the callers may be allowed to connect to a service. In case of doubt, the answer is yes.
-fn admits_any(view: &StateView<'_>, service: &ServiceName, callers: &[&ServiceName]) -> bool {
+pub(super) fn admits_any(view: &StateView<'_>, service: &ServiceName, callers: &[&ServiceName]) -> bool {
     let mut rules: Vec<Intention> = view.grants_to(service);
     rules.extend(view.enforced_intentions_to(service));
 

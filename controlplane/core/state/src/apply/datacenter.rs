@@ -7,6 +7,7 @@ use weft_model::config_entry::{Grant, Kind};
 use weft_model::datacenter::{Federation, FederationOp, JOIN_TOKENS_MAX, JoinGrant, OTHERS_MAX, OtherDatacenter};
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Feed, Origin};
+use weft_model::revocation::{Deletion, RevocationOp};
 use weft_model::{ApplyError, Command, Datacenter, Reply, Topic};
 
 use super::Txn;
@@ -60,7 +61,7 @@ impl Txn {
 
         // Every datacenter has these commands, but in the primary they change rows that secondaries copy.
         let changes_copies = matches!(command, Command::CaUpdate { .. } | Command::RestoreCommit { .. })
-            || matches!(command, Command::Acl(op) if matches!(**op, AclOp::MethodDelete(_)));
+            || matches!(command, Command::Acl(op) if deletes_method(op));
         if let Some(successor) = &place.successor
             && (is_for_primary || changes_copies)
         {
@@ -224,4 +225,11 @@ impl crate::State {
         };
         Err(JoinTokenError { datacenter: datacenter.clone(), fault })
     }
+}
+
+fn deletes_method(op: &AclOp) -> bool {
+    if let AclOp::Revocation(op) = op {
+        return matches!(**op, RevocationOp::Delete { deletion: Deletion::AuthMethod(_), .. });
+    }
+    matches!(op, AclOp::MethodDelete(_))
 }

@@ -24,6 +24,7 @@ mod replication;
 mod restore;
 mod retire;
 mod revocation;
+mod revoked;
 mod session;
 mod transaction;
 mod trial;
@@ -240,6 +241,7 @@ impl Txn {
         if self.touched.contains(&Topic::Ca) || self.touched.contains(&Topic::Peerings) {
             self.record_revoked_callers(before);
         }
+        self.update_revoked_holders(before);
 
         if self.touched.iter().any(|topic| self.state.begins_namespaces(topic)) {
             self.state.uses_namespaces = true;

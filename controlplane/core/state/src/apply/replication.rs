@@ -97,7 +97,13 @@ impl Txn {
             RowKey::Policy(id) => state.acl.policies.get(id).cloned().map(Row::Policy),
             RowKey::Role(id) => state.acl.roles.get(id).cloned().map(Row::Role),
             RowKey::Token(accessor) => state.acl.tokens.get(accessor).cloned().map(Row::Token),
-            RowKey::DefaultPolicy | RowKey::Roots | RowKey::Datacenter(_) | RowKey::Instance(..) | RowKey::Peer => None,
+            RowKey::DefaultPolicy
+            | RowKey::Roots
+            | RowKey::Datacenter(_)
+            | RowKey::Instance(..)
+            | RowKey::Peer
+            | RowKey::Revocation(_)
+            | RowKey::RevokedThrough => None,
         };
         let Some(local) = local else { return };
 
@@ -154,11 +160,15 @@ impl Txn {
             Change::Set(Row::Roots(roots)) => self.state.federation.primary_roots = Some(Arc::clone(roots)),
             Change::Set(Row::Datacenter(other)) if is_other(&other.name) => self.put_datacenter(other),
             Change::Remove(RowKey::Datacenter(name)) if is_other(name) => self.datacenter_forget(name),
+            Change::Set(Row::Revocation(holder, row)) => self.copy_revocation(*holder, row),
+            // Nothing undoes a revocation. A primary that was rebuilt or promoted without it gets it from here.
+            Change::Remove(RowKey::Revocation(holder)) => self.await_delivery(*holder),
 
             // Ignore rows about this datacenter or the primary, and keep the last default policy and roots.
             Change::Set(Row::Datacenter(_))
             | Change::Remove(RowKey::Datacenter(_) | RowKey::DefaultPolicy | RowKey::Roots) => {}
-            Change::Set(Row::Instance(..) | Row::Peer(_)) | Change::Remove(RowKey::Instance(..) | RowKey::Peer) => {
+            Change::Set(Row::Instance(..) | Row::Peer(_) | Row::RevokedThrough(_))
+            | Change::Remove(RowKey::Instance(..) | RowKey::Peer | RowKey::RevokedThrough) => {
                 return Err(foreign(change));
             }
         }
@@ -180,6 +190,14 @@ impl Txn {
         if let (Origin::Peer(name), Change::Set(Row::Peer(cluster))) = (origin, change) {
             return self.describe_peer(name, cluster);
         }
+        if let (Origin::Peer(name), Change::Set(Row::Revocation(holder, row))) = (origin, change) {
+            return self.import_revocation(name, *holder, row);
+        }
+        if let (Origin::Peer(name), Change::Set(Row::RevokedThrough(index))) = (origin, change) {
+            self.set_revoked_through(name, *index);
+            return Ok(());
+        }
+
         let RowKey::Instance(listing, node, id) = change.key() else { return Err(foreign(change)) };
         let instance = if let Change::Set(Row::Instance(_, instance)) = change { Some(instance) } else { None };
         self.put_imported((origin.clone(), listing, node, id), instance);
@@ -205,6 +223,9 @@ impl Txn {
 
     /// Removes the copies of all instances of another cluster, with their cursor.
     pub(super) fn remove_imported(&mut self, origin: &Origin) {
+        if let Origin::Peer(name) = origin {
+            self.remove_revocations_of(name);
+        }
         self.stop_awaiting(&Feed::Instances(origin.clone()));
         let rows = self.state.federation.imported_from(origin, &Listing::MeshGateways);
         for key in rows.map(|(key, _)| key.clone()).collect::<Vec<_>>() {

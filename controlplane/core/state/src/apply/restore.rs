@@ -116,6 +116,7 @@ impl Txn {
 
         let former = std::mem::replace(&mut self.state, restored);
         self.touch(Topic::Everything);
+        self.keep_revoked_holders(&former);
 
         // The remaining steps are ordinary writes to the restored state.
         if is_own {

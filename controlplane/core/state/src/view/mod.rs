@@ -162,6 +162,7 @@ pub(crate) fn table(topic: &Topic) -> Option<Topic> {
         | Topic::Events
         | Topic::DefaultPolicy
         | Topic::JwtKeys
+        | Topic::Revoked(_)
         | Topic::MeshDestinations
         | Topic::Transparent(_)
         | Topic::Datacenters

@@ -18,6 +18,7 @@ mod pruning;
 mod queries;
 mod recovery;
 mod restore;
+mod revoked;
 mod spelling;
 mod transactions;
 mod virtual_ips;

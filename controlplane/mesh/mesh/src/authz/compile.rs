@@ -58,7 +58,7 @@ pub(super) fn compile_for(
         refuse_underscores: refuse_underscores(intentions),
         audit: None,
         trial: None,
-        revoked: Vec::new(),
+        revoked: crate::revoked::Revoked::default(),
         notices: Vec::new(),
     };
 

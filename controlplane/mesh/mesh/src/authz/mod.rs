@@ -37,6 +37,7 @@ use weft_names::patterns;
 use weft_state::StateView;
 
 use crate::call::{Basis, Ports};
+use crate::revoked::Revoked;
 use crate::{Notice, trust};
 
 pub use compile::compile;
@@ -112,8 +113,8 @@ pub struct Authorization {
     pub audit: Option<Box<Self>>,
     /// The ID of the trial whose candidate is in `audit` instead, while it runs.
     pub trial: Option<u64>,
-    /// The holders whose leaves are revoked, after their trust domain.
-    pub revoked: Vec<(String, Vec<String>)>,
+    /// The revoked holders among the admitted callers.
+    pub revoked: Revoked,
     pub notices: Vec<Notice>,
 }
 
@@ -149,7 +150,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     let any = &view.any_caller();
     let importers = trust::importers(view, destination, trust_domain);
     let mut compiled = peers::compile_all(&enforced, terms, any, trust_domain, &importers);
-    compiled.revoked = trust::revoked_callers(view, destination, trust_domain);
+    compiled.revoked = Revoked::admitted_by(view, &compiled, &importers);
     compiled.refuse_underscores |= has_own_headers(view, destination, &enforced);
 
     // If the service also has HTTP ports, the notices about intentions that need HTTP become advisory.

@@ -25,8 +25,13 @@ impl Authorization {
     #[must_use]
     pub fn for_grpc(&self, service: &ServiceName) -> Self {
         // The server trusts no roots of peers, and reports no calls.
-        let mut adapted =
-            Self { peer_domains: Vec::new(), audit: None, trial: None, revoked: Vec::new(), ..self.clone() };
+        let mut adapted = Self {
+            peer_domains: Vec::new(),
+            audit: None,
+            trial: None,
+            revoked: crate::revoked::Revoked::default(),
+            ..self.clone()
+        };
 
         // A condition that gRPC cannot check counts as true in rules that deny, and as false in those that allow.
         let mut unsupported = BTreeSet::new();

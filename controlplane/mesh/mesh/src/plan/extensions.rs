@@ -105,6 +105,7 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         Part::Cluster(cluster) => (&[Cluster], Some(cluster.id.target.service.to_string())),
         Part::Roots
         | Part::TrustBundle(_)
+        | Part::RootsWithRevoked(_)
         | Part::ServerNames(_)
         | Part::Transparent(_)
         | Part::Gateway(_)

@@ -50,6 +50,7 @@ use weft_names::spiffe;
 use weft_state::StateView;
 
 use crate::address::Bind;
+use crate::revoked::RootsWithRevoked;
 use crate::{Mesh, Notice, names};
 
 use filters::Extensions;
@@ -131,6 +132,8 @@ pub enum Part {
     Roots,
     /// The root certificates of cluster peers.
     TrustBundle(TrustBundle),
+    /// Either of these for the built-in proxy, with the revoked holders.
+    RootsWithRevoked(Arc<RootsWithRevoked>),
     /// The public listener.
     Inbound(Arc<Inbound>),
     /// The cluster of the application behind the sidecar.

@@ -20,6 +20,7 @@ use crate::large_mesh::{after, entry};
 const RELEASED_DEFAULTS: &str = r#"
     revocable_leaves false false true true
     revoke_on_delete false false true true
+    cut_on_delete true true true false
     namespace_isolation false false true true
     caller_address "localhost" "localhost" "auto" "auto"
     direct_calls false false "auto" "auto"

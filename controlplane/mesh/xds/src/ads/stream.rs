@@ -73,7 +73,7 @@ impl<'a> Stream<'a> {
             // The built-in proxy loses the previous version of a resource that it rejects. Releases with on-demand
             // discovery let a connection wait for its filter chain; otherwise new chains are sent before their
             // addresses.
-            session.without_former_versions().with_warmed_chains(!asked.can_ask())
+            session.without_former_versions().with_warmed_chains(!asked.can_ask()).with_secrets_first()
         } else if config.serves_grpc_libraries {
             session.of_grpc_library()
         } else {

@@ -47,6 +47,10 @@ impl BuiltParts {
         fired.iter().any(|topic| self.topics.topics.contains(topic))
     }
 
+    pub(super) fn planned(&self) -> impl Iterator<Item = &Part> {
+        self.parts.iter().map(|(part, _)| &**part)
+    }
+
     pub(super) fn resources(&self) -> impl Iterator<Item = &Arc<Resource>> {
         self.parts.iter().flat_map(|(_, built)| &built.value.resources)
     }

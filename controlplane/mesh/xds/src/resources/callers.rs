@@ -28,8 +28,8 @@ pub(super) fn separate(
     authorization: &Authorization,
     settings: &Settings,
 ) -> Vec<Resource> {
-    // Exports and peerings also decide about the callers of an exported service, and record no revocation.
-    if !inbound.has_separate_callers || !authorization.peer_domains.is_empty() {
+    let is_exported = !authorization.peer_domains.is_empty();
+    if !inbound.has_separate_callers || (is_exported && authorization.revoked.is_empty()) {
         return Vec::new();
     }
     let trust = mesh.trust(view);
@@ -38,13 +38,11 @@ pub(super) fn separate(
     let Some(revoked) = view.last_revocation(&inbound.service) else { return Vec::new() };
     let Some(trust) = &trust.value else { return Vec::new() };
 
-    // Replace the inline RBAC filter by a reference to a resource of its own.
-    let name = format!("callers:{key}");
-    let rules = rbac::network(authorization, inbound.form);
-    let type_urls = vec![rules.type_url.clone()];
-    let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..ExtensionConfigSource::default() };
-    if let Some(filter) = chain.filters.iter_mut().find(|filter| filter.name == rbac::NETWORK) {
-        *filter = Filter { name: name.clone(), config_type: Some(ConfigType::ConfigDiscovery(source)) };
+    // Exports and peerings also decide about the callers of an exported service, and record no revocation. So its callers
+    // stay in the chain's TLS settings. Only the rules move, so that further revoked certificates close no connection.
+    if is_exported {
+        let name = format!("callers:{key}@{}", revoked.max(inbound.cut));
+        return vec![separate_rules(chain, name, inbound, authorization)];
     }
 
     // The name of the chain changes with each revocation, which closes its connections. A new default policy in the
@@ -56,5 +54,16 @@ pub(super) fn separate(
     let secret_name = format!("callers:{}", chain.name);
     chain.transport_socket = Some(tls::downstream_with(&settings.incoming, inbound, Vec::new(), &secret_name));
     let callers = secret::roots_for(secret_name, &trust.roots_pem, tls::callers(inbound, authorization));
-    vec![callers, Resource::of(&TypedExtensionConfig { name, typed_config: Some(rules) })]
+    vec![callers, separate_rules(chain, format!("callers:{key}"), inbound, authorization)]
+}
+
+/// Replaces the inline RBAC filter by a reference to a resource of its own, and returns that.
+fn separate_rules(chain: &mut FilterChain, name: String, inbound: &Inbound, authorization: &Authorization) -> Resource {
+    let rules = rbac::network(authorization, inbound.form);
+    let type_urls = vec![rules.type_url.clone()];
+    let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..ExtensionConfigSource::default() };
+    if let Some(filter) = chain.filters.iter_mut().find(|filter| filter.name == rbac::NETWORK) {
+        *filter = Filter { name: name.clone(), config_type: Some(ConfigType::ConfigDiscovery(source)) };
+    }
+    Resource::of(&TypedExtensionConfig { name, typed_config: Some(rules) })
 }

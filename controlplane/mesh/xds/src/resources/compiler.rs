@@ -16,7 +16,8 @@ use std::sync::Arc;
 use weft_mesh::effective::is_transparent;
 use weft_mesh::memo::Derived;
 use weft_mesh::plan::{Asked, LeafRequest, ListenerForm, is_on_demand, is_on_demand_after_restart, plan_without};
-use weft_mesh::{Notice, Plan, ProxyId};
+use weft_mesh::revoked::{RevokedForm, RootsWithRevoked};
+use weft_mesh::{Notice, Part, Plan, ProxyId};
 use weft_model::ca::Leaf;
 use weft_model::catalog::Service;
 use weft_model::{ServiceName, Topic};
@@ -35,6 +36,7 @@ pub struct ProxyCompiler {
     shared: Arc<SharedResources>,
     proxy: ProxyId,
     listeners: ListenerForm,
+    revoked_form: RevokedForm,
     /// `None`: the proxy is no sidecar.
     group: Option<Arc<Derived<Group>>>,
     of_group: Arc<GroupResources>,
@@ -93,6 +95,7 @@ impl ProxyCompiler {
             shared,
             proxy,
             listeners: ListenerForm::default(),
+            revoked_form: RevokedForm::default(),
             group: None,
             of_group: Arc::default(),
             is_sharing: false,
@@ -123,6 +126,12 @@ impl ProxyCompiler {
     #[must_use]
     pub fn with_listeners(self, listeners: ListenerForm) -> Self {
         Self { listeners, ..self }
+    }
+
+    /// Changes the compiler to one for a built-in proxy that reads revoked holders in this form.
+    #[must_use]
+    pub fn with_revoked_form(self, revoked_form: RevokedForm) -> Self {
+        Self { revoked_form, ..self }
     }
 
     /// Compiles those parts of the proxy's configuration from `state` that depend on `fired`, the topics that have
@@ -336,7 +345,14 @@ impl ProxyCompiler {
             plan_without(mesh, &view, &self.proxy, self.listeners, &self.withheld, self.answered())
         });
 
-        let parts = self.plan.as_mut().map(|plan| std::mem::take(&mut plan.parts)).unwrap_or_default();
+        let mut parts = self.plan.as_mut().map(|plan| std::mem::take(&mut plan.parts)).unwrap_or_default();
+        if self.listeners == ListenerForm::BuiltInProxy && self.plan.is_some() {
+            // The revoked holders depend on both halves of the plan. The proxy's own secrets override those of its group.
+            let all = parts.iter().chain(self.of_group.parts.planned());
+            let roots = RootsWithRevoked::replacing(all, self.revoked_form);
+            parts.retain(|part| !matches!(part, Part::Roots | Part::TrustBundle(_)));
+            parts.extend(roots);
+        }
         Planned { parts, topics: view.into_topics() }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weft_mesh::plan::{Cluster, Inbound, Passthrough};
+use weft_mesh::plan::{Cluster, Inbound, Passthrough, TrustBundle};
 use weft_mesh::{Mesh, Notice, Part, names};
 use weft_state::StateView;
 
@@ -30,12 +30,10 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
     let Some(domain) = view.trust_domain() else { return Built::default() };
 
     match part {
-        Part::Roots => {
-            let roots = mesh.trust(view).value.as_ref().map(|trust| secret::roots(&trust.roots_pem));
-            Built::of(roots.into_iter().chain([runtime::layer(mesh.settings(view).value.access_log.as_ref())]))
-        }
-        Part::TrustBundle(bundle) => {
-            Built::of(mesh.trust(view).value.as_ref().and_then(|trust| secret::trust_bundle(view, bundle, trust)))
+        Part::Roots => roots(mesh, view, None, &|_, _| String::new()),
+        Part::TrustBundle(bundle) => roots(mesh, view, Some(bundle), &|_, _| String::new()),
+        Part::RootsWithRevoked(spec) => {
+            roots(mesh, view, spec.bundle.as_ref(), &|peer, domain| spec.lines(mesh, view, peer, domain))
         }
         Part::LocalApp(app) => Built::of([application::cluster(app)]),
         Part::Exposed(exposed) => {
@@ -105,6 +103,19 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             }
         }
     }
+}
+
+/// Builds a secret with root certificates. Every proxy has those of this mesh, so the runtime layer comes with them.
+fn roots(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    bundle: Option<&TrustBundle>,
+    revoked: &dyn Fn(Option<&str>, &str) -> String,
+) -> Built {
+    let trust = mesh.trust(view);
+    let secret = trust.value.as_ref().and_then(|trust| secret::trust_bundle(view, bundle, trust, revoked));
+    let layer = bundle.is_none().then(|| runtime::layer(mesh.settings(view).value.access_log.as_ref()));
+    Built::of(secret.into_iter().chain(layer))
 }
 
 /// Builds a public listener with its intentions. These are in its route table for HTTP, and may be separate for TCP.

@@ -54,16 +54,34 @@ pub(super) fn roots_for(name: String, pem: &str, names: Vec<SubjectAltNameMatche
     validation(name, CertificateValidationContext { match_typed_subject_alt_names: names, ..trusting(pem) })
 }
 
-/// The SDS secret with the root certificates of cluster peers. `own` are those of this mesh.
-pub(super) fn trust_bundle(view: &StateView<'_>, bundle: &TrustBundle, own: &Trust) -> Option<Resource> {
-    let callers =
-        |service| by_trust_domain(std::iter::once(own).chain(trust::importers(view, service, &own.domain).values()));
-    Some(match bundle {
-        TrustBundle::Peer(name) => {
-            validation(of_peer(name), trusting(&Trust::of_peer(&*view.peer(name)?, &own.domain).roots_pem))
+/// The SDS secret with the root certificates of cluster peers, or without a `bundle` with those of this mesh alone.
+/// `revoked` returns the lines that follow the roots of a trust domain, for the name of its peer and the domain.
+pub(super) fn trust_bundle(
+    view: &StateView<'_>,
+    bundle: Option<&TrustBundle>,
+    own: &Trust,
+    revoked: &dyn Fn(Option<&str>, &str) -> String,
+) -> Option<Resource> {
+    let completed = |peer: Option<&str>, mut trust: Trust| {
+        trust.roots_pem += &revoked(peer, &trust.domain);
+        trust
+    };
+    let callers = |service: &ServiceName| {
+        let mut bundles = vec![completed(None, own.clone())];
+        for (peer, trust) in trust::importers(view, service, &own.domain) {
+            bundles.push(completed(Some(&peer), trust));
         }
-        TrustBundle::Callers(service) => validation(CALLERS.to_owned(), callers(service)),
-        TrustBundle::LinkedCallers(service) => validation(of_linked_callers(service), callers(service)),
+        by_trust_domain(bundles.iter())
+    };
+
+    Some(match bundle {
+        None => roots(&completed(None, own.clone()).roots_pem),
+        Some(TrustBundle::Peer(name)) => {
+            let trust = completed(Some(name), Trust::of_peer(&*view.peer(name)?));
+            validation(of_peer(name), trusting(&trust.roots_pem))
+        }
+        Some(TrustBundle::Callers(service)) => validation(CALLERS.to_owned(), callers(service)),
+        Some(TrustBundle::LinkedCallers(service)) => validation(of_linked_callers(service), callers(service)),
     })
 }
 

@@ -60,6 +60,7 @@ pub struct Session {
     /// Whether no xDS response can be sent until the next request or resource set arrives.
     is_idle: bool,
     has_clusters_first: bool,
+    has_secrets_first: bool,
     is_grpc_library: bool,
     oversized: Vec<Oversized>,
 }
@@ -78,6 +79,7 @@ impl Session {
             types: PerType::default(),
             is_idle: false,
             has_clusters_first: false,
+            has_secrets_first: false,
             is_grpc_library: false,
             oversized: Vec::new(),
         }
@@ -98,6 +100,13 @@ impl Session {
     #[must_use]
     pub fn with_clusters_first(self, has_clusters_first: bool) -> Self {
         Self { has_clusters_first, ..self }
+    }
+
+    /// A session in which no change overtakes that of a secret. The built-in proxy must have the revoked holders of a
+    /// service, which come with its roots, before a rule admits that service.
+    #[must_use]
+    pub fn with_secrets_first(self) -> Self {
+        Self { has_secrets_first: true, ..self }
     }
 
     /// Sets whether the client gets the new filter chains of a transparent listener before their addresses.
@@ -270,6 +279,10 @@ impl Session {
         let offer = self.offer.as_ref()?;
         // Each type has at most one unacknowledged response.
         if !self.types[of].may_send() {
+            return None;
+        }
+        let secrets = &self.types[ResourceType::Secret];
+        if self.has_secrets_first && secrets.is_pending() && secrets.backlog() > 0 {
             return None;
         }
 

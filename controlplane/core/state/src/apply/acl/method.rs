@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use uuid::Uuid;
-use weft_model::acl::{AclTable, AuthMethod, BindingRule, Token};
+use weft_model::acl::{AclTable, AuthMethod, BindingRule};
 use weft_model::{ApplyError, Reply};
 
 use super::{Changed, put};
@@ -48,11 +48,7 @@ impl Txn {
             self.rule_delete(id);
         }
 
-        // The global tokens of a secondary datacenter come from the primary, whose auth method may have the same name.
-        let is_own = |token: &Token| token.local || !self.state.is_secondary();
-        let tokens = self.state.acl.tokens.iter();
-        let tokens = tokens.filter(|(_, token)| token.value.auth_method == name && is_own(&token.value));
-        for accessor in tokens.map(|(accessor, _)| *accessor).collect::<Vec<_>>() {
+        for accessor in self.state.tokens_of_method(name) {
             self.remove_token(accessor);
         }
     }

@@ -42,6 +42,7 @@ impl Txn {
             AclOp::RuleSet { rule, create } => self.rule_set(rule, *create).map_err(refused)?,
             AclOp::RuleDelete(id) => self.rule_delete(*id),
             AclOp::Machine(op) => self.machine(op).map_err(refused)?,
+            AclOp::Revocation(op) => self.revocation(op)?,
             AclOp::TokensReseal(secrets) => self.tokens_reseal(secrets),
             AclOp::MethodReseal { method, expected_modify_index } => {
                 return self.method_reseal(method, *expected_modify_index);

@@ -7,8 +7,12 @@ use std::collections::{BTreeMap, HashMap};
 
 use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
 use weft_mesh::plan::ListenerForm;
+use weft_mesh::revoked::Revoked;
 use weft_model::intention::{self, RequiredClaim};
 use weft_names::spiffe;
+use weft_proto::envoy::core::DataSource;
+use weft_proto::envoy::core::data_source::Specifier;
+use weft_proto::envoy::extension::lua_matcher::Lua;
 use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::matcher::metadata_matcher::path_segment;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern as TextPattern;
@@ -23,8 +27,8 @@ use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::{Any, any};
 
 use super::{FilterSettings, Listener, jwt_authn};
-use crate::resources::agent_log;
 use crate::resources::common::{self, exact, matching, string_matcher};
+use crate::resources::{agent_log, matcher};
 
 pub(in crate::resources) const HTTP: &str = "envoy.filters.http.rbac";
 pub(in crate::resources) const NETWORK: &str = "envoy.filters.network.rbac";
@@ -103,6 +107,7 @@ pub(in crate::resources) fn network(authorization: &Authorization, form: Listene
 fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     let caller = |caller: &Caller| principal(caller, &authorization.trust_domain);
     let mut policies = HashMap::new();
+    let mut callers_by_policy = HashMap::new();
     if !authorization.layer4.is_empty() {
         let principals = authorization.layer4.iter().map(caller).collect();
         let permissions = vec![rule(permission::Rule::Any(true))];
@@ -111,7 +116,9 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     for (position, policy) in authorization.layer7.iter().enumerate() {
         let principals = vec![caller(&policy.principal)];
         let permissions = policy.rules.iter().map(permission).collect();
-        policies.insert(format!("{LAYER7}-{position}"), Policy { principals, permissions, ..Policy::default() });
+        let name = format!("{LAYER7}-{position}");
+        callers_by_policy.insert(name.clone(), &policy.principal);
+        policies.insert(name, Policy { principals, permissions, ..Policy::default() });
     }
 
     // Grants allow, so policies that deny have to be inverted before grants can join them.
@@ -120,9 +127,11 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
         listed = intention::Action::Allow;
         policies = complement(policies);
     }
-    policies.extend(
-        authorization.grants.iter().map(|grant| super::grant::policy(grant, &authorization.trust_domain, form)),
-    );
+    for grant in &authorization.grants {
+        let (name, policy) = super::grant::policy(grant, &authorization.trust_domain, form);
+        callers_by_policy.insert(name.clone(), &grant.principal);
+        policies.insert(name, policy);
+    }
 
     // Certificates with names in several trust domains, and revoked ones, are denied whatever the other policies say.
     if let Some(forged) = of_several_domains(&authorization.trust_domains().collect::<Vec<_>>()) {
@@ -131,7 +140,10 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     // The built-in proxy gets the holders of revoked certificates with its CA roots instead, and proxyless gRPC cannot
     // match a certificate's subject.
     if !authorization.revoked.is_empty() && !matches!(form, ListenerForm::BuiltInProxy | ListenerForm::Proxyless) {
-        deny(&mut policies, REVOKED, listed, any_of(authorization.revoked.iter().map(revoked).collect()));
+        match listed {
+            intention::Action::Deny => deny(&mut policies, REVOKED, listed, holders(&authorization.revoked)),
+            intention::Action::Allow => exclude_revoked(&mut policies, &callers_by_policy, authorization),
+        }
     }
 
     let action = match listed {
@@ -175,14 +187,40 @@ fn of_several_domains(domains: &[&str]) -> Option<Principal> {
     Some(any_of(std::iter::once(both).chain([left, right].into_iter().filter_map(of_several_domains)).collect()))
 }
 
-/// The callers of a trust domain whose subject names one of these holders. A rule matches the subject like the other names.
-fn revoked((domain, holders): &(String, Vec<String>)) -> Principal {
+/// The callers whose certificate names one of these holders. A rule matches the subject like the other names.
+///
+/// Envoy tries rules one by one, and its maps take a message for each key. A script searches one sorted string instead.
+fn holders(revoked: &Revoked) -> Principal {
     let named = |pattern| {
         let principal_name = Some(common::pattern(pattern));
         identified(principal::Identifier::Authenticated(principal::Authenticated { principal_name }))
     };
-    let subjects = holders.iter().map(|holder| named(TextPattern::Contains(weft_names::holder::in_subject(holder))));
-    all_of(vec![named(TextPattern::Prefix(spiffe::prefix(domain))), any_of(subjects.collect())])
+
+    let mut by_domain = Vec::new();
+    for (domain, list) in revoked.lists() {
+        let script = format!("local holders = \"{list}\"\n{}", include_str!("revoked.lua"));
+        let code = DataSource { specifier: Some(Specifier::InlineString(script)), ..DataSource::default() };
+        let search = matcher::extension("envoy.string_matcher.lua", &Lua { source_code: Some(code) });
+        by_domain
+            .push(all_of(vec![named(TextPattern::Custom(search)), named(TextPattern::Prefix(spiffe::prefix(domain)))]));
+    }
+    any_of(by_domain)
+}
+
+/// Takes the revoked holders out of policies that allow. A policy that is named in `callers` needs only their holders.
+fn exclude_revoked(policies: &mut HashMap<String, Policy>, callers: &HashMap<String, &Caller>, rules: &Authorization) {
+    for (name, policy) in policies {
+        let selected = callers.get(name).map(|callers| rules.revoked.among(callers, &rules.trust_domain));
+        let revoked = selected.as_ref().unwrap_or(&rules.revoked);
+        if !revoked.is_empty() {
+            exclude(policy, holders(revoked));
+        }
+    }
+}
+
+fn exclude(policy: &mut Policy, callers: Principal) {
+    let others = identified(principal::Identifier::NotId(Box::new(callers)));
+    policy.principals = vec![all_of(vec![any_of(std::mem::take(&mut policy.principals)), others])];
 }
 
 /// Makes policies with the action `listed` deny all requests of some callers.
@@ -194,9 +232,8 @@ fn deny(policies: &mut HashMap<String, Policy>, name: &str, listed: intention::A
             policies.insert(name.to_owned(), Policy { principals, permissions, ..Policy::default() });
         }
         intention::Action::Allow => {
-            let others = identified(principal::Identifier::NotId(Box::new(callers)));
             for policy in policies.values_mut() {
-                policy.principals = vec![all_of(vec![any_of(std::mem::take(&mut policy.principals)), others.clone()])];
+                exclude(policy, callers.clone());
             }
         }
     }

@@ -14,5 +14,6 @@ mod misdirected;
 mod on_demand;
 mod render;
 mod revocations;
+mod revoked;
 mod scale;
 pub(crate) mod world;

@@ -27,7 +27,7 @@ fn intentions(name: &str, actions: [&str; 3]) -> Command {
     Command::ConfigUpsert { entry: Box::new(entry.unwrap()), cas: None }
 }
 
-fn allowed(state: &State) -> BTreeSet<&'static str> {
+pub(super) fn allowed(state: &State) -> BTreeSet<&'static str> {
     let view = StateView::new(state);
     let may_call =
         |from: &&str| authz::check(&view, &(*from).into(), &"api".into(), view.default_policy().unwrap_or(Deny));
@@ -61,7 +61,7 @@ fn a_new_caller_closes_no_connection() {
     assert_eq!(found, [(false, false), (false, false), (true, true), (false, false)]);
 }
 
-fn write() -> impl Strategy<Value = Command> {
+pub(super) fn write() -> impl Strategy<Value = Command> {
     let actions = prop::array::uniform3(prop::sample::select(vec!["", "", "allow", "deny"]));
     prop_oneof![
         5 => (prop::sample::select(vec!["api", "*"]), actions).prop_map(|(name, actions)| intentions(name, actions)),

@@ -1,6 +1,6 @@
 //! Runs test scripts of the requests, resource sets and responses of an xDS session.
 //!
-//!     delta | sotw                     the xDS variant; the first line
+//!     delta | sotw | built-in          the xDS variant, or delta for the built-in proxy; the first line
 //!     offer 3 | cds/a=1>eds/a eds/a=1  the whole set at index 3
 //!     offer +eds/a=2 -cds/b            the next index, with these changes to the set
 //!     > cds +a +b -c                   an incremental request: subscribe and unsubscribe
@@ -36,11 +36,14 @@ pub fn script_within(text: &str, limits: Limits) {
     let mut lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let (_, variant) = lines.next().expect("a script is not empty");
     let protocol = match variant {
-        "delta" => Protocol::Delta,
+        "delta" | "built-in" => Protocol::Delta,
         "sotw" => Protocol::Sotw,
         other => panic!("unknown protocol {other:?}: use delta or sotw"),
     };
     let mut run = Run::new(protocol, limits);
+    if variant == "built-in" {
+        run.session = run.session.with_secrets_first();
+    }
     let mut expected = Vec::new();
     let mut input: Option<(usize, &str)> = None;
     for (at, line) in lines {

@@ -56,3 +56,19 @@ fn resources_have_no_ttl() {
     assert_eq!(response.resources.len(), 1);
     assert!(response.resources.iter().all(|resource| resource.ttl.is_none()));
 }
+
+#[test]
+fn no_rule_overtakes_the_roots_of_the_built_in_proxy() {
+    script(
+        "built-in
+        offer 1 | sds/roots=1 rds/public=1
+        > sds +roots ; rds +public
+        < n1 sds roots=1
+        < n2 rds public=1
+        > rds ack=n2
+        offer +sds/roots=2 +rds/public=2
+        > sds ack=n1
+        < n3 sds roots=2
+        < n4 rds public=2",
+    );
+}

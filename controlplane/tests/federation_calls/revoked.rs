@@ -1,0 +1,120 @@
+//! Both proxies refuse a copied key after the deletion of its token, among many revocations and without the primary.
+
+use std::net::SocketAddr;
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+use weft_testkit::{Datacenter, Federation, Handshake, Identity, Protocol, ProxyKind, SECOND, Upstream, until_ok};
+
+const ROOT: &str = "8f6a1c52-4a3e-4c0b-9d55-6f1f0a7b3c21";
+const REVOCATIONS: &str = "/v1/weft/ca/revocations";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
+    let federation = Federation::new().await;
+    let acl = format!(r#"acl {{ enabled = true, tokens {{ initial_management = "{ROOT}", default = "{ROOT}" }} }}"#);
+    let mut dc1 = federation.datacenter(1, &acl);
+    let mut dc2 = federation.datacenter(2, &format!("{acl}\nretry_join_wan = [\"{}\"]", dc1.address));
+    dc1.wait_federated(2).await;
+    dc2.wait_federated(2).await;
+
+    for (service, protocol) in [("api", Protocol::Http), ("db", Protocol::Tcp), ("shop", Protocol::Http)] {
+        dc2.define(service, protocol).await;
+    }
+    let api = Called::start(&mut dc2, "api", Protocol::Http, ProxyKind::Envoy).await;
+    let db = Called::start(&mut dc2, "db", Protocol::Tcp, ProxyKind::Envoy).await;
+    let shop = Called::start(&mut dc1, "shop", Protocol::Http, ProxyKind::Own).await;
+    dc2.start_caller("front", ProxyKind::Envoy, &[Upstream::new("api", Protocol::Http, "", "none")]).await;
+
+    let other = Key::issue(&dc2, true).await;
+    let mut of_other = [api.open(&other).await, db.open(&other).await, shop.open(&other).await];
+
+    // Routine deletions of global tokens, whose leaves only the secondary knows.
+    let keys = join_all((0..20).map(|_| Key::issue(&dc2, false))).await;
+    let mut of_deleted = [api.open(&keys[0]).await, shop.open(&keys[0]).await];
+    join_all(keys.iter().map(|key| key.delete(&dc1))).await;
+
+    let report = until_enforced(&dc1).await;
+    assert_eq!(report["Revocations"].as_array().unwrap().len(), keys.len());
+    assert_eq!(report["AcceptRevokedServers"], json!(["front-sidecar-proxy on s2 in dc2"]));
+    assert!(api.call(&mut of_deleted[0]).await.is_err() && shop.call(&mut of_deleted[1]).await.is_err());
+    for (called, connection) in [&api, &db, &shop].into_iter().zip(&mut of_other) {
+        called.call(connection).await.unwrap();
+        for key in &keys {
+            assert!(called.try_open(key).await.is_err());
+        }
+    }
+
+    // A theft while the primary is down.
+    let stolen = Key::issue(&dc2, true).await;
+    let mut to_db = db.open(&stolen).await;
+    dc1.kill_server();
+    let (code, report) = dc2.weft(&format!("acl token delete --id {} --wait --timeout 2s", stolen.accessor)).await;
+    assert!(code == 2 && report.contains("as soon as the primary dc1"), "{report}");
+    until_ok("the connection is closed", 20 * SECOND, async || db.call(&mut to_db).await.map_or(Ok(()), Err)).await;
+    assert!(api.try_open(&stolen).await.is_err() && db.try_open(&stolen).await.is_err());
+    api.call(&mut of_other[0]).await.unwrap();
+
+    dc1.restart_server().await;
+    until_enforced(&dc2).await;
+    assert!(shop.try_open(&stolen).await.is_err());
+    shop.call(&mut of_other[2]).await.unwrap();
+}
+
+async fn until_enforced(datacenter: &Datacenter) -> Value {
+    datacenter.server.until(&format!("{REVOCATIONS}?wait=1s"), |report| report["NotKnown"] == json!([])).await
+}
+
+/// A key of the service `web`, and the accessor ID of its token.
+struct Key {
+    accessor: String,
+    identity: Identity,
+}
+
+impl Key {
+    async fn issue(datacenter: &Datacenter, is_local: bool) -> Self {
+        let text = |value: &Value| value.as_str().unwrap().to_owned();
+        let body = json!({"Local": is_local, "ServiceIdentities": [{"ServiceName": "web"}]}).to_string();
+        let token = datacenter.server.try_send("PUT", "/v1/acl/token", &body).await.unwrap().json();
+        let leaf =
+            datacenter.server.get(&format!("/v1/agent/connect/ca/leaf/web?token={}", text(&token["SecretID"]))).await;
+        let identity = Identity { chain: text(&leaf["CertPEM"]), key: text(&leaf["PrivateKeyPEM"]) };
+        Self { accessor: text(&token["AccessorID"]), identity }
+    }
+
+    async fn delete(&self, datacenter: &Datacenter) {
+        datacenter.server.api().ok("DELETE", &format!("/v1/acl/token/{}", self.accessor), "").await.unwrap();
+    }
+}
+
+/// The public listener of a sidecar.
+struct Called {
+    address: SocketAddr,
+    protocol: Protocol,
+}
+
+impl Called {
+    async fn start(datacenter: &mut Datacenter, name: &str, protocol: Protocol, proxy: ProxyKind) -> Self {
+        datacenter.start_service_with(name, protocol, proxy, name).await;
+        let sidecar = datacenter.server.get(&format!("/v1/agent/service/{name}-sidecar-proxy")).await;
+        Self { address: format!("{}:{}", datacenter.address, sidecar["Port"]).parse().unwrap(), protocol }
+    }
+
+    async fn open(&self, key: &Key) -> Handshake {
+        until_ok("the key is admitted", 20 * SECOND, async || self.try_open(key).await).await.0
+    }
+
+    async fn try_open(&self, key: &Key) -> Result<Handshake, String> {
+        let mut connection = Handshake::dial_at(self.address, &key.identity).await?;
+        self.call(&mut connection).await?;
+        Ok(connection)
+    }
+
+    async fn call(&self, connection: &mut Handshake) -> Result<String, String> {
+        if matches!(self.protocol, Protocol::Tcp) {
+            return connection.exchange(b"hello\n").await;
+        }
+        let response = connection.request(b"GET / HTTP/1.1\r\nhost: called\r\n\r\n").await?;
+        if response.starts_with("HTTP/1.1 200") { Ok(response) } else { Err(response) }
+    }
+}
