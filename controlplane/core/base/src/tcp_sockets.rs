@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 pub enum TcpState {
     Established,
     SynSent,
+    SynReceived,
     Listen,
     Other,
 }
@@ -44,6 +45,7 @@ impl TcpSocket {
         let state = match state {
             "01" => TcpState::Established,
             "02" => TcpState::SynSent,
+            "03" => TcpState::SynReceived,
             "0A" => TcpState::Listen,
             _ => TcpState::Other,
         };
