@@ -3,9 +3,10 @@
 use std::error::Error;
 
 /// Each file, with the codec of its services.
-const PROTOS: [(&str, &str); 2] = [
+const PROTOS: [(&str, &str); 3] = [
     ("weft/certificate/v1/certificate.proto", "crate::codec::SmallBuffers"),
     ("weft/peer/v1/peer.proto", "tonic_prost::ProstCodec"),
+    ("weft/probe/v1/probe.proto", "crate::codec::SmallBuffers"),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

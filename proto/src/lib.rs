@@ -9,6 +9,7 @@ mod codec;
 mod decode;
 pub mod envoy;
 pub mod peer;
+pub mod probe;
 pub mod stable;
 
 /// Google's well-known protobuf types, which Envoy's messages embed.

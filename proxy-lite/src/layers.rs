@@ -12,6 +12,7 @@ const ORDER: &[&str] = &[
     "hot_restart",
     "admin",
     "reports",
+    "prober",
     "state",
     "certificate",
     "xds",

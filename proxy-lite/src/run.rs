@@ -20,6 +20,7 @@ use crate::clients::ClientLimits;
 use crate::control_plane::ControlPlane;
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
 use crate::lifecycle::{self, Lifecycle, Listeners};
+use crate::prober::Prober;
 use crate::proxy::Proxy;
 use crate::reports;
 use crate::state::{StateDir, StateStore};
@@ -82,6 +83,9 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let reports = AbortOnDropHandle::new(weft_tasks::spawn(reports));
     let logs = agent::Sender { node: node.clone(), token: control_plane.token.clone(), connection: proxy.connection() };
     let _logs = AbortOnDropHandle::new(weft_tasks::spawn(logs.run()));
+    let prober = Prober { proxy_id: node.id.clone(), node_name: crate::control_plane::node_name(&node).to_owned() };
+    let probes =
+        AbortOnDropHandle::new(weft_tasks::spawn(prober.follow(control_plane.token.clone(), proxy.connection())));
 
     let interface = Admin {
         node,
@@ -101,6 +105,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
         // Normal operation: this follows the control plane until a hot restart replaces the process.
         until_replaced(&mut proxy, &control_plane, state_dir.as_deref(), admin.into()).await;
         drop(interface);
+        drop(probes);
         lifecycle::drain(&lifecycle, Listeners::All, None);
         proxy.apply_config(None).await;
         // From this line on, the other process accepts all connections.

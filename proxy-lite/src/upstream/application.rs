@@ -37,7 +37,7 @@ impl Client {
 /// Connects to `application` for a client. With [`Source::Caller`], it tries to show the client's IP address as the
 /// source, and falls back to the proxy's. The application may then listen on the address that the client has called, on
 /// `application`, or on both.
-pub(super) async fn connect(source: Source, application: SocketAddr, client: Option<Client>) -> io::Result<TcpStream> {
+pub(crate) async fn connect(source: Source, application: SocketAddr, client: Option<Client>) -> io::Result<TcpStream> {
     let Client { ends: (remote, local), has_identity, port, .. } = match client {
         Some(client) if source == Source::Caller => client,
         _ => return from_proxy(application).await,
@@ -77,7 +77,7 @@ pub(super) async fn connect(source: Source, application: SocketAddr, client: Opt
 
 /// Whether the firewall rules that swap addresses are installed. They drop datagrams to [`PROBE`]. The second probe
 /// rules out another firewall that drops all such datagrams.
-fn has_swap_rules() -> bool {
+pub(crate) fn has_swap_rules() -> bool {
     is_dropped(PROBE) && !is_dropped(SocketAddrV4::new(Ipv4Addr::LOCALHOST, PROBE.port()))
 }
 
@@ -86,7 +86,7 @@ async fn from_proxy(application: SocketAddr) -> io::Result<TcpStream> {
     from(is_reachable.then_some(OF_PROXY.into()), application, None).await
 }
 
-async fn exchanged(host_ip: IpAddr, caller: SocketAddr) -> io::Result<TcpStream> {
+pub(crate) async fn exchanged(host_ip: IpAddr, caller: SocketAddr) -> io::Result<TcpStream> {
     let stream = from(Some(host_ip), caller, Some(HOP_LIMIT.into())).await?;
     // The connection stays on this machine, and the pacing timers of an algorithm such as BBR would only cost time.
     let _ = SockRef::from(&stream).set_tcp_congestion(b"reno");
@@ -95,6 +95,7 @@ async fn exchanged(host_ip: IpAddr, caller: SocketAddr) -> io::Result<TcpStream>
 
 pub(super) async fn from(source: Option<IpAddr>, to: SocketAddr, hop_limit: Option<u32>) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    weft_probe::half_open::prepare_if_probing(&socket)?;
     match hop_limit {
         Some(limit) if to.is_ipv4() => SockRef::from(&socket).set_ttl_v4(limit)?,
         Some(limit) => SockRef::from(&socket).set_unicast_hops_v6(limit)?,

@@ -1,7 +1,7 @@
 //! The endpoints of clusters: which of them are healthy, which one gets a request, and the connections to them. All worker
 //! threads share what is known about health and load. Each thread has its own connection pools.
 
-mod application;
+pub(crate) mod application;
 mod balance;
 pub(crate) mod bound_source;
 mod connect;

@@ -12,6 +12,7 @@ use weft_metrics::Gauge;
 use weft_model::acl::{AccessLevel, Permission, permission};
 use weft_model::{NodeName, ServiceId, ServiceName, Timestamp};
 use weft_policy::observed::proxies::{ProxyRefusal, SyncState};
+use weft_probe::task::{Reply, Task};
 use weft_state::State;
 use weft_state::history::{Cause, Revision};
 
@@ -213,6 +214,19 @@ pub struct ResourcesQuery {
     pub node: String,
     pub id: String,
     pub bodies: bool,
+}
+
+/// Lets a proxy run a task of `weft verify`. `None`: the server has no stream to the proxy's prober.
+pub const PROBE: weft_calls::Call<ProbeQuery, Option<Reply>> = weft_calls::Call::new("probe");
+
+/// How long a server waits for the reply of a prober.
+pub const PROBE_MAX: Duration = Duration::from_secs(6);
+
+#[derive(Serialize, Deserialize)]
+pub struct ProbeQuery {
+    pub node: NodeName,
+    pub id: ServiceId,
+    pub task: Task,
 }
 
 impl ProxyStream {

@@ -5,6 +5,7 @@
 //! ```
 
 pub mod authority;
+pub mod probers;
 pub mod rate_limits;
 pub mod rollout;
 pub mod streams;

@@ -2,7 +2,7 @@
 //!
 //! Envoy keeps the process ID of `weft connect envoy`, and runs with SIGTERM blocked. A child process sees the pending signal,
 //! drains Envoy through its admin interface, and ends it with SIGINT. A parent process could not do that for service
-//! managers that signal all processes of a service at once.
+//! managers that signal all processes of a service at once. The same child runs the [probes](super::probes).
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,11 +19,14 @@ use weft_client::failure::{CommandResult, DONE};
 use weft_client::{Client, HttpFlags};
 
 use crate::envoy::bootstrap::{AGENT_CLUSTER, RELAY_CLUSTER};
+use crate::envoy::probes::Probes;
 
 /// The environment variable that makes `weft connect envoy` the child process. Its value is a [`Drain`] in JSON.
 const VARIABLE: &str = "WEFT_ENVOY_DRAIN";
 
 const POLL: Duration = Duration::from_millis(200);
+/// How long the admin interface may take to say that Envoy is ready.
+const READY_MAX: Duration = Duration::from_secs(2);
 
 /// How often Envoy gets SIGINT before it is killed. While it starts, it may ignore that signal.
 const INTERRUPTS: usize = 25;
@@ -36,6 +39,7 @@ pub struct Drain {
     pub grace_period: Duration,
     /// A sidecar drains only inbound listeners, because its application may need upstreams to finish a request.
     pub is_sidecar: bool,
+    pub probes: Option<Probes>,
 }
 
 impl Drain {
@@ -54,31 +58,40 @@ impl Drain {
             return Err(io::Error::other("/proc does not show pending signals"));
         }
 
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["connect", "envoy"]).env(VARIABLE, weft_codec::json::to_string(self)?);
-        command.stdin(super::start::memory_file()?).stdout(Stdio::null());
-        // Signals that a terminal or logrotate sends to Envoy's process group must not end the child.
-        command.process_group(0);
-
         match block_signal(Signal::TERM.as_raw()) {
             Ok(()) | Err(Error::SignalAlreadyBlocked(_)) => {}
             Err(error) => return Err(io::Error::other(error.to_string())),
         }
 
-        match command.spawn() {
-            Ok(child) => Ok(format!("/proc/{}/fd/0", child.id())),
-            Err(error) => {
-                // Without the child, Envoy has to handle SIGTERM itself. Unblocking cannot fail where blocking has worked.
-                let _ = unblock_signal(Signal::TERM.as_raw());
-                Err(error)
-            }
-        }
+        self.spawn().inspect_err(|_| {
+            // Without the child, Envoy has to handle SIGTERM itself. Unblocking cannot fail where blocking has worked.
+            let _ = unblock_signal(Signal::TERM.as_raw());
+        })
+    }
+
+    /// Like [`Self::start`], but leaves SIGTERM to Envoy, so that the child only runs probes.
+    pub(super) fn start_for_probes(&self) -> io::Result<String> {
+        Self { grace_period: Duration::ZERO, probes: self.probes.clone(), ..*self }.spawn()
+    }
+
+    fn spawn(&self) -> io::Result<String> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["connect", "envoy"]).env(VARIABLE, weft_codec::json::to_string(self)?);
+        command.stdin(super::start::memory_file()?).stdout(Stdio::null());
+        // Signals that a terminal or logrotate sends to Envoy's process group must not end the child.
+        command.process_group(0);
+        Ok(format!("/proc/{}/fd/0", command.spawn()?.id()))
     }
 
     /// The main function of the child process: waits until Envoy gets SIGTERM, drains it, and stops it.
     pub async fn run(&self) -> CommandResult {
-        while self.running_envoy().is_some() && self.is_sigterm_pending() != Some(true) {
-            sleep(POLL).await;
+        let probing = async {
+            let Some(probes) = &self.probes else { return std::future::pending().await };
+            probes.serve(|| self.is_ready()).await
+        };
+        tokio::select! {
+            () = self.until_terminated() => {}
+            never = probing => match never {},
         }
 
         if self.running_envoy().is_some() && timeout(self.grace_period, self.drain()).await.is_err() {
@@ -93,6 +106,18 @@ impl Drain {
             sleep(POLL).await;
         }
         Ok(DONE)
+    }
+
+    async fn until_terminated(&self) {
+        let has_to_drain = || !self.grace_period.is_zero() && self.is_sigterm_pending() == Some(true);
+        while self.running_envoy().is_some() && !has_to_drain() {
+            sleep(POLL).await;
+        }
+    }
+
+    async fn is_ready(&self) -> bool {
+        let Some(admin) = self.admin_client() else { return false };
+        admin.get("/ready").timeout(READY_MAX).send().await.is_ok()
     }
 
     /// Envoy's process ID. `None` once Envoy has exited, which gives this process another parent.
@@ -131,7 +156,7 @@ impl Drain {
     fn admin_client(&self) -> Option<Client> {
         let address = if self.admin.port() == 0 {
             // Envoy has chosen a port, and has written its address to the file that is this process's standard input.
-            io::read_to_string(io::stdin()).ok().filter(|address| !address.is_empty())?
+            std::fs::read_to_string("/proc/self/fd/0").ok().filter(|address| !address.is_empty())?
         } else {
             self.admin.to_string()
         };

@@ -2,6 +2,7 @@
 
 pub mod bootstrap;
 pub mod drain;
+pub mod probes;
 pub mod relay;
 pub mod start;
 pub mod version;

@@ -45,16 +45,17 @@ pub fn replace_process(
 
     let mut arguments = arguments(extra);
     // A hot restart rules out draining: the old Envoy gets SIGTERM when the admin interface already belongs to the new one.
-    if !drain.grace_period.is_zero() && !has_any_flag(extra, HOT_RESTART) {
-        match drain.start() {
-            Ok(address_file) => {
-                // If Envoy chooses its admin port, the draining process learns it through this file.
-                if drain.admin.port() == 0 && !has_any_flag(extra, &[ADMIN_FILE]) {
-                    arguments.extend([ADMIN_FILE.into(), address_file.into()]);
-                }
+    let drains = !drain.grace_period.is_zero() && !has_any_flag(extra, HOT_RESTART);
+    let started = if drains { drain.start() } else { drain.start_for_probes() };
+    match started {
+        Ok(address_file) => {
+            // If Envoy chooses its admin port, the child process learns it through this file.
+            if drain.admin.port() == 0 && !has_any_flag(extra, &[ADMIN_FILE]) {
+                arguments.extend([ADMIN_FILE.into(), address_file.into()]);
             }
-            Err(error) => eprintln!("==> SIGTERM will end Envoy's running calls: {}", plain_io(&error)),
         }
+        Err(error) if drains => eprintln!("==> SIGTERM will end Envoy's running calls: {}", plain_io(&error)),
+        Err(error) => eprintln!("==> `weft verify` cannot probe this Envoy: {}", plain_io(&error)),
     }
 
     // The relay starts second and inherits the blocked SIGTERM, so it keeps running while Envoy drains.

@@ -13,6 +13,7 @@ use weft_federation::peering::Peerings;
 use weft_host::{Change, Enforcement, Host, OpenCluster, ServerParts};
 use weft_mesh::Mesh;
 use weft_proxies::authority::{LocalAuthority, Secondaries};
+use weft_proxies::probers::Probers;
 use weft_proxies::rate_limits;
 use weft_proxies::rollout::Rollouts;
 use weft_proxies::streams::{LedgerView, Proxies};
@@ -96,6 +97,7 @@ impl Components {
             &raft,
         )
         .with_taps(access_logs.switches());
+        let probers = Probers::new(proxies.authenticator(), Arc::clone(&store));
 
         let sweeps = vec![
             sweeps::of(&proxies.shared_resources(), |resources| resources.sweep()),
@@ -107,6 +109,7 @@ impl Components {
         // Calls from other servers. Those about proxies are answered on the proxies' runtime.
         let mut proxy_handlers = Handlers::default();
         proxies.serve(&mut proxy_handlers, &ledger);
+        probers.serve(&mut proxy_handlers);
         edges.serve(&mut proxy_handlers);
         access_logs.serve(&mut proxy_handlers);
         let mut handlers = runtime.answering(proxy_handlers);
@@ -135,6 +138,7 @@ impl Components {
             .add_service(reports)
             .add_service(logs)
             .add_service(certificates)
+            .add_service(probers.service())
             .add_service(rate_limits::service(Arc::clone(&store), Arc::clone(&raft)))
             .prepare();
 

@@ -10,6 +10,7 @@ use tonic::Status;
 use tonic::server::NamedService;
 use weft_agent_link::forward::{Forwarder, is_grpc};
 use weft_host::forwarded::Forward as _;
+use weft_proxies::probers::ProbeStreams;
 use weft_proxies::rate_limits::RateLimits;
 use weft_proxies::streams::{Certificates, Proxies};
 use weft_telemetry::access_logs::ProxyAccessLogs;
@@ -40,6 +41,7 @@ pub(super) fn router(way: Arc<Forwarder>, opened: impl Fn() + Clone + Send + Syn
         .route(&path(<Ads<Proxies> as NamedService>::NAME), post(xds))
         .route(&path(<Certificates as NamedService>::NAME), post(certificates))
         .route(&path(<RateLimits as NamedService>::NAME), post(pass_on.clone()))
+        .route(&path(<ProbeStreams as NamedService>::NAME), post(pass_on.clone()))
         .route(&path(<ProxyMetrics as NamedService>::NAME), post(pass_on.clone()))
         .route(&path(<ProxyAccessLogs as NamedService>::NAME), post(pass_on))
         .fallback(async || Status::unimplemented("this port serves xDS only").into_http::<Body>())

@@ -8,6 +8,7 @@ use weft_client::failure::{CommandResult, Context, Failure, plain_io};
 use weft_client::{Address, Tls, fails_handshake, non_empty};
 use weft_launcher::envoy::bootstrap::{self, ControlPlaneTls, EnvoySettings};
 use weft_launcher::envoy::drain::Drain;
+use weft_launcher::envoy::probes::Probes;
 use weft_launcher::envoy::relay::{Relay, Socket};
 use weft_launcher::envoy::{start, version};
 use weft_model::GoDuration;
@@ -134,9 +135,25 @@ impl Envoy {
 
         let pid = std::process::id();
         let grace_period = self.shutdown_grace_period.0;
-        let drain = Drain { pid, admin, grace_period, is_sidecar: !resolved.kind.is_gateway() };
+        let drain =
+            Drain { pid, admin, grace_period, is_sidecar: !resolved.kind.is_gateway(), probes: probes(&resolved) };
         Ok((output::json_text(&bootstrap, "  "), drain, relay))
     }
+}
+
+/// `None` if the control plane is at a Unix socket, which only Envoy can use.
+fn probes(resolved: &ResolvedProxy) -> Option<Probes> {
+    let addresses = &resolved.control_plane;
+    if addresses.iter().any(|address| matches!(address, Address::Unix(_))) {
+        return None;
+    }
+    Some(Probes {
+        proxy_id: resolved.proxy.id.clone(),
+        node_name: resolved.proxy.node.clone(),
+        addresses: addresses.iter().map(Address::authority).collect(),
+        tls: addresses.iter().any(Address::is_secure).then(|| resolved.tls_settings.clone()),
+        token: resolved.client.token().cloned().unwrap_or_default(),
+    })
 }
 
 /// The relay of a gateway that can have certificates in files.

@@ -1,0 +1,57 @@
+//! Runs the probes of `weft verify` for Envoy, in the child process that also drains it.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use tonic::metadata::AsciiMetadataValue;
+use weft_client::env::Env;
+use weft_client::{Tls, TlsSettings};
+use weft_model::secret::Secret;
+use weft_proxy_lite::{ControlPlane, Prober};
+
+/// After a stream that has lasted this long, the next one is opened soon.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+
+/// How the child process reaches the control plane in the name of its Envoy.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Probes {
+    pub proxy_id: String,
+    pub node_name: String,
+    /// The TCP addresses of the control plane.
+    pub addresses: Vec<String>,
+    pub tls: Option<TlsSettings>,
+    pub token: Secret,
+}
+
+impl Probes {
+    /// Serves one address after the other. Errors are not logged, because Envoy logs the same ones for its own stream.
+    pub(super) async fn serve<F: Future<Output = bool>>(&self, is_ready: impl Fn() -> F) -> Infallible {
+        let prober = Prober { proxy_id: self.proxy_id.clone(), node_name: self.node_name.clone() };
+        let mut backoff = Prober::BACKOFF;
+        for address in self.addresses.iter().cycle() {
+            let begun = Instant::now();
+            if let Some(control_plane) = self.control_plane() {
+                let _ = prober.serve_at(&control_plane, address, &is_ready).await;
+            }
+
+            if begun.elapsed() >= STABLE_AFTER {
+                backoff.reset();
+            }
+            sleep(backoff.pause()).await;
+        }
+        std::future::pending().await
+    }
+
+    /// `None` while the files for TLS cannot be read.
+    fn control_plane(&self) -> Option<ControlPlane> {
+        let tls = match &self.tls {
+            Some(settings) => Some((Tls::new(settings, &Env::default()).ok()?.config(), settings.server_name.clone())),
+            None => None,
+        };
+        let mut token: AsciiMetadataValue = self.token.reveal().parse().ok()?;
+        token.set_sensitive(true);
+        Some(ControlPlane { addresses: Vec::new(), tls, token: (!self.token.is_empty()).then_some(token) })
+    }
+}

@@ -1,0 +1,209 @@
+//! Runs the probes of `weft verify` in the network namespace and as the user of a proxy. The built-in proxy does that
+//! itself, and a helper process does it for Envoy. Probes use none of the proxy's clusters, so its statistics omit them.
+
+use std::future::ready;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Request;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::Channel;
+use weft_base::backoff::Backoff;
+use weft_probe::task::{ExpectedServer, MESSAGE_BYTES_MAX, Reply, Source, Task};
+use weft_probe::{Answer, Survey, half_open, probe_all, rate};
+use weft_proto::probe::probe_service_client::ProbeServiceClient;
+use weft_proto::probe::{ProbeReply, ProbeTask};
+
+use crate::control_plane::ControlPlane;
+use crate::upstream::{Client, application};
+use crate::{config, tls, xds};
+
+/// The number of tasks that run at the same time.
+const RUNNING_MAX: usize = 32;
+const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
+/// A survey reads the whole socket table, and counts as this many probes.
+const SURVEY_COST: usize = 4;
+
+/// The proxy for which probes are run.
+pub struct Prober {
+    pub proxy_id: String,
+    pub node_name: String,
+}
+
+impl Prober {
+    /// The pauses between streams. Servers of earlier versions refuse each one.
+    pub const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+
+    /// Serves the control plane on each connection of the built-in proxy.
+    pub(crate) async fn follow(
+        self,
+        token: Option<AsciiMetadataValue>,
+        mut connection: watch::Receiver<Option<Channel>>,
+    ) {
+        loop {
+            let channel = connection.borrow_and_update().clone();
+            let serving = async {
+                let Some(channel) = channel else { return std::future::pending().await };
+                let mut backoff = Self::BACKOFF;
+                loop {
+                    if let Err(error) = self.serve(channel.clone(), token.clone(), || ready(true)).await {
+                        tracing::debug!("the stream for probes has ended: {error:#}");
+                    }
+                    sleep(backoff.pause()).await;
+                }
+            };
+            tokio::select! {
+                () = serving => {}
+                changed = connection.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Serves the control plane at `address` on behalf of another process, until the stream ends. The kernel accepts
+    /// connections even for a process that hangs, so tasks run only if `is_ready` says that it does not.
+    ///
+    /// # Errors
+    /// The control plane cannot be reached, or ends the stream with an error.
+    pub async fn serve_at<F: Future<Output = bool>>(
+        &self,
+        control_plane: &ControlPlane,
+        address: &str,
+        is_ready: impl Fn() -> F,
+    ) -> anyhow::Result<()> {
+        self.serve(xds::connect(control_plane, address).await?, control_plane.token.clone(), is_ready).await
+    }
+
+    async fn serve<F: Future<Output = bool>>(
+        &self,
+        channel: Channel,
+        token: Option<AsciiMetadataValue>,
+        is_ready: impl Fn() -> F,
+    ) -> anyhow::Result<()> {
+        let (replies, outgoing) = mpsc::channel(RUNNING_MAX);
+        let first =
+            ProbeReply { proxy_id: self.proxy_id.clone(), node_name: self.node_name.clone(), ..ProbeReply::default() };
+        replies.send(first).await?;
+
+        let mut request = Request::new(ReceiverStream::new(outgoing));
+        if let Some(token) = token {
+            request.metadata_mut().insert("x-consul-token", token);
+        }
+        let mut client = ProbeServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let mut tasks = client.serve(request).await?.into_inner();
+
+        let mut running = JoinSet::new();
+        while let Some(task) = tasks.message().await? {
+            while running.try_join_next().is_some() {}
+            if running.len() >= RUNNING_MAX {
+                running.join_next().await;
+            }
+
+            if is_ready().await {
+                weft_tasks::spawn_in(&mut running, answer(task, replies.clone()));
+            } else {
+                replies.send(encode(&task, &Reply::Unable("the proxy is not ready".to_owned()))).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn answer(task: ProbeTask, replies: mpsc::Sender<ProbeReply>) {
+    let reply = run(&task.json).await.unwrap_or_else(|error| Reply::Unable(format!("{error:#}")));
+    // If the stream has ended, nobody waits for the reply.
+    let _ = replies.send(encode(&task, &reply)).await;
+}
+
+fn encode(task: &ProbeTask, reply: &Reply) -> ProbeReply {
+    ProbeReply {
+        number: task.number,
+        json: serde_json::to_vec(reply).unwrap_or_default().into(),
+        ..ProbeReply::default()
+    }
+}
+
+async fn run(json: &[u8]) -> anyhow::Result<Reply> {
+    match serde_json::from_slice::<Task>(json).context("this version of weft does not know the probe")? {
+        Task::Survey(probes) => {
+            rate::admit(SURVEY_COST).await?;
+            Ok(Reply::Survey(weft_tasks::spawn_blocking(move || Survey::take(&probes)).await??))
+        }
+        Task::Probe(addresses) => Ok(Reply::Probes(probe_all(&addresses).await?)),
+        Task::Connect(to) => Ok(reply_of(half_open::connect(admit(&to).await?)).await?),
+        Task::Handshake { to, expected } => Ok(shake_hands(admit(&to).await?, &expected).await?),
+        Task::Application { address, source, caller, called } => {
+            rate::admit(1).await?;
+            reach_application(address, source, caller, called).await
+        }
+    }
+}
+
+/// Resolves `HOST:PORT`, and waits until it may be probed.
+async fn admit(to: &str) -> anyhow::Result<SocketAddr> {
+    rate::admit(1).await?;
+    let address = timeout(HANDSHAKE_MAX, lookup_host(to)).await??.next().context("the name has no address")?;
+    half_open::check(address.ip())?;
+    Ok(address)
+}
+
+async fn reply_of(connecting: impl Future<Output = io::Result<TcpStream>>) -> io::Result<Reply> {
+    let mut source = None;
+    let noting_source = async {
+        let stream = connecting.await?;
+        source = Some(stream.local_addr()?.ip());
+        Ok::<_, io::Error>(stream)
+    };
+    let answer = half_open::answer_of(noting_source).await?;
+    Ok(source.map_or(Reply::NotConnected(answer), Reply::Connected))
+}
+
+async fn shake_hands(to: SocketAddr, expected: &ExpectedServer) -> io::Result<Reply> {
+    let mut stream = match timeout(half_open::ANSWER_MAX, TcpStream::connect(to)).await {
+        Ok(Ok(stream)) => stream,
+        Ok(Err(error)) => return half_open::answer_of_error(error).map(Reply::NotConnected),
+        Err(_) => return Ok(Reply::NotConnected(Answer::Silent)),
+    };
+
+    let source = stream.local_addr()?.ip();
+    Ok(match timeout(HANDSHAKE_MAX, tls::verify_server(&mut stream, expected)).await {
+        Ok(Ok(())) => Reply::Connected(source),
+        Ok(Err(error)) => Reply::Broken(format!("the TLS handshake fails: {error:#}")),
+        Err(_) => Reply::Broken("the TLS handshake times out".to_owned()),
+    })
+}
+
+async fn reach_application(
+    address: SocketAddr,
+    source: Source,
+    caller: IpAddr,
+    called: IpAddr,
+) -> anyhow::Result<Reply> {
+    half_open::check(caller)?;
+    // Only an address of this network namespace can be bound.
+    let is_own = std::net::UdpSocket::bind((address.ip(), 0)).is_ok();
+    ensure!(is_own, "the application is outside the proxy's network namespace");
+
+    let client = Some(Client {
+        ends: ((caller, 0).into(), (called, 0).into()),
+        has_identity: true,
+        port: None,
+        bound_source: None,
+    });
+    let reply = match source {
+        Source::Any => reply_of(half_open::connect(address)).await,
+        Source::Proxy => reply_of(application::connect(config::Source::Proxy, address, client)).await,
+        Source::Caller => reply_of(application::connect(config::Source::Caller, address, client)).await,
+        Source::OnlyCaller if application::has_swap_rules() => {
+            reply_of(application::exchanged(called, (caller, address.port()).into())).await
+        }
+        Source::OnlyCaller => Ok(Reply::Broken("the nftables rules for caller_address are missing".to_owned())),
+    };
+    Ok(reply?)
+}
