@@ -6,9 +6,9 @@ use weft_host::pool::Queue;
 use weft_host::{Host, MemberStatus, RaftStats};
 use weft_metrics::{Gauge, Labels, process};
 use weft_model::Timestamp;
-use weft_model::catalog::Service;
 use weft_model::config_entry::KINDS;
-use weft_model::registration::transparent;
+use weft_model::registration::transparent::MachineFault;
+use weft_policy::verify::machine_fault;
 use weft_state::{State, StateView};
 
 use crate::v1::operator::count_usage;
@@ -82,9 +82,13 @@ fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {
         gauges.push(Gauge::count("state.config_entries", within(vec![("kind", row.name.to_owned())]), entries));
     }
 
-    // Count the transparent sidecars whose nftables rules are missing, or had to be restored recently.
-    let lacks_rules = |(_, service): &(_, &Service)| transparent::fault_of_rules(service).is_some();
-    gauges.push(Gauge::count("mesh.missing_rules", within(vec![]), view.registrations().filter(lacks_rules).count()));
+    let faults: Vec<_> =
+        view.registrations().filter_map(|(node, service)| machine_fault(&view, node, service)).collect();
+    let lacking_rules = faults.iter().filter(|fault| matches!(fault, MachineFault::Missing | MachineFault::Restored));
+    let outside = faults.iter().filter(|fault| **fault != MachineFault::Restored);
+    gauges.push(Gauge::count("mesh.missing_rules", within(vec![]), lacking_rules.count()));
+    gauges.push(Gauge::count("mesh.not_in_mesh", within(vec![]), outside.count()));
+
     let timed = view.sessions().iter().filter(|session| session.value.ttl.is_some()).count();
     gauges.push(Gauge::count("session_ttl.active", vec![], timed));
 

@@ -38,6 +38,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A transparent machine lacks its rules of nftables, or has lacked them in the last 15 minutes. Run: weft lint"
+      - alert: WeftServiceNotInMesh
+        expr: 'max by (job) (consul_mesh_not_in_mesh{job!=""}) > 0'
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "A service of a transparent machine is not in the mesh. Run: weft lint"
       - alert: WeftConfigurationRejected
         expr: 'sum by (job, instance) (consul_xds_server_proxies{job!="", state="refused"}) > 0'
         for: 1m

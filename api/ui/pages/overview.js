@@ -63,6 +63,7 @@ export function overview() {
         ${servers()} ${machineSummary()}
       </div>
       ${missingMetrics(edges)}
+      ${notInMesh()}
       ${troubled(mesh)}
       ${canarySection()}
       ${grantSection()}
@@ -154,8 +155,18 @@ function calls(mesh) {
     : nothing;
 }
 
+/** @param {{Code: string}} finding */
+const isNotInMesh = ({ Code }) => Code === 'machine-fault';
+
+/** The services of transparent machines that have lost their protection. */
+function notInMesh() {
+  const all = (endpoints.lint().value ?? []).filter(concernsEntry).filter(isNotInMesh);
+  const link = html`<a href=${href(['config'])}>${firstOf(all, 'findings')}</a>`;
+  return all.length ? section('Not in the mesh', findingTable(all.slice(0, ROWS_MAX)), link) : nothing;
+}
+
 function findings() {
-  const all = (endpoints.lint().value ?? []).filter(concernsEntry);
+  const all = (endpoints.lint().value ?? []).filter((finding) => concernsEntry(finding) && !isNotInMesh(finding));
   const link = html`<a href=${href(['config'])}>${firstOf(all, 'config entries')}</a>`;
   return all.length ? section('Findings in the configuration', findingTable(all.slice(0, ROWS_MAX)), link) : nothing;
 }

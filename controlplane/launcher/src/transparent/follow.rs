@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use weft_client::failure::{Context, Failure};
 use weft_client::{Client, encode_segment};
 use weft_model::names::WILDCARD;
-use weft_model::registration::transparent::{MISSING, RESTORED, RULES_META};
+use weft_model::registration::transparent::{MachineFault, RULES_META};
 
 use super::registered::{Registered, Sidecar};
 
@@ -23,25 +23,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a blocking query waits. A service in a new namespace is noticed only after that.
 const BLOCKING_WAIT: Duration = Duration::from_secs(30);
 
-/// What is or was wrong with the rules of a sidecar.
-#[derive(Clone, Copy)]
-pub(super) enum RulesFault {
-    Missing,
-    Restored,
-}
-
-impl RulesFault {
-    /// The value in the sidecar's metadata.
-    const fn as_str(self) -> &'static str {
-        match self {
-            Self::Missing => MISSING,
-            Self::Restored => RESTORED,
-        }
-    }
-}
-
 /// The fault of each sidecar that has one, by its ID.
-pub(super) type Report = BTreeMap<String, RulesFault>;
+pub(super) type Report = BTreeMap<String, MachineFault>;
 
 /// The handle of the tasks, which stop when it is dropped.
 pub(super) struct Follower {
@@ -115,7 +98,7 @@ async fn follow_sidecars(
 
 /// Reads and publishes the agent's sidecars, and then corrects the metadata of those that disagree with `report`.
 ///
-/// `report` lists the sidecars whose nftables rules are missing or were just restored. If there are fewer sidecars than
+/// `report` lists the sidecars that are not in the mesh, or recently were not. If there are fewer sidecars than
 /// before while the cluster waits for a snapshot restore, this fails and publishes nothing.
 async fn sync_sidecars(
     client: &Client,
@@ -150,7 +133,7 @@ async fn sync_sidecars(
 }
 
 /// Sets or clears the fault in a sidecar's metadata.
-async fn patch_metadata(client: &Client, sidecar: &Sidecar, fault: Option<RulesFault>) -> Result<(), Failure> {
+async fn patch_metadata(client: &Client, sidecar: &Sidecar, fault: Option<MachineFault>) -> Result<(), Failure> {
     let key = format!("/Meta/{RULES_META}");
     let patch = match fault {
         Some(fault) => json!({"Set": [[key, fault.as_str()]]}),

@@ -6,9 +6,11 @@
 //! ```
 
 mod closed_ports;
+pub mod evidence;
 mod follow;
 mod generation;
 mod listening_ports;
+mod monitor;
 mod names;
 mod namespace;
 pub mod preflight;
@@ -20,6 +22,8 @@ pub mod settings;
 mod slices;
 pub mod sockets;
 mod state;
+mod stranger;
+pub mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -35,7 +39,8 @@ use weft_proxy_lite::{Sockets, StateDir};
 
 use crate::nftables::features;
 use closed_ports::ClosedPorts;
-use follow::{Follower, Report, RulesFault};
+use follow::Follower;
+use monitor::Monitor;
 use names::{Change, DnsCache};
 use namespace::Namespace;
 use rules::{Processes, Unavailable};
@@ -56,8 +61,6 @@ const HOST: &str = "host";
 
 /// How long a proxy may take to listen, both at startup and before its sidecar is reported as unprotected.
 const READY_MAX: Duration = Duration::from_secs(10);
-/// How long the sidecars report that the rules were restored.
-const REPORT_RESTORED_FOR: Duration = Duration::from_secs(900);
 /// How often the DNS cache is saved if only the records of known names have changed.
 const SAVE_RECORDS_EVERY: Duration = Duration::from_secs(10);
 
@@ -83,8 +86,6 @@ pub struct Machine {
     first_proxy: Option<(ProxyProgram, u32)>,
     /// The content of the settings file when it was last applied; `None` until then.
     settings_file: Option<Vec<u8>>,
-    /// For each sidecar that no rule protects, since when.
-    unprotected_since: BTreeMap<String, Instant>,
     /// The port of the agent's HTTP API, unless that is a Unix socket.
     http_port: Option<u16>,
     dns_cache: DnsCache,
@@ -103,6 +104,7 @@ pub struct Machine {
     /// The faults of the previous round, which are not logged again.
     logged_faults: BTreeSet<String>,
     follower: Follower,
+    monitor: Monitor,
 }
 
 impl Machine {
@@ -131,7 +133,6 @@ impl Machine {
             saved_pids: BTreeMap::new(),
             first_proxy: None,
             settings_file: None,
-            unprotected_since: BTreeMap::new(),
             http_port,
             dns_cache,
             closed_ports,
@@ -144,6 +145,7 @@ impl Machine {
             startup_deadline: Some(Instant::now() + READY_MAX),
             logged_faults: BTreeSet::new(),
             follower,
+            monitor: Monitor::start(),
         };
         // If the rules have disappeared since the last run, the next ones reset the connections that bypass a proxy.
         machine.check_previous_rules();
@@ -222,7 +224,7 @@ impl Machine {
         // Until the sidecars are known, the previous process's rules protect more than new ones would.
         let keeps_previous_rules = !knows_sidecars && self.host.has_rules();
         let are_rules_in_force = if keeps_previous_rules { true } else { self.configure_namespaces(&mut faults) };
-        self.report(are_rules_in_force);
+        self.report(are_rules_in_force, running);
 
         self.report_closed_ports();
 
@@ -366,28 +368,6 @@ impl Machine {
         slices
     }
 
-    /// Publishes, for the metadata of each sidecar, whether its rules are missing or were recently restored.
-    fn report(&mut self, are_rules_in_force: bool) {
-        let previous = std::mem::take(&mut self.unprotected_since);
-        for id in self.state.unprotected() {
-            let since = previous.get(id).copied().unwrap_or_else(Instant::now);
-            self.unprotected_since.insert(id.clone(), since);
-        }
-
-        let were_restored = self.rules_lost_at.is_some_and(|lost_at| lost_at.elapsed() < REPORT_RESTORED_FOR);
-        let mut report = Report::new();
-        for sidecar in &self.state.registered.sidecars {
-            // A new sidecar gets some time to start listening.
-            let is_overdue = self.unprotected_since.get(&sidecar.id).is_some_and(|since| since.elapsed() >= READY_MAX);
-            if !are_rules_in_force || is_overdue {
-                report.insert(sidecar.id.clone(), RulesFault::Missing);
-            } else if were_restored {
-                report.insert(sidecar.id.clone(), RulesFault::Restored);
-            }
-        }
-        self.follower.report(report);
-    }
-
     /// Saves the state and the DNS cache if they have changed.
     fn save(&mut self, knows_sidecars: bool) -> io::Result<()> {
         if knows_sidecars && self.saved.as_ref() != Some(&self.state) {
@@ -484,6 +464,7 @@ pub fn mark_disabled(state_dir: &Path, is_disabled: bool) -> io::Result<()> {
 pub fn remove(state_dir: &Path) -> Result<(), Failure> {
     let state = State::read(state_dir).ok().flatten().unwrap_or_default();
 
+    withheld::write(state_dir, &BTreeSet::new()).context(state_dir.display())?;
     Namespace::host().remove_rules()?;
     for path in state.settings.namespaces() {
         if let Ok(mut namespace) = Namespace::open(path) {

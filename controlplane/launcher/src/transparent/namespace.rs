@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use nix::sched::{CloneFlags, unshare};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -68,6 +69,18 @@ impl Namespace {
 
         namespace.enter(|| Ok(()))?;
         Ok(namespace)
+    }
+
+    /// Creates an empty namespace that exists until it is dropped. Also returns a path to it for child processes.
+    pub(super) fn create() -> io::Result<(Self, String)> {
+        let creating = std::thread::Builder::new().spawn(|| {
+            unshare(CloneFlags::CLONE_NEWNET)?;
+            File::open("/proc/thread-self/ns/net")
+        })?;
+        let file = creating.join().map_err(|_| io::Error::other("a thread has failed"))??;
+
+        let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
+        Ok((Self { handle: Some(Handle { path: path.clone().into(), file }), ..Self::host() }, path))
     }
 
     pub(super) const fn is_host(&self) -> bool {

@@ -11,6 +11,7 @@ use super::namespace::Namespace;
 use super::registered::Sidecar;
 use super::rules::ADMIN_ADDRESS;
 use super::settings::ProxyProgram;
+use super::withheld::{self, Pause};
 use super::{Machine, sockets};
 
 impl Machine {
@@ -30,12 +31,18 @@ impl Machine {
     /// Marks the sidecars whose proxies have begun to listen as redirected. They stay so even if the proxy stops, which
     /// keeps their applications closed. Returns whether all proxies that were checked listen.
     pub(super) fn redirect_listening_sidecars(&mut self, running: &BTreeMap<String, i32>) -> bool {
+        let withheld = withheld::read(&self.options.state_dir);
+        self.state.redirected.retain(|id| !withheld.contains(id));
         self.state.forget_removed_sidecars();
+        let is_paused = Pause::is_active(&self.options.state_dir);
 
         let mut are_all_listening = true;
         for sidecar in self.state.registered.transparent_sidecars() {
             // Do not wait for a missing namespace: the unit that creates it may start only after this one.
             if self.namespace_of(sidecar).is_none() {
+                continue;
+            }
+            if withheld.contains(&sidecar.id) || (is_paused && !self.state.redirected.contains(&sidecar.id)) {
                 continue;
             }
             // Only startup has to wait for the sidecars that are already redirected.

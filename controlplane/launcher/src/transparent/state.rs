@@ -142,12 +142,9 @@ impl State {
         self.sidecars_with_rules().filter(|sidecar| self.upstream_conflict(sidecar).is_none())
     }
 
-    /// The IDs of the transparent sidecars whose application has a port that no rule protects.
-    pub(super) fn unprotected(&self) -> impl Iterator<Item = &String> {
-        self.registered
-            .transparent_sidecars()
-            .filter(|sidecar| !sidecar.ports.is_empty() && !self.is_protected(sidecar))
-            .map(|sidecar| &sidecar.id)
+    /// Whether the application of a transparent sidecar has a port that no rule protects.
+    pub(super) fn is_unprotected(&self, sidecar: &Sidecar) -> bool {
+        sidecar.is_transparent() && !sidecar.ports.is_empty() && !self.is_protected(sidecar)
     }
 
     fn is_protected(&self, sidecar: &Sidecar) -> bool {
@@ -313,7 +310,7 @@ mod tests {
         for upstream in ["127.0.0.1:81", "0.0.0.0:81"] {
             let both = with(upstream);
             let state = state(&with(upstream));
-            assert!(state.proxies().eq(&both[1..]) && state.unprotected().next().is_none());
+            assert!(state.proxies().eq(&both[1..]) && !both.iter().any(|sidecar| state.is_unprotected(sidecar)));
             assert!(state.fault(&both[0]).unwrap().to_string().contains("has the port of blog"));
         }
     }
@@ -332,7 +329,7 @@ mod tests {
         ] {
             let both = [shop.clone(), stranger];
             assert_eq!((script(&both), state(&both).fault(&shop)), (alone.clone(), None));
-            assert!(state(&both).unprotected().eq(["x"]));
+            assert_eq!(both.each_ref().map(|sidecar| state(&both).is_unprotected(sidecar)), [false, true]);
         }
         let both = [shop.clone(), Sidecar { outbound_port: shop.outbound_port, ..sidecar("blog", 81, "") }];
         assert!(!script(&both).contains("goto calls_"), "neither owner may reach the other's proxy");

@@ -29,3 +29,4 @@ pub mod suggest;
 pub mod topology;
 pub mod trial;
 pub mod verdicts;
+pub mod verify;

@@ -93,6 +93,18 @@ tests:
             exp_annotations:
               summary: "A transparent machine lacks its rules of nftables, or has lacked them in the last 15 minutes. Run: weft lint"
 
+  - interval: 1m
+    input_series:
+      - { series: 'consul_mesh_not_in_mesh{job="weft", instance="a"}', values: 0 0 1x8 }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: WeftServiceNotInMesh }
+      - eval_time: 5m
+        alertname: WeftServiceNotInMesh
+        exp_alerts:
+          - exp_labels: { severity: critical, job: weft }
+            exp_annotations:
+              summary: "A service of a transparent machine is not in the mesh. Run: weft lint"
+
   # The time of a test begins at 0.
   - interval: 1m
     input_series:

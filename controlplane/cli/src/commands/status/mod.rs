@@ -76,6 +76,7 @@ async fn read(connection: &Connection) -> Result<Report, Failure> {
     report.add("Refused", traffic.refusals, parts::refusals);
 
     let findings = client.get("/v1/weft/lint").read::<Vec<_>>().await;
+    report.parts.extend(findings.as_deref().ok().and_then(parts::machines));
     let protections = findings.as_deref().ok().and_then(parts::protections);
     report.add("Config", findings, |findings| Some(parts::lint(findings)));
     report.parts.extend(protections);

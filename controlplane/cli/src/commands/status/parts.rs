@@ -302,6 +302,18 @@ pub(super) fn lint(findings: &[Finding]) -> Part {
     }
 }
 
+/// A line if services of transparent machines are not in the mesh.
+pub(super) fn machines(findings: &[Finding]) -> Option<Part> {
+    let found = findings.iter().filter(|finding| finding.code == Code::MachineFault.name());
+    let mut names: Vec<String> = found.map(|finding| finding.name.clone()).collect();
+    names.dedup();
+    if names.is_empty() {
+        return None;
+    }
+    let part = Part::new(State::Failing, format!("not in the mesh: {}", abbreviated(&names))).then("weft lint");
+    Some(Part { name: "Machines", ..part })
+}
+
 /// A line if lint has found protections that are off.
 pub(super) fn protections(findings: &[Finding]) -> Option<Part> {
     let names = |code: Code, kind: &str| -> Vec<String> {

@@ -8,6 +8,9 @@ use crate::faults::Faults;
 use crate::names::ServiceId;
 use crate::time::GoDuration;
 
+/// The name of the default check of a sidecar's port.
+pub const LISTENING_CHECK: &str = "Connect Sidecar Listening";
+
 /// The suffix that sidecar proxies add to the id and name of their service.
 pub const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
 
@@ -113,7 +116,7 @@ fn default_checks(sidecar: &ServiceDefinition, parent_id: &ServiceId) -> Vec<Che
     };
     vec![
         CheckBody {
-            name: "Connect Sidecar Listening".into(),
+            name: LISTENING_CHECK.into(),
             tcp: format!("{address}:{}", sidecar.port),
             interval: GoDuration::from_secs(10),
             ..CheckBody::default()

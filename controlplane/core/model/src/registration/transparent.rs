@@ -9,10 +9,8 @@ use crate::settings::{
 /// The key in the metadata of a sidecar that lists the settings which it has from the agent, separated by commas.
 pub const DEFAULTS_META: &str = "weft-transparent-defaults";
 
-/// The key in the metadata of a sidecar whose machine has lacked its rules. The value is [`RESTORED`] or [`MISSING`].
+/// The key in the metadata of a sidecar whose machine reports a [`MachineFault`].
 pub const RULES_META: &str = "weft-transparent-rules";
-pub const RESTORED: &str = "restored";
-pub const MISSING: &str = "missing";
 
 /// The key in the metadata of a sidecar that lists the ports on which its application does not listen, separated by commas.
 pub const CLOSED_PORTS_META: &str = "weft-closed-ports";
@@ -93,16 +91,55 @@ pub fn remove_defaults(sidecar: &mut Service) {
     proxy.transparent_proxy.take_if(|settings| *settings == TransparentProxy::default());
 }
 
-/// What is wrong with the rules of a sidecar's machine, as its metadata says.
-#[must_use]
-pub fn fault_of_rules(sidecar: &Service) -> Option<&'static str> {
-    sidecar.proxy.as_ref().filter(|proxy| proxy.is_transparent())?;
-    Some(match sidecar.meta.get(RULES_META)?.as_str() {
-        RESTORED => {
-            "somebody has removed the rules of nftables in the last 15 minutes, and weft has written them again"
+/// Why a service of a transparent machine is not in the mesh, or recently was not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MachineFault {
+    Restored,
+    Missing,
+    Bypassed,
+    ProxyDown,
+    NoIdentity,
+    Unverified,
+}
+
+impl MachineFault {
+    /// The fault in a sidecar's metadata. One of a later version counts as [`Self::Missing`].
+    #[must_use]
+    pub fn of(sidecar: &Service) -> Option<Self> {
+        sidecar.proxy.as_ref().filter(|proxy| proxy.is_transparent())?;
+        let value = sidecar.meta.get(RULES_META)?;
+        let others = [Self::Restored, Self::Bypassed, Self::ProxyDown, Self::NoIdentity, Self::Unverified];
+        Some(others.into_iter().find(|fault| fault.as_str() == value.as_str()).unwrap_or(Self::Missing))
+    }
+
+    /// The value in the metadata.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Restored => "restored",
+            Self::Missing => "missing",
+            Self::Bypassed => "bypassed",
+            Self::ProxyDown => "proxy-down",
+            Self::NoIdentity => "no-identity",
+            Self::Unverified => "unverified",
         }
-        _ => "the rules of nftables are not in force for it, so anybody may reach the application without mutual TLS",
-    })
+    }
+
+    #[must_use]
+    pub const fn description(self) -> &'static str {
+        match self {
+            Self::Restored => {
+                "somebody has removed the rules of nftables in the last 15 minutes, and weft has written them again"
+            }
+            Self::Missing => {
+                "the rules of nftables are not in force for it, so anybody may reach the application without mutual TLS"
+            }
+            Self::Bypassed => "a probe without a certificate has bypassed its proxy",
+            Self::ProxyDown => "its proxy does not listen, so the service is either unreachable or unprotected",
+            Self::NoIdentity => "the calls of its processes are not redirected to its proxy",
+            Self::Unverified => "the machine cannot verify that the service is protected",
+        }
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use weft_model::catalog::{
 };
 use weft_model::config_entry::MutualTlsMode;
 use weft_model::config_entry::Protocol;
-use weft_model::registration::transparent;
+use weft_model::registration::transparent::MachineFault;
 use weft_names::Network;
 use weft_state::StateView;
 
@@ -108,7 +108,7 @@ impl Inbound {
 /// Adds the public listeners of a proxy to its plan, one for each port of the service, with the clusters of the local
 /// application. `proxy` is the effective configuration.
 pub(super) fn add(plan: &mut Plan, view: &StateView<'_>, service: &Service, proxy: &Proxy, listeners: &Listeners) {
-    if let Some(fault) = transparent::fault_of_rules(service) {
+    if let Some(fault) = MachineFault::of(service).map(MachineFault::description) {
         plan.notices.push(Notice { is_advisory: true, ..Notice::new(format!("machine of {}", service.id), fault) });
     }
     add_listener(plan, view, service, proxy, listeners, "");

@@ -8,9 +8,10 @@ use weft_mesh::replicas::Replica;
 use weft_mesh::write_notices::{Neighbours, of_address, of_settings};
 use weft_model::NodeName;
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind, Upstream};
-use weft_model::registration::transparent::fault_of_rules;
+use weft_model::registration::transparent::MachineFault;
 
 use super::{Code, Context, Finding, remote, unknown_services, upgrade};
+use crate::verify::machine_fault;
 
 /// The number of replicas for which the same ignored setting is listed.
 const NAMED_REPLICAS_MAX: usize = 3;
@@ -29,8 +30,15 @@ pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
         let mut problems: Vec<_> =
             neighbours.clashes(service).iter().map(|clash| (Code::PortClash, clash.to_string())).collect();
         problems.extend(of_address(node, service).map(|notice| (Code::IgnoredSetting, notice.to_string())));
-        problems
-            .extend(fault_of_rules(service).map(|fault| (Code::MissingRules, format!("on {}, {fault}", node.name))));
+        if let Some(fault) = machine_fault(context.view, &node.name, service) {
+            let message = format!("on {}, {}", node.name, fault.description());
+            if matches!(fault, MachineFault::Restored | MachineFault::Missing) {
+                problems.push((Code::MissingRules, message.clone()));
+            }
+            if fault != MachineFault::Restored {
+                problems.push((Code::MachineFault, message));
+            }
+        }
         if service.kind == ServiceKind::Typical && service.native {
             problems.extend([ignored(context, &node.name, service), of_calls(context, &node.name, service)].concat());
         }

@@ -77,6 +77,7 @@ pub enum Code {
     LocalhostCaller,
     /// A transparent machine lacks its rules of nftables, or has lacked them.
     MissingRules,
+    MachineFault,
     /// Callers send HTTP to a port that declares no protocol.
     UndeclaredProtocol,
     /// Transparent proxies get all destinations, because their cluster has the default of an earlier version.
@@ -169,6 +170,7 @@ impl Code {
                 Warning,
                 "Let no program of the machine run \"nft flush ruleset\"; \"journalctl -u weft-transparent\" has the times and errors",
             ),
+            Self::MachineFault => ("machine-fault", Warning, "Run \"weft transparent status\" on that machine"),
             Self::UndeclaredProtocol => (
                 "undeclared-protocol",
                 Info,

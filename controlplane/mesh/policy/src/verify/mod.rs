@@ -1,0 +1,15 @@
+//! `weft verify` without its IO: what to probe, and what the results mean. `v1/verify/` of the API sends the probes.
+//!
+//! ```text
+//! plan of a sidecar ─> Instance ─ entries ─> probes from outside ─> is it closed?
+//! plan of a caller ──> Path ─ hops ─> probes from each proxy on the way ─> is it reachable?
+//! ```
+
+mod instance;
+mod machine;
+mod paths;
+pub mod report;
+
+pub use instance::{Instance, Port};
+pub use machine::machine_fault;
+pub use paths::{Next, PATHS_MAX, Path, Planner};

@@ -1,0 +1,363 @@
+//! The ways of allowed calls, from the plans that the callers' proxies get.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use weft_mesh::call::{CallView, Caller};
+use weft_mesh::endpoints::{self, Endpoints, OUTBOUND_ONLY};
+use weft_mesh::mesh_gateways::{self, GatewayMode, described};
+use weft_mesh::plan::{self, Cluster, ClusterId, ListenerForm, PeerService};
+use weft_mesh::trust::Trust;
+use weft_mesh::{Mesh, Part, Plan, ProxyId};
+use weft_model::ServiceName;
+use weft_model::catalog::{Service, ServiceKind};
+use weft_model::discovery_chain::Target;
+use weft_model::intention::Action;
+use weft_model::registration::transparent::MachineFault;
+use weft_names::{server_name, spiffe};
+use weft_probe::task::ExpectedServer;
+use weft_state::StateView;
+
+use super::instance::{Instance, Port, address, agent_addresses};
+use super::report::{Hop, Problem};
+use crate::observed::proxies::ProxyRow;
+
+/// The most paths of one verification.
+pub const PATHS_MAX: usize = 1000;
+/// An edge with more pairs of a caller and an endpoint is probed so that each of them takes part once.
+const ALL_PAIRS_MAX: usize = 16;
+
+/// The way from one proxy to one of its endpoints.
+#[derive(Clone)]
+pub struct Path {
+    pub caller: ProxyId,
+    pub from: ServiceName,
+    pub target: Target,
+    pub expected: Arc<ExpectedServer>,
+    pub next: Next,
+}
+
+/// Where the caller's proxy connects.
+#[derive(Clone)]
+pub enum Next {
+    Sidecar {
+        address: SocketAddr,
+        instance: Arc<Instance>,
+        port: Port,
+    },
+    /// A mesh gateway of this datacenter, which connects to one of `remote`.
+    LocalGateway {
+        address: SocketAddr,
+        is_agent_address: bool,
+        proxy: ProxyId,
+        remote: Vec<String>,
+    },
+    /// An address that another datacenter or a peer publishes: that of a mesh gateway or of a sidecar.
+    Remote {
+        address: String,
+        hop: Hop,
+    },
+    /// There is nothing to probe.
+    Nowhere(Problem),
+}
+
+/// Finds what to probe in one state.
+pub struct Planner<'a> {
+    view: &'a StateView<'a>,
+    calls: CallView<'a>,
+    /// Plans sidecars without their transparent destinations.
+    mesh: Mesh,
+    /// The proxies that the token may read.
+    proxies: &'a BTreeMap<ProxyId, ProxyRow>,
+}
+
+/// The proxies that make the calls of one service to one target.
+type Edges = BTreeMap<(ServiceName, Target, GatewayMode, Option<PeerService>), BTreeSet<ProxyId>>;
+
+impl<'a> Planner<'a> {
+    #[must_use]
+    pub fn new(
+        mesh: &Mesh,
+        view: &'a StateView<'a>,
+        calls: CallView<'a>,
+        proxies: &'a BTreeMap<ProxyId, ProxyRow>,
+    ) -> Self {
+        Self { view, calls, mesh: mesh.with_destinations(BTreeSet::new()), proxies }
+    }
+
+    /// `None` unless the proxy is a sidecar.
+    #[must_use]
+    pub fn instance(&self, proxy: &ProxyId) -> Option<Instance> {
+        Instance::of(&self.mesh, self.view, proxy, self.form(proxy))
+    }
+
+    /// The paths of the calls that these proxies may make. The list ends soon after [`PATHS_MAX`].
+    #[must_use]
+    pub fn outgoing(&self, callers: &[ProxyId]) -> Vec<Path> {
+        self.paths(&Mesh::new(self.mesh.scope().clone()), callers, &|_| true)
+    }
+
+    /// The same for the calls of this datacenter's other services to a service.
+    #[must_use]
+    pub fn incoming(&self, service: &ServiceName) -> Vec<Path> {
+        let guard = self.calls.guard(service);
+        let may_call = |row: &ProxyRow| row.service != *service && guard.allows_some(&row.service);
+        let callers: Vec<_> = self.proxies.iter().filter(|(_, row)| may_call(row)).map(|(id, _)| id.clone()).collect();
+
+        let mut names = self.calls.router.routed_names();
+        names.insert(service.clone());
+        self.paths(&self.mesh.with_destinations(names), &callers, &|target| {
+            target.service == *service && target.peer.is_empty()
+        })
+    }
+
+    /// The paths on which another datacenter's calls reach a target here: from the mesh gateways, or else from the
+    /// sidecars themselves.
+    #[must_use]
+    pub fn arriving(&self, from: &ServiceName, target: &Target, mode: GatewayMode) -> Vec<Path> {
+        let Some(expected) = self.expected(target, None) else { return Vec::new() };
+        let nexts = self.endpoints(target, GatewayMode::None);
+        let path = |caller: &ProxyId, next: &Next| Path {
+            caller: caller.clone(),
+            from: from.clone(),
+            target: target.clone(),
+            expected: Arc::clone(&expected),
+            next: next.clone(),
+        };
+
+        if mode == GatewayMode::None {
+            let nobody = ProxyId { node: "".into(), id: "".into() };
+            let from_itself = |next: &Next| {
+                if let Next::Sidecar { instance, .. } = next {
+                    path(&instance.proxy, next)
+                } else {
+                    path(&nobody, next)
+                }
+            };
+            return nexts.iter().map(from_itself).collect();
+        }
+        let gateways: Vec<_> = self.local_gateways().into_iter().map(|(proxy, _)| proxy).collect();
+        pairs(gateways.len(), nexts.len())
+            .into_iter()
+            .map(|(gateway, next)| path(&gateways[gateway], &nexts[next]))
+            .collect()
+    }
+
+    fn form(&self, proxy: &ProxyId) -> ListenerForm {
+        let is_built_in = self.proxies.get(proxy).is_some_and(|row| row.program.as_deref() == Some("weft"));
+        if is_built_in { ListenerForm::BuiltInProxy } else { ListenerForm::LATEST }
+    }
+
+    fn paths(&self, mesh: &Mesh, callers: &[ProxyId], is_wanted: &dyn Fn(&Target) -> bool) -> Vec<Path> {
+        let mut edges = Edges::new();
+        let mut count = 0;
+        for caller in callers {
+            let Some(plan) = plan::plan(mesh, self.view, caller, self.form(caller)) else { continue };
+            for cluster in plan.parts.iter().filter_map(Part::cluster) {
+                if is_wanted(&cluster.id.target) && self.is_called(&plan, cluster) {
+                    let edge =
+                        (plan.service.clone(), cluster.id.target.clone(), cluster.id.gateway, cluster.peer.clone());
+                    count += usize::from(edges.entry(edge).or_default().insert(caller.clone()));
+                }
+            }
+            if count > PATHS_MAX {
+                break;
+            }
+        }
+
+        let mut paths = Vec::new();
+        for ((from, target, mode, peer), callers) in edges {
+            let Some(expected) = self.expected(&target, peer) else { continue };
+            let callers = Vec::from_iter(callers);
+            let nexts = self.endpoints(&target, mode);
+            for (caller, next) in pairs(callers.len(), nexts.len()) {
+                let caller = callers[caller].clone();
+                let next = self.unredirected(&caller).map_or_else(|| nexts[next].clone(), Next::Nowhere);
+                paths.push(Path {
+                    caller,
+                    from: from.clone(),
+                    target: target.clone(),
+                    expected: Arc::clone(&expected),
+                    next,
+                });
+            }
+            if paths.len() > PATHS_MAX {
+                break;
+            }
+        }
+        paths
+    }
+
+    /// Whether calls to a cluster are allowed and expected to work.
+    fn is_called(&self, plan: &Plan, cluster: &Cluster) -> bool {
+        let target = &cluster.id.target;
+        if target.is_plain() || self.only_calls(target) {
+            return false;
+        }
+        let ruling = self.calls.guard(&target.service).ruling(&Caller::own(&plan.service), &[target.port.as_str()]);
+        if target.is_guarded() && ruling.action == Some(Action::Deny) {
+            return false;
+        }
+
+        // With failover, a target may lack endpoints while another one has some.
+        let has_endpoints =
+            |id: &ClusterId| !self.mesh.endpoints_through(self.view, &id.target, id.gateway).value.is_empty();
+        let replaces_it = |part: &Part| {
+            let Part::Aggregate(aggregate) = part.inner() else { return false };
+            aggregate.members.contains(&cluster.id) && aggregate.members.iter().any(has_endpoints)
+        };
+        !cluster.id.is_member || has_endpoints(&cluster.id) || !plan.parts.iter().any(replaces_it)
+    }
+
+    /// Whether a target's applications accept no calls.
+    fn only_calls(&self, target: &Target) -> bool {
+        let mut sidecars = self.view.mesh_registrations(&target.service).peekable();
+        let is_local = mesh_gateways::origin(target, &self.mesh.scope().datacenter).is_none();
+        is_local && sidecars.peek().is_some() && sidecars.all(|(_, sidecar)| has_no_port(sidecar))
+    }
+
+    /// Why the calls of an application may not get to its own proxy.
+    fn unredirected(&self, caller: &ProxyId) -> Option<Problem> {
+        let sidecar = self.view.own_service(&caller.node, &caller.id)?;
+        let fault = MachineFault::of(&sidecar.value)?;
+        let message = format!("{caller}: {}", fault.description());
+        let fix = "Run `weft transparent status` on its machine";
+        match fault {
+            MachineFault::NoIdentity => Some(Problem::failed(message, fix).at(Hop::Caller)),
+            MachineFault::Missing => Some(Problem::unknown(message, fix).at(Hop::Caller)),
+            MachineFault::Restored | MachineFault::Bypassed | MachineFault::ProxyDown | MachineFault::Unverified => {
+                None
+            }
+        }
+    }
+
+    fn expected(&self, target: &Target, peer: Option<PeerService>) -> Option<Arc<ExpectedServer>> {
+        let Trust { domain, roots_pem } = self.mesh.trust(self.view).value.clone()?;
+        Some(Arc::new(match peer {
+            Some(service) => ExpectedServer {
+                server_name: server_name::for_tls(&service.server_name),
+                spiffe_id: service.spiffe_id,
+                roots_pem: self.view.peer(&target.peer).map(|peer| Trust::of_peer(&peer))?.roots_pem,
+            },
+            None => ExpectedServer {
+                server_name: server_name::for_tls(&target.sni(&domain)),
+                spiffe_id: spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), &domain),
+                roots_pem,
+            },
+        }))
+    }
+
+    /// Never empty.
+    fn endpoints(&self, target: &Target, mode: GatewayMode) -> Vec<Next> {
+        let endpoints = self.mesh.endpoints_through(self.view, target, mode);
+        if endpoints.value.is_empty() {
+            return vec![Next::Nowhere(self.without_endpoints(target, mode))];
+        }
+        let Some(origin) = mesh_gateways::origin(target, &self.mesh.scope().datacenter) else {
+            let instances = endpoints::instances(self.view, None, target);
+            let is_any_healthy = instances.iter().any(|(_, weight)| weight.is_some());
+            let called = instances.iter().filter(|(_, weight)| weight.is_some() || !is_any_healthy);
+            return called.map(|(instance, _)| self.sidecar(instance, target)).collect();
+        };
+
+        if mode != GatewayMode::Local {
+            let is_direct = mode == GatewayMode::None && target.peer.is_empty();
+            let hop = if is_direct { Hop::Sidecar } else { Hop::RemoteGateway };
+            return authorities(&endpoints.value).into_iter().map(|address| Next::Remote { address, hop }).collect();
+        }
+
+        let remote = authorities(&self.mesh.gateways(self.view, Some(&origin)).value);
+        let mut nexts = Vec::new();
+        for (proxy, address) in self.local_gateways() {
+            let is_agent_address = agent_addresses(self.view, &proxy.node).contains(&address.ip());
+            nexts.push(Next::LocalGateway { address, is_agent_address, proxy, remote: remote.clone() });
+        }
+        if !endpoints.value.names.is_empty() {
+            let message = "a mesh gateway is registered with a host name".to_owned();
+            nexts.push(Next::Nowhere(Problem::unknown(message, "Register its IP address").at(Hop::LocalGateway)));
+        }
+        nexts
+    }
+
+    fn without_endpoints(&self, target: &Target, mode: GatewayMode) -> Problem {
+        let Some(datacenter) = endpoints::lacks_gateway(&self.mesh, self.view, target, mode) else {
+            let fix =
+                "Start its application and its sidecar; `weft troubleshoot` with both services names the failing check";
+            return Problem::failed(format!("{} has no healthy instance", described(target)), fix).at(Hop::Sidecar);
+        };
+        let hop = if datacenter == self.mesh.scope().datacenter { Hop::LocalGateway } else { Hop::RemoteGateway };
+        Problem::failed(format!("{datacenter} has no healthy mesh gateway"), "Start a mesh gateway there").at(hop)
+    }
+
+    fn sidecar(&self, registered: &weft_state::Instance, target: &Target) -> Next {
+        let service = &registered.service.value;
+        let proxy = ProxyId { node: registered.node.value.name.clone(), id: service.id.clone() };
+        let found = || {
+            let address = SocketAddr::new(address(self.view, &proxy.node, service)?, service.port_named(&target.port)?);
+            let instance = Arc::new(self.instance(&proxy)?);
+            let port = instance.ports.iter().find(|port| port.public == address.port())?.clone();
+            Some(Next::Sidecar { address, instance, port })
+        };
+
+        let (reason, fix) = if service.kind != ServiceKind::ConnectProxy {
+            ("has no sidecar", "Make a call, and run `weft troubleshoot`")
+        } else if !self.proxies.contains_key(&proxy) {
+            ("is hidden from the token", "Use a token that may read the service and its nodes")
+        } else if let Some(next) = found() {
+            return next;
+        } else {
+            ("has no public listener at an IP address", "Register an IP address, and see `weft lint`")
+        };
+        Next::Nowhere(Problem::unknown(format!("an instance of {} {reason}", target.service), fix).at(Hop::Sidecar))
+    }
+
+    /// The healthy mesh gateways of this datacenter.
+    fn local_gateways(&self) -> Vec<(ProxyId, SocketAddr)> {
+        let healthy = self.mesh.gateways(self.view, None);
+        let place = |gateway: weft_state::Instance| {
+            let service = &gateway.service.value;
+            let node = gateway.node.value.name.clone();
+            let ip = address(self.view, &node, service)?;
+            healthy.value.list.iter().find(|endpoint| endpoint.ip == ip && endpoint.port == service.port)?;
+            Some((ProxyId { node, id: service.id.clone() }, SocketAddr::new(ip, service.port)))
+        };
+        mesh_gateways::instances(self.view, None).into_iter().filter_map(place).collect()
+    }
+}
+
+pub(super) fn has_no_port(sidecar: &Service) -> bool {
+    let Some(proxy) = sidecar.proxy.as_ref().filter(|_| sidecar.kind == ServiceKind::ConnectProxy) else {
+        return false;
+    };
+    let is_outbound_only = sidecar.meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true");
+    is_outbound_only || (proxy.local_service_port == 0 && proxy.local_service_socket_path.is_empty())
+}
+
+fn authorities(endpoints: &Endpoints) -> Vec<String> {
+    let addresses = endpoints.list.iter().map(|endpoint| SocketAddr::new(endpoint.ip, endpoint.port).to_string());
+    addresses.chain(endpoints.names.iter().map(|named| format!("{}:{}", named.host, named.port))).collect()
+}
+
+/// The positions of the callers and endpoints between which probes are sent.
+fn pairs(callers: usize, endpoints: usize) -> Vec<(usize, usize)> {
+    if callers * endpoints <= ALL_PAIRS_MAX {
+        return (0..callers * endpoints).map(|pair| (pair / endpoints, pair % endpoints)).collect();
+    }
+    (0..callers.max(endpoints)).map(|pair| (pair % callers, pair % endpoints)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_caller_and_each_endpoint_is_in_a_pair() {
+        for (callers, endpoints, count) in [(1, 1, 1), (4, 4, 16), (3, 100, 100), (50, 7, 50)] {
+            let pairs = pairs(callers, endpoints);
+            let (firsts, seconds): (BTreeSet<_>, BTreeSet<_>) = pairs.iter().copied().unzip();
+            assert_eq!((firsts.len(), seconds.len(), pairs.len()), (callers, endpoints, count));
+        }
+        assert!(pairs(3, 0).is_empty());
+    }
+}
