@@ -7,11 +7,11 @@ use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::namespace::Named;
 use crate::namespace::Namespaces::FullNames;
-use crate::route::Access::{AclRead, AclWrite, IntentionRead, Open, OperatorRead, OperatorWrite};
+use crate::route::Access::{AclRead, AclWrite, IntentionRead, Open, OperatorRead, OperatorWrite, ServiceWrite};
 use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Form, Param, Route};
 use crate::v1::connect::{revocation, rotation};
-use crate::v1::{arrival, defaults, explain, network_access, troubleshoot, weft};
+use crate::v1::{arrival, defaults, explain, network_access, troubleshoot, verify, weft};
 
 const FROM: Param =
     param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer.")
@@ -48,6 +48,20 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Diagnosis")
         .about("Find the cause of a failing call, and its fix"),
+    Route::act(Get, "/v1/weft/verify", ServiceWrite, FullNames, task!(verify::verify))
+        .params(&[
+            param("name", Form::Required, "The service to verify.").names(Named::Service),
+            param("node", Form::Text, "Only the instances on this node, and the calls that they make."),
+            param("calls", Form::Text, "The calls to follow: `all` (the default), `outgoing` or `none`."),
+            param("from", Form::Text, "Probe only the last hops, for this service of another datacenter.")
+                .names(Named::Service),
+            param("gateways", Form::Bool, "With `from`: begin at the mesh gateways."),
+            param("subset", Form::Text, "With `from`: the called subset."),
+            param("port", Form::Text, "With `from`: the name of the called port."),
+        ])
+        .answers("Verification")
+        .statuses(&[429])
+        .about("Test with real connections that a service is closed to strangers and reachable for its callers"),
     Route::look("/v1/weft/explain", IntentionRead, FullNames, explain::explain)
         .params(&[
             FROM,

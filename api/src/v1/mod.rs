@@ -55,5 +55,6 @@ pub(crate) mod topology;
 pub(crate) mod trial;
 pub(crate) mod troubleshoot;
 pub(crate) mod txn;
+pub(crate) mod verify;
 pub(crate) mod virtual_ip;
 pub(crate) mod weft;

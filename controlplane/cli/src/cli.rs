@@ -121,6 +121,7 @@ enum Command {
     Troubleshoot(Box<troubleshoot::Troubleshoot>),
     Ui(crate::commands::ui::Ui),
     Validate(validate::Validate),
+    Verify(Box<crate::commands::verify::Verify>),
     Version(version::Version),
     Watch(watch::Watch),
 }
@@ -188,6 +189,7 @@ impl Cli {
             Command::Troubleshoot(troubleshoot) => run_async(troubleshoot.run(env)),
             Command::Ui(ui) => run_async(ui.run(env)),
             Command::Validate(validate) => validate.run(env),
+            Command::Verify(verify) => run_async(verify.run(env)),
             Command::Version(version) => version.run(env),
             Command::Watch(watch) => run_async(watch.run(env)),
         }

@@ -68,4 +68,5 @@ mod transparent;
 mod transparent_machine;
 mod trial;
 mod troubleshooting;
+mod verify;
 mod without_tls;

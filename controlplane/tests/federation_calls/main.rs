@@ -13,4 +13,5 @@ mod failover;
 mod names;
 mod operations;
 mod revoked;
+mod verify;
 mod year;

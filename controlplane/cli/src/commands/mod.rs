@@ -62,5 +62,6 @@ pub(crate) mod transparent;
 pub(crate) mod troubleshoot;
 pub(crate) mod ui;
 pub(crate) mod validate;
+pub(crate) mod verify;
 pub(crate) mod version;
 pub(crate) mod watch;

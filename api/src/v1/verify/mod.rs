@@ -1,0 +1,199 @@
+//! `/v1/weft/verify`: sends the probes that [`weft_policy::verify`] plans, from this server and from proxies.
+
+mod closed;
+mod probers;
+mod reachable;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use http::StatusCode;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+use weft_host::StreamsQuery;
+use weft_host::pool::Queue;
+use weft_mesh::ProxyId;
+use weft_mesh::mesh_gateways::GatewayMode;
+use weft_model::ServiceName;
+use weft_model::acl::AccessLevel;
+use weft_model::discovery_chain::Target;
+use weft_policy::observed::proxies::ProxyRow;
+use weft_policy::verify::report::{Check, CheckResult, Problem, Verification};
+use weft_policy::verify::{Instance, PATHS_MAX, Path, Planner};
+use weft_state::{State, StateView};
+
+use super::proxies;
+use crate::access;
+use crate::answer::{Answer, ApiResult};
+use crate::call::ApiCall;
+use crate::error::ApiError;
+use probers::Probers;
+use reachable::Tracer;
+
+/// The verifications that one server runs at the same time, and the checks that each of them does.
+const RUNNING_MAX: usize = 16;
+const CHECKS_MAX: usize = 8;
+
+/// How long a verification may take. One for another datacenter has to end before that stops waiting.
+const TIME_MAX: Duration = Duration::from_secs(60);
+const ARRIVING_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// The calls of a service that are followed.
+#[derive(PartialEq)]
+enum Calls {
+    All,
+    Outgoing,
+    None,
+    /// Only the last hops of the calls that this service makes in another datacenter.
+    Arriving(ServiceName, GatewayMode),
+}
+
+#[derive(Default)]
+struct Work {
+    instances: Vec<Instance>,
+    paths: Vec<Path>,
+    /// Why the work does not cover all that was asked for.
+    gaps: Vec<Problem>,
+}
+
+pub(crate) async fn verify(call: ApiCall) -> ApiResult {
+    static RUNNING: Semaphore = Semaphore::const_new(RUNNING_MAX);
+
+    let service = ServiceName::from(call.query.text("name"));
+    let calls = Calls::read(&call)?;
+    let state = call.host.store.current();
+    let time_max = if let Calls::Arriving(from, _) = &calls {
+        call.require(&state, &access::service(from, AccessLevel::Write))?;
+        call.require(&state, &access::service(&service, AccessLevel::Read))?;
+        ARRIVING_TIME_MAX
+    } else {
+        call.require(&state, &access::service(&service, AccessLevel::Write))?;
+        TIME_MAX
+    };
+    if service.is_empty() {
+        return Err(ApiError::bad_request("name is missing: expected the name of a service"));
+    }
+
+    let busy = |_| ApiError::new(StatusCode::TOO_MANY_REQUESTS, "Too many verifications are running: try again");
+    let _running = RUNNING.try_acquire().map_err(busy)?;
+    let deadline = Instant::now() + time_max;
+
+    let listed = proxies::all(&call, Arc::clone(&state), StreamsQuery::default()).await?;
+    let with_id = |row: ProxyRow| (ProxyId { node: row.node.clone(), id: row.id.clone() }, row);
+    let rows: BTreeMap<_, _> = listed.proxies.into_iter().map(with_id).collect();
+    let Work { instances, paths, mut gaps } =
+        Queue::Overviews.run(|| plan(&call, &state, &rows, &service, &calls)).await;
+    drop(state);
+
+    let probers = Probers::new(call.host.server()?.all.clone(), rows, listed.servers.unreported.is_empty());
+    let tracer = Tracer::new(&call, &probers);
+    let mut checks: Vec<BoxFuture<'_, Vec<CheckResult>>> = Vec::new();
+    for instance in &instances {
+        checks.push(closed::check(&probers, call.own_node(), instance, &paths).boxed());
+    }
+    for path in &paths {
+        checks.push(tracer.check(path).boxed());
+    }
+
+    let (mut results, unfinished) = run_until(deadline, checks).await;
+    if unfinished > 0 {
+        gaps.push(Problem::unknown(format!("{unfinished} checks have not ended within {time_max:?}"), NARROWER));
+    }
+    results.extend(gaps.into_iter().map(|gap| CheckResult::new(Check::Reachable, &service, Err(gap))));
+    results.dedup();
+    Ok(Answer::json(Verification::of(results)))
+}
+
+const NARROWER: &str = "Verify one node at a time, with --node";
+
+impl Calls {
+    fn read(call: &ApiCall) -> Result<Self, ApiError> {
+        if let Some(from) = call.query.get("from") {
+            let mode = if call.flag("gateways")? { GatewayMode::Remote } else { GatewayMode::None };
+            return Ok(Self::Arriving(from.into(), mode));
+        }
+        match call.query.text("calls") {
+            "" | "all" => Ok(Self::All),
+            "outgoing" => Ok(Self::Outgoing),
+            "none" => Ok(Self::None),
+            other => Err(ApiError::bad_request(format!("calls {other:?} is invalid: expected all, outgoing or none"))),
+        }
+    }
+}
+
+fn plan(
+    call: &ApiCall,
+    state: &State,
+    rows: &BTreeMap<ProxyId, ProxyRow>,
+    service: &ServiceName,
+    calls: &Calls,
+) -> Work {
+    let view = StateView::untracked(state);
+    let planner = Planner::new(&call.host.mesh, &view, call.calls(&view), rows);
+    let mut work = Work::default();
+
+    if let Calls::Arriving(from, mode) = calls {
+        let target = Target {
+            service: service.clone(),
+            subset: call.query.text("subset").to_owned(),
+            port: call.query.text("port").to_owned(),
+            datacenter: call.host.mesh.scope().datacenter.clone(),
+            ..Target::default()
+        };
+        work.paths = planner.arriving(from, &target, *mode);
+    } else {
+        let node = call.query.text("node");
+        let mut own = Vec::new();
+        for (on, proxy) in view.proxies_of(Some(&[service.clone()].into())) {
+            let is_own = proxy.proxy_identity().unwrap_or(&proxy.name) == service;
+            if is_own && (node.is_empty() || on.as_str() == node) {
+                own.push(ProxyId { node: on.clone(), id: proxy.id.clone() });
+            }
+        }
+        let registered = own.len();
+        own.retain(|proxy| rows.contains_key(proxy));
+        if own.len() < registered {
+            let message = format!("an instance of {service} has no sidecar, or the token may not read its node");
+            work.gaps.push(Problem::unknown(message, "Use a token that may read all nodes of the service"));
+        }
+
+        work.instances = own.iter().filter_map(|proxy| planner.instance(proxy)).collect();
+        if *calls == Calls::All && node.is_empty() {
+            work.paths = planner.incoming(service);
+        }
+        if *calls != Calls::None {
+            work.paths.extend(planner.outgoing(&own));
+        }
+        if registered == 0 && work.paths.is_empty() {
+            let message =
+                format!("no proxy of {service} is registered{}", if node.is_empty() { "" } else { " on this node" });
+            work.gaps.push(Problem::unknown(message, "Check the name, or register the service with a sidecar"));
+        }
+    }
+
+    if work.paths.len() > PATHS_MAX {
+        work.paths.truncate(PATHS_MAX);
+        work.gaps.push(Problem::unknown(format!("only {PATHS_MAX} ways of calls were probed"), NARROWER));
+    }
+    work
+}
+
+/// Returns the results in the order of their checks, and the number of checks that have not ended in time.
+fn run_until<'a>(
+    deadline: Instant,
+    checks: Vec<BoxFuture<'a, Vec<CheckResult>>>,
+) -> BoxFuture<'a, (Vec<CheckResult>, usize)> {
+    let mut unfinished = checks.len();
+    let mut running = stream::iter(checks).buffered(CHECKS_MAX).boxed();
+    Box::pin(async move {
+        let mut results = Vec::new();
+        while let Ok(Some(more)) = timeout_at(deadline, running.next()).await {
+            results.extend(more);
+            unfinished -= 1;
+        }
+        (results, unfinished)
+    })
+}

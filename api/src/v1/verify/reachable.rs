@@ -1,0 +1,214 @@
+//! Follows the path of an allowed call. Each proxy on the way probes its next hop, so a failure names that hop.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+use weft_mesh::ProxyId;
+use weft_mesh::mesh_gateways::described;
+use weft_model::acl::AccessLevel;
+use weft_model::discovery_chain::Target;
+use weft_policy::verify::report::{Check, CheckResult, Hop, Outcome, Problem, Verdict, Verification};
+use weft_policy::verify::{Instance, Next, Path, Port};
+use weft_probe::task::Task;
+use weft_probe::{ATTEMPTS, Answer};
+
+use super::probers::Probers;
+use crate::call::ApiCall;
+use crate::query::Query;
+use crate::{access, members};
+
+type SharedResult = Arc<OnceCell<Result<(), Problem>>>;
+
+/// Follows the paths of one request.
+pub(super) struct Tracer<'a> {
+    call: &'a ApiCall,
+    probers: &'a Probers,
+    /// The results beyond the first hop to a remote target. All callers share one handshake, because gateways count it, and
+    /// Envoy may connect to the application for it.
+    remote: Mutex<BTreeMap<(Target, String), SharedResult>>,
+}
+
+impl<'a> Tracer<'a> {
+    pub(super) fn new(call: &'a ApiCall, probers: &'a Probers) -> Self {
+        Self { call, probers, remote: Mutex::default() }
+    }
+
+    pub(super) async fn check(&self, path: &Path) -> Vec<CheckResult> {
+        // A transparent proxy has clusters of services whose names the token may not learn.
+        if self.call.require_now(&access::service(&path.target.service, AccessLevel::Read)).is_err() {
+            let message = format!("{} may call a service that is hidden from the token", path.from);
+            let problem = Problem::unknown(message, "Use a token that may read the called services");
+            return vec![CheckResult::new(Check::Reachable, &path.from, Err(problem))];
+        }
+
+        let address = match &path.next {
+            Next::Sidecar { address, .. } | Next::LocalGateway { address, .. } => address.to_string(),
+            Next::Remote { address, .. } => address.clone(),
+            Next::Nowhere(_) => String::new(),
+        };
+        let result = CheckResult::new(Check::Reachable, &path.target.service, self.follow(path).await);
+        vec![CheckResult { from: Some(path.from.clone()), address, ..result }]
+    }
+
+    async fn follow(&self, path: &Path) -> Verdict {
+        let caller = &path.caller;
+        if !matches!(path.next, Next::Nowhere(_)) {
+            self.probers.place(caller).await.map_err(|problem| problem.at(Hop::Caller))?;
+        }
+
+        let reached = match &path.next {
+            Next::Nowhere(problem) => return Err(problem.clone()),
+            Next::Sidecar { address, instance, port } => {
+                let source = self
+                    .reach_sidecar(path, *address, instance, port)
+                    .await
+                    .map_err(|problem| problem.at(Hop::Sidecar))?;
+                let application = self.probers.reach_application(instance, port, source, address.ip()).await?;
+                format!("{} and its application at {application}", instance.proxy)
+            }
+            Next::LocalGateway { address, is_agent_address, proxy, remote } => {
+                if !is_agent_address {
+                    self.check_address(proxy, address.ip()).await.map_err(|problem| problem.at(Hop::LocalGateway))?;
+                }
+                self.connect(caller, &address.to_string(), Hop::LocalGateway).await?;
+                for gateway in remote {
+                    self.connect(proxy, gateway, Hop::RemoteGateway).await?;
+                }
+                self.beyond(path, &address.to_string(), Hop::LocalGateway).await?;
+                format!("{} through {proxy}", described(&path.target))
+            }
+            Next::Remote { address, hop } => {
+                self.connect(caller, address, *hop).await?;
+                self.beyond(path, address, *hop).await?;
+                described(&path.target)
+            }
+        };
+
+        self.probers.check_configuration(caller).map_err(|problem| problem.at(Hop::Caller))?;
+        Ok(format!("{caller} reaches {reached}"))
+    }
+
+    async fn check_address(&self, proxy: &ProxyId, ip: IpAddr) -> Result<(), Problem> {
+        if self.probers.place(proxy).await?.has_address(ip) {
+            return Ok(());
+        }
+        let message = format!("{proxy} is registered at {ip}, which neither it nor its agent reports");
+        Err(Problem::unknown(message, "Register an address of its machine"))
+    }
+
+    async fn connect(&self, from: &ProxyId, address: &str, hop: Hop) -> Result<IpAddr, Problem> {
+        let connected = self.probers.connect(from, Task::Connect(address.to_owned()), &place(hop, address)).await;
+        connected.map_err(|problem| problem.at(hop))
+    }
+
+    async fn shake_hands(&self, path: &Path, address: &str, to: &str) -> Result<IpAddr, Problem> {
+        let task = Task::Handshake { to: address.to_owned(), expected: path.expected.as_ref().clone() };
+        self.probers.connect(&path.caller, task, to).await
+    }
+
+    /// Returns the caller's address.
+    async fn reach_sidecar(
+        &self,
+        path: &Path,
+        address: SocketAddr,
+        instance: &Instance,
+        port: &Port,
+    ) -> Result<IpAddr, Problem> {
+        if !instance.agent_addresses.contains(&address.ip()) {
+            self.check_address(&instance.proxy, address.ip()).await?;
+        }
+
+        let text = address.to_string();
+        let mut source = None;
+        if port.connects_early {
+            let own = self.connect(&path.caller, &text, Hop::Sidecar).await?;
+            source = self.arrives(&path.caller, address, instance).await?.then_some(own);
+        }
+        let source = match source {
+            Some(source) => source,
+            None => self.shake_hands(path, &text, &place(Hop::Sidecar, &text)).await?,
+        };
+
+        self.probers.check_configuration(&instance.proxy)?;
+        Ok(source)
+    }
+
+    /// Whether a half-open connection is seen at the sidecar. That replaces a handshake which the application would notice.
+    async fn arrives(&self, caller: &ProxyId, address: SocketAddr, instance: &Instance) -> Result<bool, Problem> {
+        for _ in 0..ATTEMPTS {
+            let probes = self.probers.probe(caller, vec![address]).await?;
+            let survey = self.probers.survey(&instance.proxy, &probes).await?;
+            let Some(probe) = probes.first() else { break };
+            if probe.answer == Answer::Own {
+                return Ok(
+                    survey.addresses == self.probers.place(caller).await?.addresses && survey.listens_at(address)
+                );
+            }
+            if let Some(arrival) = survey.arrival(probe) {
+                return Ok(arrival.at.port() == address.port());
+            }
+        }
+        Ok(false)
+    }
+
+    /// Checks the way from a first hop that accepts connections to the applications of a remote target.
+    async fn beyond(&self, path: &Path, address: &str, first: Hop) -> Result<(), Problem> {
+        let shared = Arc::clone(self.remote.lock().entry((path.target.clone(), address.to_owned())).or_default());
+        let checking = async {
+            // A failure over there names its hop, which a failed handshake through the gateways does not.
+            let last_hops = self.ask_datacenter(path, first).await;
+            if last_hops.as_ref().is_err_and(|problem| problem.outcome == Outcome::Failed) {
+                return last_hops;
+            }
+            let to = format!("{} by way of {}", described(&path.target), place(first, address));
+            self.shake_hands(path, address, &to).await.map_err(|problem| problem.at(first)).and(last_hops)
+        };
+        shared.get_or_init(|| checking).await.clone()
+    }
+
+    async fn ask_datacenter(&self, path: &Path, first: Hop) -> Result<(), Problem> {
+        let target = &path.target;
+        let unknown = |why: &str| {
+            let message =
+                format!("the sidecar of {} answers, but its application was not probed: {why}", described(target));
+            Problem::unknown(message, "Run `weft verify` for the service in its own cluster").at(Hop::Application)
+        };
+        if !target.peer.is_empty() {
+            return Err(unknown("a peer runs no probes for this cluster"));
+        }
+
+        // The token may write the verified service, which is the caller or the called one.
+        let query = Query::default().with("name", &target.service).with("from", self.call.query.text("name"));
+        let query = query.with("subset", &target.subset).with("port", &target.port);
+        let url = format!("/v1/weft/verify?{}", query.with("gateways", (first != Hop::Sidecar).to_string()).encode());
+        let answer: Verification =
+            members::ask(self.call, &target.datacenter, &url).await.map_err(|why| unknown(&why))?;
+
+        let worst = answer.results.into_iter().max_by_key(|result| result.outcome);
+        let worst = worst.ok_or_else(|| unknown("its datacenter has no way to it"))?;
+        if worst.outcome == Outcome::Verified {
+            return Ok(());
+        }
+        let entrance = if first == Hop::Sidecar { Hop::Sidecar } else { Hop::RemoteGateway };
+        Err(Problem {
+            outcome: worst.outcome,
+            hop: worst.hop.map(|hop| if hop == Hop::Caller { entrance } else { hop }),
+            message: format!("in {}, {}", target.datacenter, worst.message),
+            fix: worst.fix.unwrap_or_default(),
+        })
+    }
+}
+
+fn place(hop: Hop, address: &str) -> String {
+    let name = match hop {
+        Hop::Caller => "the caller",
+        Hop::LocalGateway => "the local mesh gateway",
+        Hop::RemoteGateway => "the remote mesh gateway",
+        Hop::Sidecar => "the sidecar",
+        Hop::Application => "the application",
+    };
+    format!("{name} at {address}")
+}

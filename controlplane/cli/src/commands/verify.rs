@@ -1,0 +1,140 @@
+//! `weft verify`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, ClientError, Request, ServiceArg};
+use weft_model::{ErrorCode, ServiceName};
+use weft_policy::observed::proxies::AllProxies;
+use weft_policy::verify::report::{Check, CheckResult, Outcome, Problem, Verification};
+
+use crate::kubeconfig::{Connection, MeshFlags};
+use crate::output::{self, Format, FormatFlag};
+use crate::view::FOUND_FAULT;
+
+/// The exit code if nothing has failed, but something is not known.
+const NOT_KNOWN: u8 = 3;
+/// The time that a server takes at most for one service, with a margin.
+const ANSWER_MAX: Duration = Duration::from_secs(90);
+const CONCURRENT_SERVICES: usize = 4;
+
+/// Test with real connections that services are closed to strangers and reachable for their callers
+///
+/// Servers and proxies send the probes, which carry no data. The token needs service:write for each service. Exit code 0 means
+/// that everything is verified, 2 that a check has failed, 3 that none has failed but one is not known, 1 an error.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft verify
+  weft verify db
+  weft verify --node db-1 --format json")]
+pub(crate) struct Verify {
+    /// Service whose instances, callers and calls are tested [default: all services]
+    #[arg(value_name = "SERVICE")]
+    service: Option<ServiceArg>,
+    /// Test only the instances on this node, and the calls that they make
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    #[command(flatten)]
+    format: FormatFlag,
+    #[command(flatten)]
+    mesh: MeshFlags,
+}
+
+impl Verify {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let connection = self.mesh.connect(env, self.service.iter()).await?;
+        let client = connection.client.clone().expecting_filtered();
+        let verification: Verification = match &self.service {
+            Some(service) => {
+                request(&client, service.given(), self.node.as_deref()).read().await.context("Error verifying")?
+            }
+            None => self.all_services(&connection, client).await?,
+        };
+
+        match self.format.format {
+            Format::Json => output::print_json(&weft_codec::json::value(&verification))?,
+            Format::Pretty => output::print(&(listing(&verification.results) + &summary(&verification.results)))?,
+        }
+        Ok(match verification.outcome {
+            Outcome::Verified => DONE,
+            Outcome::Unknown => NOT_KNOWN,
+            Outcome::Failed => FOUND_FAULT,
+        })
+    }
+
+    /// Verifies each service with the calls that it makes, so that no edge is probed twice.
+    async fn all_services(&self, connection: &Connection, client: Client) -> Result<Verification, Failure> {
+        let listed: AllProxies =
+            client.get("/v1/weft/proxies").param("all", "").read().await.context("Error listing proxies")?;
+        let on_node =
+            listed.proxies.into_iter().filter(|row| self.node.as_deref().is_none_or(|node| row.node.as_str() == node));
+        let mut services: BTreeSet<_> = on_node.map(|row| row.service).collect();
+        services.retain(|name| connection.shows(name.as_str()) && client.includes(name.as_str()));
+
+        let client = client.without_namespace();
+        let requests = services.iter().map(|service| self.outgoing(&client, service));
+        let mut answers = stream::iter(requests).buffered(CONCURRENT_SERVICES);
+        let mut results = Vec::new();
+        while let Some(answer) = answers.next().await {
+            results.extend(answer?);
+        }
+        Ok(Verification::of(results))
+    }
+
+    async fn outgoing(&self, client: &Client, service: &ServiceName) -> Result<Vec<CheckResult>, Failure> {
+        let request = request(client, service.as_str(), self.node.as_deref()).param("calls", "outgoing");
+        let answer = request.read::<Verification>().await;
+        if let Err(ClientError::Status { code: Some(ErrorCode::Denied), .. }) = answer {
+            let problem =
+                Problem::unknown("the token may not probe it".to_owned(), "Use a token with service:write for it");
+            return Ok(vec![CheckResult::new(Check::Closed, service, Err(problem))]);
+        }
+        Ok(answer.context(format!("Error verifying {service}"))?.results)
+    }
+}
+
+/// The request that verifies a service.
+pub(crate) fn request<'a>(client: &'a Client, service: &str, node: Option<&str>) -> Request<'a> {
+    client.get("/v1/weft/verify").param("name", service).param_if("node", node).timeout(ANSWER_MAX)
+}
+
+/// A line for each result, and one for its fix.
+pub(crate) fn listing(results: &[CheckResult]) -> String {
+    let mut lines = Vec::new();
+    for CheckResult { check, outcome, service, from, address, message, fix, .. } in results {
+        let sign = match outcome {
+            Outcome::Verified => '✓',
+            Outcome::Unknown => '?',
+            Outcome::Failed => '✕',
+        };
+        let check = match check {
+            Check::Closed => "closed",
+            Check::Reachable => "reachable",
+        };
+        let subject = match from {
+            Some(from) => format!("{from} → {service}"),
+            None if address.is_empty() => service.to_string(),
+            None => format!("{service} at {address}"),
+        };
+        lines.push(format!("{sign} {check:9}  {subject}: {message}"));
+        lines.extend(fix.iter().map(|fix| format!("  {fix}.")));
+    }
+    lines.iter().map(|line| output::printable(line) + "\n").collect()
+}
+
+fn summary(results: &[CheckResult]) -> String {
+    if results.is_empty() {
+        return "Nothing was verified: the token sees no sidecar with a port or an allowed call.\n".to_owned();
+    }
+    let count = |outcome| results.iter().filter(|result| result.outcome == outcome).count();
+    format!(
+        "{} verified, {} failed, {} not known.\n",
+        count(Outcome::Verified),
+        count(Outcome::Failed),
+        count(Outcome::Unknown)
+    )
+}

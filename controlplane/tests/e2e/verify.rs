@@ -1,0 +1,76 @@
+//! `weft verify` on one machine, with both proxies. `real_hosts/verified.rs` probes across network namespaces.
+
+use std::io::ErrorKind;
+use std::net::TcpListener;
+
+use serde_json::{Value, json};
+use weft_testkit::{Agent, ProxyKind, SECOND, Scratch, callee, caller, free_port, run, until_ok};
+
+/// Waits until `weft verify api` has this exit code, and a result with this text. Returns that result.
+async fn until_found(agent: &Agent, code: i32, text: &str) -> Value {
+    let (result, _) = until_ok(text, 10 * SECOND, async || {
+        let ended = run(&["verify", "api", "--format", "json", "--http-addr", &agent.address()]).await;
+        let answer: Value = serde_json::from_str(&ended.stdout).map_err(|_| ended.stderr.clone())?;
+        let found = answer["Results"].as_array().unwrap().iter().find(|result| result.to_string().contains(text));
+        found.filter(|_| ended.code == code).cloned().ok_or(ended.stdout)
+    })
+    .await;
+    result
+}
+
+async fn probes_leave_no_trace_and_name_the_broken_hop(calling: ProxyKind, called: ProxyKind) {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    let application = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
+    application.set_nonblocking(true).unwrap();
+
+    let mut registration = callee("api", "api", application.local_addr().unwrap().port(), free_port());
+    registration["Connect"]["SidecarService"]["Checks"] = json!([{ "TTL": "1h", "Status": "passing" }]);
+    agent.register(&registration).await;
+    agent
+        .register(&caller("web", free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": free_port() }])))
+        .await;
+    let web = calling.sidecar_for(&scratch, &agent, "web").await;
+    let mut api = called.sidecar_for(&scratch, &agent, "api").await;
+
+    for protocol in ["tcp", "http"] {
+        let defaults = json!({ "Kind": "service-defaults", "Name": "api", "Protocol": protocol });
+        agent.write_config(&defaults).await;
+        assert_eq!(until_found(&agent, 0, "and its application").await["From"], "web");
+    }
+    assert_eq!(application.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    assert_eq!(web.sum_of_stats("^cluster.api.*upstream_cx_total$").await, 0);
+    assert_eq!(api.sum_of_stats("^cluster.local_app.*upstream_cx_total$").await, 0);
+    assert_eq!(agent.get("/v1/weft/refusals").await["Pairs"], json!([]));
+
+    // A denied call is not expected to work.
+    agent.intend("web", "api", "deny").await;
+    assert_eq!(agent.get("/v1/weft/verify?name=api").await["Results"].as_array().unwrap().len(), 1);
+    agent.forget_intention("web", "api").await;
+
+    drop(application);
+    assert_eq!(until_found(&agent, 2, "does not reach its application").await["Hop"], "application");
+    api.kill();
+    assert_eq!(until_found(&agent, 2, "does not reach the sidecar").await["Hop"], "sidecar");
+
+    // Nobody vouches for the address in a mere registration.
+    let bystander = TcpListener::bind("127.0.0.1:0").unwrap();
+    bystander.set_nonblocking(true).unwrap();
+    let port = bystander.local_addr().unwrap().port();
+    let proxy = json!({ "DestinationServiceName": "api", "LocalServicePort": 1 });
+    let sidecar = json!({ "Kind": "connect-proxy", "Service": "made-up", "Port": port, "Proxy": proxy });
+    agent.deregister("api").await;
+    agent.put("/v1/catalog/register", &json!({ "Node": "other", "Address": "127.0.0.1", "Service": sidecar })).await;
+    until_found(&agent, 3, "other/made-up is not connected").await;
+    assert_eq!(bystander.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[tokio::test]
+async fn envoy_probes_the_built_in_proxy() {
+    probes_leave_no_trace_and_name_the_broken_hop(ProxyKind::Envoy, ProxyKind::Own).await;
+}
+
+#[tokio::test]
+async fn the_built_in_proxy_probes_envoy() {
+    probes_leave_no_trace_and_name_the_broken_hop(ProxyKind::Own, ProxyKind::Envoy).await;
+}
