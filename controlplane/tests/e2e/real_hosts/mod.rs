@@ -3,6 +3,7 @@
 mod drawn;
 mod host;
 mod programs;
+mod verified;
 
 use std::cell::Cell;
 use std::path::Path;
@@ -28,7 +29,8 @@ async fn a_drawn_host() {
     if !in_own_network() {
         return;
     }
-    let drawn = Drawn::new(&mut seeded());
+    let mut rng = seeded();
+    let drawn = Drawn::new(&mut rng);
     println!("{drawn:?}");
     let host = Host::start(&drawn).await;
     let before = record(&host).await;
@@ -58,6 +60,8 @@ async fn a_drawn_host() {
         if wrong.is_empty() { Ok(()) } else { Err(format!("{wrong:#?}")) }
     })
     .await;
+
+    verified::finds_drawn_breaches(&host, &drawn, &mut rng).await;
 }
 
 /// The table without the mesh. An application that has accepted a call always answers, so only a slow one is asked again.

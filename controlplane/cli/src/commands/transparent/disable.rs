@@ -4,16 +4,23 @@ use std::path::Path;
 
 use tokio::time::sleep;
 use weft_base::secret_file;
-use weft_client::failure::{CommandResult, Context};
+use weft_client::failure::{CommandResult, Context, Failure};
 use weft_launcher::transparent::{self, State};
 
 use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
 use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, require_root};
 use crate::output;
 
-/// Undoes `weft transparent enable`. The proxies stop last, when no connection is sent to them any more.
+/// Undoes `weft transparent enable`.
 pub(super) async fn run() -> CommandResult {
     require_root()?;
+    leave_mesh().await?;
+    secret_file::remove(Path::new(SETTINGS)).context(SETTINGS)?;
+    output::finish("The machine has no rules any more. Anybody can reach its services without mutual TLS.\n")
+}
+
+/// Removes all but the settings file. The proxies stop last, when no connection is sent to them any more.
+pub(super) async fn leave_mesh() -> Result<(), Failure> {
     let state_dir = Path::new(STATE_DIR);
     secret_file::remove(Path::new(AGENT_FILE)).context(AGENT_FILE)?;
 
@@ -35,7 +42,5 @@ pub(super) async fn run() -> CommandResult {
 
     // Remove the remaining rules and files.
     transparent::remove(state_dir)?;
-    transparent::mark_disabled(state_dir, false).context(STATE_DIR)?;
-    secret_file::remove(Path::new(SETTINGS)).context(SETTINGS)?;
-    output::finish("The machine has no rules any more. Anybody can reach its services without mutual TLS.\n")
+    transparent::mark_disabled(state_dir, false).context(STATE_DIR)
 }

@@ -1,31 +1,39 @@
 //! `weft transparent enable`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use weft_base::secret_file;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, HttpFlags};
 use weft_launcher::transparent::registered::{Registered, Sidecar};
 use weft_launcher::transparent::settings::{Owner, ProxyProgram, Settings, user_name};
 use weft_launcher::transparent::sockets::{self, Listener};
+use weft_launcher::transparent::withheld::{self, Pause};
 use weft_launcher::transparent::{self, State};
 
+use super::check::Reachability;
 use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
-use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, require_root, status};
+use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, TOKEN_ADVICE, disable, require_root, status};
+use crate::commands::verify;
 use crate::output;
 
 /// How long the agent and the proxies may take to apply a change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a unit that has applied the settings may take to learn of a sidecar.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Redirect the connections of this machine's services to their sidecars, from now on and after each boot
 ///
 /// The command needs root and the Debian package. It writes /etc/weft-transparent.hcl and /etc/weft.d/transparent.hcl,
 /// reloads the agent, and starts weft-transparent.service. Run it again to add services.
+/// It probes their ports before and after, and undoes the move if a working port has broken or a closed one has opened.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -43,11 +51,15 @@ pub(crate) struct Enable {
 }
 
 impl Enable {
-    /// Writes the settings, makes the agent's sidecars transparent, starts the unit, and prints the resulting status.
+    /// Writes the settings, makes the agent's sidecars transparent, starts the unit, and checks the result.
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         require_root()?;
         systemctl(&["cat", TRANSPARENT_UNIT])
             .context("this needs weft's Debian package; without it, use `weft transparent run`")?;
+
+        let state_dir = Path::new(STATE_DIR);
+        let pause = Pause::begin(state_dir).context(STATE_DIR)?;
+        let previous = Previous::read()?;
 
         // Let the agent read the definitions of new services before they are listed.
         reload_agent()?;
@@ -61,11 +73,25 @@ impl Enable {
         }
 
         let settings = self.write_settings(&sidecars)?;
-        make_sidecars_transparent(&client).await?;
-        start_unit(settings.proxy).await?;
+        let mut moved = sidecars.clone();
+        moved.retain(|sidecar| !previous.redirected.contains(&sidecar.id));
+        let before = Reachability::probe(&client, &settings, &moved).await;
+        withheld::write(state_dir, &BTreeSet::new()).context(STATE_DIR)?;
+        drop(pause);
 
-        wait_until_redirected(&settings, &sidecars).await?;
-        status::print(Path::new(STATE_DIR))
+        let moving = async {
+            make_sidecars_transparent(&client).await?;
+            start_unit(settings.proxy).await?;
+            wait_until_redirected(&settings, &sidecars).await?;
+            compare(&before, &client, &settings, &moved).await
+        };
+        match moving.await {
+            Ok(after) => print_result(&after),
+            Err(failure) => {
+                previous.restore(&moved).await.context(format!("{failure}\nThe move cannot be undone"))?;
+                Err(Failure::new(format!("{failure}\nThe move is undone.")))
+            }
+        }
     }
 
     /// Adds the missing owners to the settings file. The file changes only if the result is valid.
@@ -137,6 +163,73 @@ impl Enable {
     }
 }
 
+/// The machine before the command.
+struct Previous {
+    settings_file: Option<Vec<u8>>,
+    /// The IDs of the sidecars that were already in the mesh. An undo leaves them there.
+    redirected: BTreeSet<String>,
+}
+
+impl Previous {
+    fn read() -> Result<Self, Failure> {
+        let settings_file = match fs::read(SETTINGS) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+            result => Some(result.context(SETTINGS)?),
+        };
+        Ok(Self { settings_file, redirected: State::read(Path::new(STATE_DIR))?.unwrap_or_default().redirected })
+    }
+
+    async fn restore(&self, moved: &[Sidecar]) -> Result<(), Failure> {
+        if self.redirected.is_empty() {
+            disable::leave_mesh().await?;
+        } else {
+            let ids = moved.iter().map(|sidecar| sidecar.id.clone()).collect();
+            withheld::write(Path::new(STATE_DIR), &ids).context(STATE_DIR)?;
+            sleep(SETTLING_TIME).await;
+        }
+
+        match &self.settings_file {
+            Some(content) => write_readable(SETTINGS, &weft_model::decode::text(content).context(SETTINGS)?),
+            None => secret_file::remove(Path::new(SETTINGS)).context(SETTINGS),
+        }
+    }
+}
+
+/// Probes the moved services again, and fails if a port behaves differently twice in a row.
+async fn compare(
+    before: &Reachability,
+    client: &Client,
+    settings: &Settings,
+    moved: &[Sidecar],
+) -> Result<Reachability, Failure> {
+    let after = Reachability::probe(client, settings, moved).await;
+    if after.changes_since(before).is_empty() && after.failures.is_empty() {
+        return Ok(after);
+    }
+
+    sleep(SETTLING_TIME).await;
+    let after = Reachability::probe(client, settings, moved).await;
+    let changes = after.changes_since(before);
+    if changes.is_empty() {
+        return Ok(after);
+    }
+    let lines = output::joined(changes.iter().map(|change| output::printable(change)), "\n  ");
+    let advice = "Look for firewall rules about these ports, the sidecars' ports and translated connections.";
+    Err(Failure::new(format!("the move has changed who reaches this machine:\n  {lines}\n{advice}")))
+}
+
+fn print_result(after: &Reachability) -> CommandResult {
+    let status = status::print(Path::new(STATE_DIR));
+    if let Some(error) = &after.error {
+        eprintln!("Warning: {error}");
+    }
+    if !after.failures.is_empty() {
+        output::print(&verify::listing(&after.failures))?;
+        return Err(Failure::new("probes from other machines have failed").with_code(status::UNHEALTHY));
+    }
+    status
+}
+
 /// Takes the user who listens on an application's port as its owner, unless that is root.
 fn owner_from_listeners(sidecar: &Sidecar, listeners: &[Listener]) -> Result<Owner, Failure> {
     let reason = match listeners.iter().find(|listener| sidecar.ports.contains_key(&listener.port)) {
@@ -191,20 +284,33 @@ async fn start_unit(proxy: ProxyProgram) -> Result<(), Failure> {
     replace_unit(PROXIES_UNIT, TRANSPARENT_UNIT, proxy).await
 }
 
-/// Waits until the unit has applied the settings and redirects all sidecars. A timeout is not an error, because the status
-/// that follows says what is missing.
+/// Waits until the unit has applied the settings and redirects all sidecars. Fails if the unit does not even see one of
+/// them; the status that follows explains other delays.
 async fn wait_until_redirected(settings: &Settings, sidecars: &[Sidecar]) -> Result<(), Failure> {
     let deadline = Instant::now() + APPLY_TIMEOUT;
-    while Instant::now() < deadline {
-        if let Some(state) = State::read(Path::new(STATE_DIR))?
-            && state.settings == *settings
-            && sidecars.iter().all(|sidecar| state.redirected.contains(&sidecar.id))
-        {
-            break;
+    let mut applied_at = None;
+    loop {
+        let state = State::read(Path::new(STATE_DIR))?.unwrap_or_default();
+        if state.settings == *settings {
+            if sidecars.iter().all(|sidecar| state.redirected.contains(&sidecar.id)) {
+                return Ok(());
+            }
+            applied_at.get_or_insert_with(Instant::now);
+        }
+
+        let is_late = Instant::now() >= deadline;
+        let is_unseen = |sidecar: &&Sidecar| state.registered.sidecars.iter().all(|known| known.id != sidecar.id);
+        let unseen = output::joined(sidecars.iter().filter(is_unseen).map(|sidecar| &sidecar.service), ", ");
+        if !unseen.is_empty() && (is_late || applied_at.is_some_and(|at| at.elapsed() >= DISCOVERY_TIMEOUT)) {
+            return Err(Failure::new(format!(
+                "{TRANSPARENT_UNIT} does not see the sidecars of {unseen}. {TOKEN_ADVICE}"
+            )));
+        }
+        if is_late {
+            return Ok(());
         }
         sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
 /// Replaces a file atomically, and lets the agent's user read it regardless of this process's umask.

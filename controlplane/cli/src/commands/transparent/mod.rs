@@ -1,5 +1,6 @@
 //! `weft transparent`: moves all services of a machine into the mesh, without a change of their programs.
 
+mod check;
 mod disable;
 mod enable;
 mod status;
@@ -23,6 +24,10 @@ const SETTINGS: &str = "/etc/weft-transparent.hcl";
 const STATE_DIR: &str = "/var/lib/weft-transparent";
 /// The agent's configuration file that makes its sidecars transparent.
 const AGENT_FILE: &str = "/etc/weft.d/transparent.hcl";
+
+/// What to do if the unit does not see the sidecars that the agent has.
+const TOKEN_ADVICE: &str = "With ACLs, the unit needs a token with service:write for each service: set WEFT_HTTP_TOKEN in \
+                            /etc/default/weft-proxy";
 
 /// How long the proxies of other machines take to learn of a change, and this machine to remove its rules.
 const SETTLING_TIME: Duration = Duration::from_secs(2);

@@ -1,23 +1,26 @@
 //! `weft transparent status`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use weft_client::failure::{CommandResult, DONE, Failure};
+use weft_launcher::transparent::evidence::{Evidence, Examiner};
 use weft_launcher::transparent::registered::Sidecar;
 use weft_launcher::transparent::settings::Owner;
 use weft_launcher::transparent::sockets::{self, Listener};
-use weft_launcher::transparent::{self, State};
+use weft_launcher::transparent::{self, State, withheld};
 
 use super::units::TRANSPARENT_UNIT;
-use super::{STATE_DIR, require_root};
+use super::{STATE_DIR, TOKEN_ADVICE, require_root};
 use crate::output;
 
 /// The exit code if the machine or one of its services has a fault.
-const UNHEALTHY: u8 = 2;
+pub(super) const UNHEALTHY: u8 = 2;
 
 /// Show the owner and the state of each service of this machine
 ///
-/// The exit code is 2 if the rules are missing, the unit has a fault, or a service is not in the mesh.
+/// The command probes each port from a private network namespace. The exit code is 2 if the rules are missing,
+/// the unit has a fault, or a service is not in the mesh.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  weft transparent status")]
 pub(crate) struct Status {
@@ -49,12 +52,23 @@ pub(super) fn print(state_dir: &Path) -> CommandResult {
         let ports = output::joined(sidecar.ports.keys(), ",");
         rows.push([sidecar.service.to_string(), owner_column(owner), ports, summary]);
     }
+    for (service, owner) in &state.settings.service {
+        let name = service.strip_prefix("default/").unwrap_or(service);
+        if !state.registered.sidecars.iter().any(|sidecar| sidecar.service.as_str() == name) {
+            let summary = "no sidecar, or the unit's token may not read it".to_owned();
+            rows.push([name.to_owned(), owner_column(owner.clone()), String::new(), summary]);
+        }
+    }
     output::print(&output::table_with_heading(["Service", "Owner", "Ports", "State"], rows.into_iter()))?;
 
-    let notes = state.faults.iter().cloned().chain(state.settings.warnings());
+    let notes = state.faults.iter().cloned().chain(state.warnings());
     let lines: String = notes.map(|note| output::printable(&note) + "\n").collect();
     output::print(&lines)?;
 
+    if state.registered.sidecars.is_empty() && !state.settings.service.is_empty() {
+        let message = format!("{TRANSPARENT_UNIT} sees no sidecar, so no service is protected. {TOKEN_ADVICE}");
+        return Err(Failure::new(message).with_code(UNHEALTHY));
+    }
     if !is_healthy {
         return Err(Failure::new(format!("`journalctl -u {TRANSPARENT_UNIT}` has the reasons")).with_code(UNHEALTHY));
     }
@@ -71,8 +85,10 @@ struct MachineStatus {
     state: State,
     has_rules: bool,
     is_unit_running: bool,
-    /// The listeners in the host's network namespace. Those of other namespaces are not checked.
+    /// The listeners in the host's network namespace.
     listeners: Vec<Listener>,
+    evidence: BTreeMap<String, Evidence>,
+    withheld: BTreeSet<String>,
 }
 
 impl MachineStatus {
@@ -81,6 +97,8 @@ impl MachineStatus {
             return Err(Failure::new("the machine is not transparent: run `weft transparent enable`"));
         };
         Ok(Self {
+            evidence: Examiner::default().examine(&state),
+            withheld: withheld::read(state_dir),
             state,
             has_rules: transparent::has_rules(),
             is_unit_running: transparent::is_running(state_dir),
@@ -97,6 +115,9 @@ impl MachineStatus {
             return Some(format!("{TRANSPARENT_UNIT} does not run"));
         }
 
+        if self.withheld.contains(&sidecar.id) {
+            return Some("open: `weft transparent enable` has undone its move".to_owned());
+        }
         if let Some(fault) = self.state.fault(sidecar) {
             return Some(fault.to_string());
         }
@@ -106,6 +127,9 @@ impl MachineStatus {
 
         if !self.state.redirected.contains(&sidecar.id) {
             return Some("its proxy does not listen yet".to_owned());
+        }
+        if let Some(loss) = self.evidence.get(&sidecar.id).and_then(|evidence| evidence.loss.as_ref()) {
+            return Some(loss.to_string());
         }
         let is_on_host = owner.netns.is_none();
         if is_on_host && !sidecar.is_listening(&self.listeners, self.state.users.proxy) {
