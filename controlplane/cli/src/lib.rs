@@ -19,6 +19,7 @@ mod labels;
 mod lock;
 mod output;
 mod remembered;
+mod path_args;
 mod traffic_stats;
 mod usage;
 mod view;

@@ -7,7 +7,7 @@ use clap::{CommandFactory, FromArgMatches};
 use weft_client::failure::{DONE, FAILED, NO_COMMAND};
 
 use crate::cli::Cli;
-use crate::{argv, help};
+use crate::{argv, help, path_args};
 
 /// The result of parsing the command line.
 pub(crate) enum Parsed {
@@ -21,9 +21,15 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Parsed {
     let mut command = Cli::command();
     let given = Vec::from_iter(args);
     let args = argv::normalize(&command, given.clone());
-    let cli = command.try_get_matches_from_mut(&args).and_then(|matches| Cli::from_arg_matches(&matches));
+    let matches = command.try_get_matches_from_mut(&args);
+    if let Ok(matches) = &matches
+        && let Err(failure) = path_args::refuse_urls(&command, matches)
+    {
+        eprintln!("error: {failure}");
+        return Parsed::Answered(FAILED);
+    }
 
-    match cli {
+    match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => Parsed::Run(Box::new(cli)),
         Err(error) if error.kind() == ErrorKind::DisplayVersion => parse(["weft", "version"].map(OsString::from)),
         Err(error) => {

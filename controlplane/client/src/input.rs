@@ -41,6 +41,7 @@ fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, InputError> {
     if path == Path::new(STDIN) {
         io::stdin().take(bytes_max).read_to_end(&mut bytes)?;
     } else {
+        weft_model::file_path::check(&path.to_string_lossy()).map_err(io::Error::other)?;
         std::fs::File::open(path)?.take(bytes_max).read_to_end(&mut bytes)?;
     }
     Ok(bytes)

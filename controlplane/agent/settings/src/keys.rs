@@ -118,13 +118,13 @@ const KEYS: &[(&str, Read)] = &[
     }),
     ("connect.ca_provider", |draft, value| set(&mut draft.ca_provider, read::text(value))),
     ("connect.ca_rotation_wait_max", |draft, value| set(&mut draft.ca_rotation_wait_max, read::duration(value))),
-    ("connect.ca_seal_key_file", |draft, value| set(&mut draft.ca_seal_key_file, read::text(value).map(Into::into))),
+    ("connect.ca_seal_key_file", |draft, value| file(&mut draft.ca_seal_key_file, value)),
     ("connect.enable_mesh_gateway_wan_federation", |draft, value| {
         read::into(&mut draft.wan_federation_by_gateways, read::boolean(value))
     }),
     ("consul_compatibility", |draft, value| read::into(&mut draft.is_consul, read::boolean(value))),
     ("consul_enterprise_compatibility", |draft, value| read::into(&mut draft.is_enterprise, read::boolean(value))),
-    ("data_dir", |draft, value| set(&mut draft.data_dir, read::text(value).map(Into::into))),
+    ("data_dir", |draft, value| file(&mut draft.data_dir, value)),
     ("datacenter", |draft, value| set(&mut draft.datacenter, read::text(value))),
     ("default_intention_policy", |draft, value| set(&mut draft.default_intention_policy, read::policy(value))),
     ("default_query_time", |draft, value| set(&mut draft.http.wait_default, read::duration(value))),
@@ -334,7 +334,7 @@ fn token(draft: &mut Draft, kind: AgentToken, value: &Value) -> Result<(), Strin
 }
 
 fn file(place: &mut Option<PathBuf>, value: &Value) -> Result<(), String> {
-    set(place, read::text(value).map(PathBuf::from))
+    set(place, read::path(value).map(PathBuf::from))
 }
 
 fn token_file(place: &mut Option<PathBuf>, value: &Value) -> Result<(), String> {

@@ -239,7 +239,7 @@ pub(super) fn join_secrets(value: &Value) -> Result<Secret, String> {
 
 /// Reads the join secrets from a file.
 pub(super) fn join_secret_file(value: &Value) -> Result<Secret, String> {
-    let file = text(value)?;
+    let file = path(value)?;
     let secrets = secret_file::read(Path::new(&file)).and_then(|text| {
         JoinSecret::read_all(&text).map_err(|error| error.to_string())?;
         Ok(Secret::from(text.as_str()))
@@ -261,4 +261,11 @@ fn expected(wanted: &str, value: &Value) -> String {
         None if value.is_object() => format!("expected {wanted}, found a block"),
         Some(_) | None => format!("expected {wanted}, found {value}"),
     }
+}
+
+/// The path of a file or a folder.
+pub(super) fn path(value: &Value) -> Result<String, String> {
+    let path = text(value)?;
+    weft_model::file_path::check(&path).map_err(|error| error.to_string())?;
+    Ok(path)
 }

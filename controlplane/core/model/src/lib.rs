@@ -24,6 +24,7 @@ pub mod event;
 pub mod failpoint;
 pub mod faults;
 pub mod feature;
+pub mod file_path;
 pub mod filter;
 pub mod go_text;
 pub mod hcl;

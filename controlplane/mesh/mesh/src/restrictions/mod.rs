@@ -9,6 +9,7 @@
 //! `fields.table` says for each field whether it restricts. Apply does not run these checks, so that old logs replay.
 
 pub(crate) mod fields;
+mod files;
 #[cfg(test)]
 mod level_tests;
 pub(crate) mod limits;
@@ -40,6 +41,7 @@ pub use sizes::{check_filter_size, check_proxy_size, check_registration_size, ch
 /// The settings that they cannot enforce, and the invalid values of protections.
 pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
     let mut faults = unenforceable(entry);
+    files::check(entry, &mut faults);
     if let Some(defaults) = entry.document::<ProxyDefaults>() {
         faults.extend_from("Config", protections(&defaults.config, Place::ProxyDefaults));
     }
