@@ -56,6 +56,7 @@ pub(crate) fn subjects(command: &Command) -> Vec<Written> {
         | Command::KvReap { .. }
         | Command::Prune
         | Command::AutopilotSet { .. }
+        | Command::Backup(_)
         | Command::Acl(_)
         | Command::Retire(_)
         | Command::QueryCreate(_)

@@ -2,10 +2,10 @@
 
 use super::{task, upload};
 use crate::namespace::Namespaces::FullNames;
-use crate::route::Access::Management;
-use crate::route::Verb::{Get, Put};
+use crate::route::Access::{Management, OperatorRead};
+use crate::route::Verb::{Delete, Get, Put};
 use crate::route::{Form, Param, Route, param};
-use crate::v1::snapshot;
+use crate::v1::{backups, snapshot};
 
 const ACCEPT_LOSS: Param =
     param("accept-loss", Form::Bool, "Restore a snapshot of Consul without the records that cannot be taken.");
@@ -28,4 +28,16 @@ pub(super) const ROUTES: &[Route] = &[
         .params(&[DEFAULT_POLICY, ISOLATED])
         .answers("SnapshotReport")
         .about("Check a snapshot archive, and list the calls that a restore stops and what it takes from a snapshot of Consul"),
+    Route::act(Get, "/v1/weft/backups", OperatorRead, FullNames, task!(backups::list))
+        .answers("Anything")
+        .about("List the backup jobs with the age of their last backup"),
+    // A report needs the same permission as a snapshot, so that each token that saves one can report it.
+    Route::act(Put, "/v1/weft/backups/{job}", Management, FullNames, task!(backups::report))
+        .body("BackupReport")
+        .answers("Bool")
+        .about("Report that a backup has succeeded or failed"),
+    Route::act(Delete, "/v1/weft/backups/{job}", Management, FullNames, task!(backups::forget))
+        .answers("Bool")
+        .statuses(&[404])
+        .about("Forget a backup job that no longer runs"),
 ];

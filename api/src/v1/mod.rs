@@ -5,6 +5,7 @@ pub(crate) mod acl;
 pub(crate) mod agent;
 pub(crate) mod api_gateway;
 pub(crate) mod arrival;
+pub(crate) mod backups;
 mod bypasses;
 pub(crate) mod canary;
 pub(crate) mod catalog;

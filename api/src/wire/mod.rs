@@ -7,6 +7,7 @@ pub mod access_logs;
 pub mod acl;
 pub mod agent;
 pub(crate) mod arrival;
+pub mod backups;
 pub(crate) mod ca;
 pub mod canary;
 pub mod catalog;

@@ -90,6 +90,7 @@ pub fn area(command: &Command) -> Option<usize> {
         | Command::KvReap { .. }
         | Command::Prune
         | Command::AutopilotSet { .. }
+        | Command::Backup(_)
         | Command::CoordinatesUpdate(_)
         | Command::VirtualIpsAssign { .. }
         | Command::EventFire(_)

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use crate::acl::AclOp;
 use crate::autopilot::AutopilotConfig;
+use crate::backup::BackupOp;
 use crate::ca::CaState;
 use crate::catalog::Node;
 use crate::config_entry::{ConfigEntry, FetchedKeys, Kind};
@@ -186,6 +187,8 @@ pub enum Command {
     Prune,
     /// Changes the remembered edges.
     Edges(EdgesOp),
+    /// Changes what the datacenter knows about its backups.
+    Backup(Box<BackupOp>),
 }
 
 /// What a [`Command::Deregister`] removes.
@@ -303,6 +306,7 @@ impl Command {
             Self::Txn(_) => "Txn",
             Self::KvReap { .. } => "KvReap",
             Self::AutopilotSet { .. } => "AutopilotSet",
+            Self::Backup(_) => "Backup",
             Self::QueryCreate(_) => "QueryCreate",
             Self::QueryUpdate(_) => "QueryUpdate",
             Self::QueryDelete(_) => "QueryDelete",

@@ -158,6 +158,9 @@ pub const PRUNING: u32 = VERSION_0_4;
 /// The feature level from which the state remembers who has called whom.
 pub const REMEMBERED_EDGES: u32 = VERSION_0_4;
 
+/// The feature level from which the state records backups.
+pub const BACKUPS: u32 = VERSION_0_4;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -318,6 +321,11 @@ pub const FEATURES: &[Feature] = &[
             matches!(command, Command::Acl(op) if matches!(**op, AclOp::Revocation(_)))
                 || copies(command, |row| matches!(row, Row::Revocation(..) | Row::RevokedThrough(_)))
         },
+    },
+    Feature {
+        level: BACKUPS,
+        name: "records of backups",
+        is_written_by: |command| matches!(command, Command::Backup(_)),
     },
     Feature {
         level: SETTINGS,
@@ -495,7 +503,7 @@ mod tests {
         `LockDelayOver`, `Timekeeper`, `Txn`, `KvReap`, `AutopilotSet`, `QueryCreate`, `QueryUpdate`, `QueryDelete`, \
         `CoordinatesUpdate`, `VirtualIpsAssign`, `EventFire`, `Acl`, `Retire`, `RestoreChunk`, `RestoreCommit`, \
         `Once`, `Mark`, `Verify`, `Level`, `DefaultPolicySet`, `JwtKeysSet`, `Federation`, `TrialStart`, `TrialEnd`, \
-        `ConnectionsCut`, `QueryReseal`, `Prune`, `Edges`";
+        `ConnectionsCut`, `QueryReseal`, `Prune`, `Edges`, `Backup`";
 
     #[test]
     fn every_command_is_known_to_all_servers_or_belongs_to_a_feature() {

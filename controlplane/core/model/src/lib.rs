@@ -10,6 +10,7 @@
 
 pub mod acl;
 pub mod autopilot;
+pub mod backup;
 pub mod ca;
 pub mod catalog;
 pub mod command;

@@ -6,6 +6,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use weft_model::autopilot::AutopilotConfig;
+use weft_model::backup::BackupJob;
 use weft_model::ca::CaState;
 use weft_model::catalog::{Indexed, Node, Service};
 use weft_model::config_entry::{ConfigEntry, FetchedKeys, Kind};
@@ -130,6 +131,9 @@ pub struct State {
     /// returns. An empty table is not encoded, for the same reason.
     #[serde(skip_serializing_if = "OrdSet::is_empty")]
     pub(crate) departed_gateways: OrdSet<ServiceName>,
+    /// The backup jobs by name. An empty table is not encoded, for the same reason.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) backups: OrdMap<String, BackupJob>,
     /// Unused tables are not encoded, for the same reason.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) recovery: Recovery,
@@ -292,6 +296,11 @@ impl State {
         self.revoked_holders.derive();
         self.derive_virtual_ips();
         self.derive_narrow_topics();
+    }
+
+    /// The backup jobs with their names. They have no topic, because no reader waits for them.
+    pub fn backups(&self) -> impl Iterator<Item = (&String, &BackupJob)> {
+        self.backups.iter()
     }
 
     /// The nodes and IDs of all gateways.

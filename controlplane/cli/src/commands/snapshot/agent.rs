@@ -11,10 +11,14 @@ use weft_client::process::stop_signal;
 use weft_client::{Client, HttpFlags};
 use weft_model::GoDuration;
 
-use super::save_to;
+use super::{jobs, save_to, upload};
 use crate::lock::{Lock, LockOptions};
 
 const ENDING: &str = ".snap";
+const LOCK_KEY: &str = "consul-snapshot/lock";
+
+/// The time that the default of `--max-age` allows for saving a snapshot and for passing the lock on.
+const SLACK: Duration = Duration::from_secs(300);
 
 /// Save snapshots periodically; of several snapshot agents only one is active
 #[derive(Debug, clap::Args)]
@@ -22,6 +26,7 @@ const ENDING: &str = ".snap";
 Examples:
   weft snapshot agent --local-path /var/backups/weft
   weft snapshot agent --interval 15m --retain 100 --local-path /var/backups/weft
+  weft snapshot agent --local-path /var/backups/weft --command 'rclone copy \"$1\" offsite:weft'
   weft snapshot agent --interval 0 --local-path /var/backups/weft     # once")]
 pub(crate) struct Agent {
     /// Time between two snapshots; 0 saves one snapshot and exits
@@ -30,8 +35,22 @@ pub(crate) struct Agent {
     /// Directory for the snapshots
     #[arg(long, value_name = "DIR", default_value = ".")]
     local_path: PathBuf,
+    /// Shell command that uploads each snapshot, whose path is in $1; if it fails, the backup has failed
+    #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
+    command: Option<String>,
+    /// Time after which the command is killed, and the backup has failed
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_timeout)]
+    command_timeout: GoDuration,
+    /// Name of these backups in `weft status` and in metrics [default: agent, or a --lock-key of your own; with
+    /// --interval 0, once]
+    #[arg(long, value_name = "NAME", value_parser = jobs::parse_name)]
+    job: Option<String>,
+    /// Age from which the last backup is overdue; 0 is never [default: two intervals, the command's timeout and 5m;
+    /// with --interval 0, never]
+    #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
+    max_age: Option<GoDuration>,
     /// Key of the lock that selects the active snapshot agent
-    #[arg(long, value_name = "KEY", default_value = "consul-snapshot/lock")]
+    #[arg(long, value_name = "KEY", default_value = LOCK_KEY)]
     lock_key: String,
     /// Number of failures in a row after which another snapshot agent gets the lock
     #[arg(long, value_name = "NUMBER", default_value_t = 3)]
@@ -50,11 +69,15 @@ impl Agent {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         std::fs::create_dir_all(&self.local_path).map_err(|error| cannot("cannot create", &self.local_path, &error))?;
-        if self.interval.is_zero() {
-            self.save(&client).await?;
-            return Ok(DONE);
-        }
+
+        // The command has its own process group, so a signal only ends it through this process.
         let stop = stop_signal()?;
+        if self.interval.is_zero() {
+            return tokio::select! {
+                outcome = self.back_up(&client) => outcome.map(|()| DONE),
+                reason = stop => Err(Failure::new(format!("The backup was {reason}"))),
+            };
+        }
         tokio::select! {
             never = self.keep_saving(&client) => never,
             _ = stop => Ok(DONE),
@@ -102,7 +125,7 @@ impl Agent {
     async fn save_until_failing(&self, client: &Client) -> Result<(), Failure> {
         let mut failures = 0;
         loop {
-            match self.save(client).await {
+            match self.back_up(client).await {
                 Ok(()) => failures = 0,
                 Err(failure) => {
                     failures += 1;
@@ -121,6 +144,35 @@ impl Agent {
         }
     }
 
+    /// Makes one backup, and reports its outcome to the cluster.
+    async fn back_up(&self, client: &Client) -> Result<(), Failure> {
+        let outcome = self.save(client).await;
+        jobs::report(client, self.job_name(), self.overdue_after(), outcome.as_ref().err()).await;
+        outcome
+    }
+
+    /// Agents that share a lock share a job. A single run must not replace the record of their schedule.
+    fn job_name(&self) -> &str {
+        match &self.job {
+            Some(name) => name,
+            None if self.interval.is_zero() => "once",
+            None if self.lock_key == LOCK_KEY => "agent",
+            None => &self.lock_key,
+        }
+    }
+
+    fn overdue_after(&self) -> GoDuration {
+        if let Some(max_age) = self.max_age {
+            return max_age;
+        }
+        if self.interval.is_zero() {
+            return GoDuration::default();
+        }
+
+        let upload = if self.command.is_some() { self.command_timeout.0 } else { Duration::ZERO };
+        GoDuration(2 * self.interval.0 + upload + SLACK)
+    }
+
     async fn save(&self, client: &Client) -> Result<(), Failure> {
         // The timestamp in the file name has a fixed length, so that the names sort by age.
         let now = UNIX_EPOCH.elapsed().map_or(0, |age| age.as_nanos());
@@ -129,7 +181,14 @@ impl Agent {
         let path = self.local_path.join(format!("{}-{time:020}{ENDING}", self.prefix));
         let meta = save_to(client, &path).await?;
         println!("Saved and verified snapshot to index {}: {}", meta.index, path.display());
-        self.prune()
+
+        // Old snapshots are also removed while uploads fail, or they would fill the disk.
+        let pruned = self.prune();
+        if let Some(command) = &self.command {
+            upload::run(command, &path, self.command_timeout).await?;
+            println!("The command has taken the snapshot");
+        }
+        pruned
     }
 
     /// Removes the oldest snapshots beyond `--retain`.
@@ -164,4 +223,16 @@ impl Agent {
 
 fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(format!("{what} {}: {}", path.display(), plain_io(error)))
+}
+
+/// An empty command, as from a variable that is not set, would succeed without uploading anything.
+fn parse_command(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() {
+        return Err("expected a shell command");
+    }
+    Ok(text.to_owned())
+}
+
+fn parse_timeout(text: &str) -> Result<GoDuration, &'static str> {
+    GoDuration::parse(text).ok().filter(|time| !time.is_zero()).ok_or("expected a duration above 0s, such as 10m")
 }

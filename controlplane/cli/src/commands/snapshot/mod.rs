@@ -2,7 +2,9 @@
 
 mod agent;
 mod consul;
+mod jobs;
 mod restore;
+mod upload;
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -12,20 +14,36 @@ use clap::Subcommand;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure, plain_io};
 use weft_client::{Client, HttpFlags};
+use weft_model::GoDuration;
 use weft_snapshot::archive::{Meta, unpack};
 
-use crate::output;
+use crate::output::{self, QueryFlags};
 
 /// Save, restore and inspect snapshots
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
     Agent(agent::Agent),
+    /// Forget a backup job that no longer runs, which ends its alerts
+    #[command(after_help = "Examples:\n  weft snapshot forget offsite")]
+    Forget {
+        /// Name of the job
+        #[arg(value_name = "JOB", value_parser = jobs::parse_name)]
+        job: String,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
     /// Verify a snapshot file and print its metadata, and for a snapshot of Consul what a restore takes
     #[command(after_help = "Examples:\n  weft snapshot inspect backup.snap")]
     Inspect {
         /// Snapshot file to verify
         #[arg(value_name = "FILE")]
         file: PathBuf,
+    },
+    /// List the backup jobs, with the age of their last backup
+    #[command(after_help = "Examples:\n  weft snapshot jobs")]
+    Jobs {
+        #[command(flatten)]
+        query: QueryFlags,
     },
     Restore(restore::Restore),
     /// Save the state of a cluster to a snapshot file
@@ -46,10 +64,17 @@ impl Snapshot {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Agent(agent) => agent.run(env).await,
+            Self::Forget { job, http } => {
+                http.client(env)?.delete(jobs::path_of(job)).send().await.context("Error forgetting the job")?;
+                output::finish(&format!("Forgot the backup job {job}"))
+            }
             Self::Inspect { file } => inspect(file),
+            Self::Jobs { query } => query.print(env, jobs::PATH, "Error listing backup jobs", jobs::table).await,
             Self::Restore(restore) => restore.run(env).await,
             Self::Save { file, http } => {
-                let meta = save_to(&http.client(env)?, file).await?;
+                let client = http.client(env)?;
+                let meta = save_to(&client, file).await?;
+                jobs::report(&client, "save", GoDuration::default(), None).await;
                 output::finish(&format!("Saved and verified snapshot to index {}", meta.index))
             }
         }

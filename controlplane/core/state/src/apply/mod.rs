@@ -2,6 +2,7 @@
 
 mod acl;
 mod autopilot;
+mod backup;
 mod ca;
 mod canary;
 mod catalog;
@@ -177,6 +178,7 @@ impl Txn {
             Command::KvReap { upto } => Ok(self.kv_reap(*upto)),
             Command::Prune => Ok(self.prune()),
             Command::AutopilotSet { config, cas } => Ok(self.autopilot_set(config, *cas)),
+            Command::Backup(op) => Ok(self.backup(op)),
             Command::Acl(op) => self.acl(op),
             Command::Retire(servers) => Ok(self.retire(servers)),
             Command::Once { command, .. } => self.run(command),

@@ -98,6 +98,12 @@ impl Txn {
             restored.move_to(index, former);
         }
 
+        // The successor of a lost cluster expects the same backup jobs. Any other cluster keeps its own records.
+        if !takes_place {
+            restored.backups.clear();
+        }
+        restored.backups.extend(former.backups.clone());
+
         restored.drop_data_above_level(former.level);
         restored.keep_cluster_data(former, index);
         if takes_place {

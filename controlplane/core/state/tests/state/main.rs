@@ -5,6 +5,7 @@ mod reported_addresses;
 mod support;
 
 mod apply;
+mod backups;
 mod datacenters;
 mod default_policy;
 mod growth;

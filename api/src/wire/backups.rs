@@ -1,0 +1,68 @@
+//! The JSON of `/v1/weft/backups`.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use weft_model::feature::BACKUPS;
+use weft_model::{GoDuration, Timestamp, rfc3339};
+use weft_state::{State, StateView};
+
+/// The longest name of a job and the longest error of a report, in bytes.
+pub const NAME_BYTES_MAX: usize = 128;
+pub const ERROR_BYTES_MAX: usize = 256;
+
+/// How often a backup is expected if no job states a maximum age: daily, with an hour to spare.
+const EXPECTED_EVERY: Duration = Duration::from_hours(25);
+
+/// The outcome of an attempt to save a backup.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupReport {
+    /// Empty after a success.
+    pub error: String,
+    /// 0 if no further backup is expected.
+    pub max_age: GoDuration,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Backups {
+    pub jobs: Vec<JobRow>,
+    /// Whether no job has a maximum age, and none has succeeded for more than a day.
+    pub missing: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobRow {
+    pub name: String,
+    pub last_success: Option<String>,
+    /// The time since the last success.
+    pub age_seconds: Option<u64>,
+    pub max_age: Option<GoDuration>,
+    pub overdue: bool,
+    /// Why the last attempt has failed.
+    pub error: Option<String>,
+}
+
+impl Backups {
+    pub(crate) fn new(state: &State, now: Timestamp) -> Self {
+        let jobs = state.backups().map(|(name, job)| JobRow {
+            name: name.clone(),
+            last_success: job.last_success.map(rfc3339),
+            age_seconds: job.last_success.map(|at| now.since(at).as_secs()),
+            max_age: job.max_age,
+            overdue: job.is_overdue(now),
+            error: job.error.clone(),
+        });
+
+        // A new cluster, which is as old as its first root, has a day for its first backup.
+        let ca = StateView::untracked(state).ca();
+        let created = ca.and_then(|ca| ca.value.roots.iter().map(|root| root.not_before).min());
+        let newest = state.backups().filter_map(|(_, job)| job.last_success).max();
+        let is_late = newest.or(created).is_some_and(|at| now.since(at) > EXPECTED_EVERY);
+        let has_schedule = state.backups().any(|(_, job)| job.max_age.is_some());
+
+        Self { jobs: jobs.collect(), missing: state.level() >= BACKUPS && is_late && !has_schedule }
+    }
+}
