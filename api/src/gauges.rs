@@ -3,15 +3,19 @@
 use std::sync::Arc;
 
 use weft_host::pool::Queue;
-use weft_host::{Host, MemberStatus, RaftStats};
+use weft_host::{Host, MemberStatus, RaftStats, ServerParts};
+use weft_metrics::limits::Usage;
 use weft_metrics::{Gauge, Labels, process};
 use weft_model::Timestamp;
 use weft_model::config_entry::KINDS;
+use weft_model::peering::Phase;
 use weft_model::registration::transparent::MachineFault;
 use weft_policy::verify::machine_fault;
 use weft_state::{State, StateView};
 
+use crate::limit_usage;
 use crate::v1::operator::count_usage;
+use crate::wire::backups::Backups;
 
 /// All gauges of this agent. Only servers have those of Raft, autopilot, xDS and the replicated state.
 pub async fn gauges(host: &Host) -> Vec<Gauge> {
@@ -19,6 +23,8 @@ pub async fn gauges(host: &Host) -> Vec<Gauge> {
     let mut gauges = vec![Gauge::new("version", versions, 1)];
     gauges.extend(process::gauges().await);
     gauges.extend(members(host));
+    gauges.extend(limit_usage::of_agent(host).await.iter().flat_map(Usage::gauges));
+
     let Some(server) = &host.server else { return gauges };
     gauges.extend(raft(&server.cluster.raft_stats()));
     if let Ok(health) = server.cluster.autopilot_health().await {
@@ -28,6 +34,12 @@ pub async fn gauges(host: &Host) -> Vec<Gauge> {
     let datacenter = host.agent.node.datacenter.as_str();
     let count = || server.proxies.gauges().into_iter().chain(of_state(&host.store.current(), datacenter));
     gauges.extend(Queue::Duties.run(count).await);
+    gauges.extend(limit_usage::of_cluster(host).await.iter().flat_map(Usage::gauges));
+
+    let state = host.store.current();
+    gauges.extend(backups(&state));
+    gauges.extend(federation(server, &state));
+    gauges.extend(peerings(server, &state).await);
     gauges
 }
 
@@ -55,6 +67,64 @@ fn raft(stats: &RaftStats) -> Vec<Gauge> {
         Gauge::new("raft.disk.full", vec![], u64::from(stats.is_disk_full)),
     ];
     gauges.extend(stats.disk_available_bytes.map(|bytes| Gauge::new("raft.disk.available_bytes", vec![], bytes)));
+    gauges
+}
+
+fn backups(state: &State) -> Vec<Gauge> {
+    let backups = Backups::new(state, weft_host::now());
+    let mut gauges = vec![Gauge::new("backup.missing", vec![], backups.missing.into())];
+    for job in backups.jobs {
+        // The label `job` belongs to Prometheus.
+        let labels = vec![("backup", job.name)];
+        gauges.extend(job.age_seconds.map(|age| Gauge::new("backup.age_seconds", labels.clone(), age)));
+        gauges.push(Gauge::new("backup.overdue", labels.clone(), job.overdue.into()));
+        gauges.push(Gauge::new("backup.failing", labels, job.error.is_some().into()));
+    }
+    gauges
+}
+
+/// This server's links to other datacenters, and the age of its copy of the primary's rows.
+fn federation(server: &ServerParts, state: &State) -> Vec<Gauge> {
+    let links = server.datacenters.links();
+    let primary = state.place().filter(|place| place.is_secondary()).map(|place| place.primary.clone());
+    let mut gauges = vec![
+        Gauge::count("federation.problems", vec![], server.datacenters.problems().len()),
+        Gauge::new("federation.secondary", vec![], primary.is_some().into()),
+    ];
+    if let Some(at) = primary.and_then(|primary| links.get(&primary)?.in_step_at) {
+        gauges.push(Gauge::new("federation.lag_seconds", vec![], weft_host::now().since(at).as_secs()));
+    }
+
+    let others = StateView::untracked(state).datacenters();
+    for name in others.keys() {
+        let link = links.get(name).filter(|link| link.is_reachable);
+        let labels = vec![("remote_datacenter", name.to_string())];
+        gauges.push(Gauge::new("federation.reachable", labels.clone(), link.is_some().into()));
+        if let Some(time) = link.and_then(|link| link.round_trip) {
+            gauges.push(Gauge { name: "federation.round_trip_seconds", labels, value: time.as_secs_f64() });
+        }
+    }
+    gauges
+}
+
+/// The peerings that should have a stream. Any server may have that, so all are asked.
+async fn peerings(server: &ServerParts, state: &State) -> Vec<Gauge> {
+    let mut peerings = StateView::untracked(state).peerings();
+    peerings.retain(|peering| !matches!(peering.value.phase, Phase::Pending | Phase::Deleting(_)));
+    if peerings.is_empty() {
+        return Vec::new();
+    }
+
+    let mut streams = weft_host::peering_streams(&server.all).await;
+    let mut gauges = Vec::new();
+    for peering in peerings {
+        let stream = streams.remove(&peering.value.id).unwrap_or_default();
+        let labels = vec![("peer_name", peering.value.name.clone()), ("peer_id", peering.value.id.to_string())];
+        gauges.push(Gauge::new("peering.healthy", labels.clone(), u64::from(stream.working > 0)));
+        if let Some(at) = stream.last_heartbeat {
+            gauges.push(Gauge::new("peering.lag_seconds", labels, weft_host::now().since(at).as_secs()));
+        }
+    }
     gauges
 }
 

@@ -30,6 +30,7 @@ mod grants;
 mod http_config;
 mod invariants;
 mod json;
+mod limit_usage;
 mod limits;
 mod members;
 mod namespace;

@@ -2,6 +2,9 @@
 
 use weft_host::http_settings::RequestLimits;
 
+/// The size limit of a config entry: a service-intentions entry may list thousands of sources.
+pub(crate) const ENTRY_MAX_BYTES: usize = 1024 * 1024;
+
 /// The size limit of an endpoint's request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BodyLimit {

@@ -16,6 +16,7 @@ pub use per_address::{ConnectionLimit, ConnectionPermit, PerAddress};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use weft_host::forwarded::Caller;
 use weft_http::{Builder, Handler, Router, Server, Stream, accept, accept_unix};
+use weft_metrics::limits::Limit;
 
 /// The connection and request limits of one HTTP or gRPC listener.
 #[derive(Clone, Debug)]
@@ -65,6 +66,7 @@ pub async fn serve_with<H: Handshake>(
     limits: Limits,
 ) {
     let addresses = PerAddress::new(limits.connections_per_address.clone(), limits.counts_loopback);
+    let _measured = addresses.measure_as(Limit::HttpConnectionsOfClient);
     let mut connections = Server::new(builder(&limits), limits.shutdown_grace);
     let mut shutdown = pin!(shutdown);
     loop {

@@ -11,7 +11,7 @@ use crate::route::Access::{
 };
 use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Form, Param, Route, Scans};
-use crate::v1::agent;
+use crate::v1::{agent, limits};
 
 const NOTE: Param = param("note", Form::Text, "The check's new output.");
 const ENABLE: Param = param("enable", Form::RequiredBool, "`true` starts maintenance mode, `false` ends it.");
@@ -51,6 +51,9 @@ pub(super) const ROUTES: &[Route] = &[
     Route::local_act(Put, "/v1/agent/force-leave/{node}", OperatorWrite, FullNames, task!(agent::force_leave))
         .params(&[WAN, param("prune", Form::Flag, "Also remove the member from the list of members.")])
         .about("Mark a failed member as left"),
+    Route::local_act(Get, "/v1/agent/limits", AgentRead, FullNames, task!(limits::of_agent))
+        .answers("Anything")
+        .about("Show how much of its limits this agent uses"),
     Route::local_act(Get, "/v1/agent/metrics", AgentRead, FullNames, task!(agent::metrics))
         .params(&[param("format", Form::Text, "`prometheus`: the Prometheus text format.")])
         .answers_or("Metrics", "text/plain; version=0.0.4; charset=utf-8")

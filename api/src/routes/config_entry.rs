@@ -3,15 +3,13 @@
 use weft_state::Rows;
 
 use super::{AS_OF, CAS, FILTER, param, task};
-use crate::limits::BodyLimit;
+use crate::limits::{BodyLimit, ENTRY_MAX_BYTES};
 use crate::namespace::Namespaces::{Entries, EntryWrite, Policy};
 use crate::route::Access::{ConfigRead, ConfigWrite, OperatorRead, ServiceRead};
 use crate::route::Verb::{Delete, Put};
 use crate::route::{Form, Param, Route};
 use crate::v1::{config_entry, discovery_chain, exported};
 
-/// The size limit of a config entry: a service-intentions entry may list thousands of sources.
-const ENTRY_MAX_BYTES: usize = 1024 * 1024;
 const COMPILE_DC: Param = param("compile-dc", Form::Text, "The datacenter of the calling service.");
 
 pub(super) const ROUTES: &[Route] = &[

@@ -7,7 +7,7 @@ use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{Management, OperatorRead, OperatorWrite, ServiceRead};
 use crate::route::Verb::{Delete, Get, Post};
 use crate::route::{Form, Route};
-use crate::v1::{datacenters, federation, links};
+use crate::v1::{datacenters, federation, limits, links};
 
 pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/internal/federation-states", OperatorRead, FullNames, federation::states)
@@ -23,6 +23,9 @@ pub(super) const ROUTES: &[Route] = &[
     Route::look("/v1/weft/datacenters", OperatorRead, FullNames, datacenters::list)
         .answers("Anything")
         .about("List the datacenters with their roles and servers, the age of the copy, and what fails"),
+    Route::act(Get, "/v1/weft/limits", OperatorRead, FullNames, task!(limits::of_cluster))
+        .answers("Anything")
+        .about("Show how much of their limits the replicated state and each server use"),
     Route::act(Get, "/v1/weft/links", OperatorRead, FullNames, task!(links::links))
         .answers("Anything")
         .about("Show the link, lag, mesh gateways and trust of each datacenter, and with peering:read of each peer"),

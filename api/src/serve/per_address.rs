@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use weft_metrics::limits::{Limit, Measure, Usage, watched};
 
 /// The largest number of connections per client address, which can be changed at runtime. Clones share the value.
 #[derive(Clone, Debug)]
@@ -51,6 +52,12 @@ impl PerAddress {
         Self { most, counts_loopback, open: Arc::default() }
     }
 
+    /// Reports the busiest address as the usage of `limit`, until the result is dropped.
+    #[must_use]
+    pub fn measure_as(&self, limit: Limit) -> Arc<dyn Measure> {
+        watched(MeasuredAddresses { limit, addresses: self.clone() })
+    }
+
     /// Returns a permit for a connection, or `None` if the client address has reached its limit.
     #[must_use]
     pub fn acquire(&self, address: IpAddr) -> Option<ConnectionPermit> {
@@ -78,6 +85,19 @@ impl Drop for ConnectionPermit {
         if *count == 0 {
             open.remove(address);
         }
+    }
+}
+
+struct MeasuredAddresses {
+    limit: Limit,
+    addresses: PerAddress,
+}
+
+impl Measure for MeasuredAddresses {
+    fn measure(&self) -> Vec<Usage> {
+        let open = self.addresses.open.lock();
+        let busiest = open.iter().max_by_key(|(_, count)| **count);
+        Vec::from_iter(busiest.map(|(address, count)| self.limit.usage(*count, self.addresses.most.get()).of(address)))
     }
 }
 

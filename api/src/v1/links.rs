@@ -139,7 +139,9 @@ fn peer(view: &StateView<'_>, peering: Indexed<Peering>, streams: &BTreeMap<Uuid
     });
 
     PeerRow {
-        lag_ms: stream.and_then(|stream| stream.last_heartbeat).map(|at| now.since(at).as_millis()),
+        lag_ms: stream
+            .and_then(|stream| stream.last_heartbeat)
+            .and_then(|at| now.since(at).as_millis().try_into().ok()),
         gateways: cluster.filter(|cluster| !cluster.services.is_empty()).map(|_| gateways(&copies)),
         trust,
         peering: StoredPeering::new(view, peering).row(streams, now),

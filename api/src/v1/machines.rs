@@ -24,7 +24,7 @@ use crate::wire::machine::{MachineRow, MachineTokenRequest};
 const TTL_DEFAULT: GoDuration = GoDuration(Duration::from_secs(3600));
 
 /// The most services and gateways of one machine.
-const SERVICES_MAX: usize = 256;
+pub(crate) const SERVICES_MAX: usize = 256;
 
 /// The longest name, in bytes. The name of a service becomes part of a file name.
 const NAME_MAX: usize = 200;

@@ -27,6 +27,7 @@ pub(crate) mod health;
 pub(crate) mod impact;
 pub(crate) mod internal_ui;
 pub(crate) mod kv;
+pub(crate) mod limits;
 pub(crate) mod links;
 pub(crate) mod lint;
 pub(crate) mod machines;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
+use weft_metrics::limits::Limit;
 use weft_model::catalog::ServiceKind;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::{CheckId, NodeName, ServiceId, Topic};
@@ -112,7 +113,7 @@ impl Runner {
             remote_health: None,
             unsettled: BTreeSet::new(),
             timers: Timers::default(),
-            probe_permits: Arc::new(Semaphore::new(probe::CONCURRENT_MAX)),
+            probe_permits: Limit::RunningChecks.semaphore(probe::CONCURRENT_MAX),
             runs: 0,
             passes: 0,
             deregister_min: deregistration::MIN,

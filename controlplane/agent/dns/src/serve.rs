@@ -11,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use weft_metrics::limits::Limit;
 
 use crate::handle::{Handler, Next, Pending};
 use crate::response_cache::ResponseCache;
@@ -84,8 +85,8 @@ pub async fn serve(sockets: Sockets, handler: Handler, stop: CancellationToken) 
     let Sockets { udp, tcp } = sockets;
     let mut tasks = JoinSet::new();
     let limits = PendingLimits {
-        for_servers: Arc::new(Semaphore::new(UDP_PENDING_MAX)),
-        for_recursors: Arc::new(Semaphore::new(UDP_PENDING_MAX)),
+        for_servers: Limit::DnsQueries.semaphore(UDP_PENDING_MAX),
+        for_recursors: Limit::DnsQueries.semaphore(UDP_PENDING_MAX),
     };
     for _ in 0..readers() {
         weft_tasks::spawn_in(&mut tasks, serve_udp(Arc::clone(&udp), handler.clone(), limits.clone()));
@@ -190,7 +191,7 @@ async fn send(socket: &UdpSocket, response: &[u8], to: SocketAddr) {
 }
 
 async fn serve_tcp(listener: TcpListener, handler: Handler) {
-    let slots = Arc::new(Semaphore::new(TCP_CONNECTIONS_MAX));
+    let slots = Limit::DnsConnections.semaphore(TCP_CONNECTIONS_MAX);
     let mut tasks = JoinSet::new();
     loop {
         while tasks.try_join_next().is_some() {}

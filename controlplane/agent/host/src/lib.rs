@@ -7,6 +7,7 @@ mod datacenters;
 pub mod documents;
 pub mod forwarded;
 pub mod http_settings;
+pub mod limits;
 pub mod metrics;
 mod peerings;
 mod permits;

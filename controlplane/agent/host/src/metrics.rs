@@ -6,6 +6,7 @@ use std::time::Duration;
 use weft_metrics::{Counter, Metrics, Timer};
 use weft_model::Command;
 
+use crate::limits::UsageCache;
 use crate::spans::Spans;
 
 /// The names of the timers for writes, one for each area of the API.
@@ -25,6 +26,8 @@ const WRITES: [&str; 9] = [
 pub struct ApiMetrics {
     pub all: Arc<Metrics>,
     pub spans: Spans,
+    /// The usage of the limits of the replicated state.
+    pub state_usage: UsageCache,
     /// As [`WRITES`].
     writes: [Timer; WRITES.len()],
     applied: Counter,
@@ -40,6 +43,7 @@ impl ApiMetrics {
             applied: all.counter("raft.apply", vec![]),
             commits: all.timer("raft.commitTime", vec![]),
             spans: Spans::default(),
+            state_usage: UsageCache::default(),
             all,
         }
     }

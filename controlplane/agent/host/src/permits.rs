@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
+use weft_metrics::limits::Limit;
 
 pub const WAITS_MAX: usize = 1000;
 
@@ -14,7 +15,7 @@ pub struct ChangeWaits(pub Arc<Semaphore>);
 
 impl Default for ChangeWaits {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(WAITS_MAX)))
+        Self(Limit::WaitingWrites.semaphore(WAITS_MAX))
     }
 }
 
@@ -24,6 +25,6 @@ pub struct EventStreams(pub Arc<Semaphore>);
 
 impl Default for EventStreams {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(STREAMS_MAX)))
+        Self(Limit::EventStreams.semaphore(STREAMS_MAX))
     }
 }

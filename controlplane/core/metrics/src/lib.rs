@@ -8,6 +8,7 @@
 //!
 //! Names are Consul's where it has the metric: <https://developer.hashicorp.com/consul/docs/agent/monitor/telemetry>.
 
+pub mod limits;
 pub mod process;
 mod prometheus;
 mod push;

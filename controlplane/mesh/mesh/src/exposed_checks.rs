@@ -12,7 +12,7 @@ use weft_state::{Instance, StateView};
 use crate::effective;
 
 /// Consul's default range.
-const PORTS: RangeInclusive<u16> = 21500..=21755;
+pub const PORTS: RangeInclusive<u16> = 21500..=21755;
 
 /// A check that passes a sidecar.
 #[derive(Clone, Debug, PartialEq)]

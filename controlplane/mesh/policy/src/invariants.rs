@@ -13,8 +13,8 @@ use weft_state::{State, StateView};
 
 use crate::prove::{self, Breach, Proof};
 
-const INVARIANTS_MAX: usize = 1000;
-const OF_NAMESPACE_MAX: usize = 20;
+pub const INVARIANTS_MAX: usize = 1000;
+pub const OF_NAMESPACE_MAX: usize = 20;
 
 /// A write would exceed a limit on the number of invariants.
 #[derive(Debug, thiserror::Error)]

@@ -114,6 +114,7 @@ impl Components {
         access_logs.serve(&mut proxy_handlers);
         let mut handlers = runtime.answering(proxy_handlers);
         peerings.serve(&mut handlers);
+        weft_host::limits::serve(&mut handlers);
         raft.serve_as_member(handlers);
 
         // The gRPC services that proxies call.

@@ -71,5 +71,6 @@ mod tests {
         CONFIGURATION.assert_wire_format();
         HEALTH.assert_wire_format();
         RENEW.assert_wire_format();
+        weft_host::limits::LIMITS.assert_wire_format();
     }
 }

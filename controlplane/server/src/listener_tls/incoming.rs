@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, unconstrained};
 use tokio_rustls::server::TlsStream;
 use weft_api::PerAddress;
+use weft_metrics::limits::Limit;
 use weft_xds::ads::Backlog;
 
 use super::TlsListener;
@@ -45,6 +46,7 @@ async fn accept(
 ) {
     let queue = Arc::new(HandshakeQueue::new());
     let addresses = PerAddress::new(WAITING_OF_ONE.into(), true);
+    let _measured = addresses.measure_as(Limit::TlsHandshakesOfClient);
     let mut handshakes = JoinSet::new();
 
     loop {

@@ -9,6 +9,7 @@ mod promotion;
 mod recovery;
 mod replication;
 mod sealing;
+mod warnings;
 
 use std::time::Duration;
 

@@ -10,6 +10,7 @@ use axum::body::Body;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use weft_base::backoff::Backoff;
+use weft_host::limits::COPIED_SERVICES_MAX;
 use weft_host::pool::Queue;
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::OtherDatacenter;
@@ -30,9 +31,6 @@ pub(super) const PRIMARY_FEED_WITH_ROWS: &str = "/weft/datacenter/primary-with-r
 
 /// The HTTP path of the stream of mesh gateways and mesh endpoints. The body names the services, or `*`.
 pub(super) const INSTANCE_FEED: &str = "/weft/datacenter/instances";
-
-/// The largest number of services whose instances one datacenter copies from another one.
-const SERVICES_MAX: usize = 10_000;
 
 /// The longest pause before a stream is opened again.
 const RETRY_MAX: Duration = Duration::from_secs(1);
@@ -107,7 +105,7 @@ impl Datacenters {
         let members = others.values().filter(|other| other.is_member());
         let instances = members.map(|other| {
             let names = services.remove(&other.name).unwrap_or_default();
-            Stream::Instances(other.name.clone(), names.into_iter().take(SERVICES_MAX).collect())
+            Stream::Instances(other.name.clone(), names.into_iter().take(COPIED_SERVICES_MAX).collect())
         });
         let is_copied = place.is_secondary() && others.contains_key(&place.primary);
         let path = if view.state().has_revocation_rows() { PRIMARY_FEED_WITH_ROWS } else { PRIMARY_FEED };
@@ -186,8 +184,8 @@ impl Datacenters {
     }
 
     pub(super) fn send_instances(&self, to: Datacenter, services: BTreeSet<ServiceName>) -> Result<Body, String> {
-        if services.len() > SERVICES_MAX {
-            return Err(format!("a datacenter can copy the instances of at most {SERVICES_MAX} services"));
+        if services.len() > COPIED_SERVICES_MAX {
+            return Err(format!("a datacenter can copy the instances of at most {COPIED_SERVICES_MAX} services"));
         }
         let registry = self.registry();
         let selection = MeshEndpoints { to, services };
@@ -242,7 +240,7 @@ impl Selection for MeshEndpoints {
         }
         let mut services = self.services.clone();
         if services.remove(&ServiceName::from(WILDCARD)) {
-            let room = SERVICES_MAX.saturating_sub(services.len());
+            let room = COPIED_SERVICES_MAX.saturating_sub(services.len());
             services.extend(view.mesh_destinations().into_iter().map(|destination| destination.name).take(room));
         }
         Ok(services.into_iter().map(Listing::Connect).chain([Listing::MeshGateways]).collect())

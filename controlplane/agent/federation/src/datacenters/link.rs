@@ -17,6 +17,7 @@ use weft_agent_link::forward::{Destination, Forwarder};
 use weft_base::backoff::Backoff;
 use weft_calls::{Call, Message};
 use weft_host::DatacenterLink;
+use weft_metrics::limits::Limit;
 use weft_model::datacenter::OtherDatacenter;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
@@ -40,9 +41,9 @@ pub(super) struct Link {
     pub(super) cluster: String,
     pub(super) servers: Servers,
     pub(super) forwarder: Forwarder,
-    pub(super) blocking: Semaphore,
-    pub(super) uploads: Semaphore,
-    pub(super) requests: Semaphore,
+    pub(super) blocking: Arc<Semaphore>,
+    pub(super) uploads: Arc<Semaphore>,
+    pub(super) requests: Arc<Semaphore>,
     greeting: Arc<IntroductionGreeting>,
     again: Notify,
     measured: Mutex<Measured>,
@@ -81,9 +82,9 @@ impl Link {
             cluster: other.cluster.clone(),
             forwarder: Forwarder { servers: servers.clone(), acl: acl.clone(), to: Destination::OtherDatacenter },
             servers,
-            blocking: Semaphore::new(BLOCKING_MAX),
-            uploads: Semaphore::new(UPLOADS_MAX),
-            requests: Semaphore::new(REQUESTS_MAX),
+            blocking: Limit::ForwardedRequests.semaphore(BLOCKING_MAX),
+            uploads: Limit::ForwardedRequests.semaphore(UPLOADS_MAX),
+            requests: Limit::ForwardedRequests.semaphore(REQUESTS_MAX),
             greeting,
             again: Notify::new(),
             measured: Mutex::default(),

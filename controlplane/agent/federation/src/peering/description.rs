@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use rustls::RootCertStore;
 use weft_ca::cert::CertificateInfo;
+use weft_host::limits::{PEER_ROOTS_MAX, PEER_ROUTES_BYTES_MAX};
 use weft_model::discovery_chain::protocol;
 use weft_model::peering::{self, PeerCluster, ServiceProtocols};
 use weft_model::{Datacenter, ServiceName};
@@ -14,8 +15,7 @@ use super::Peerings;
 use super::token::check_address;
 use crate::datacenters::host_and_port;
 
-/// The largest numbers of root certificates and of server addresses in a description.
-const ROOTS_MAX: usize = 64;
+/// The largest number of server addresses in a description.
 const ADDRESSES_MAX: usize = 256;
 
 /// The number of IDs about revocations that a peer may list with its trusted roots.
@@ -28,9 +28,6 @@ const ROOT_SIZE_MAX: usize = 16 << 10;
 /// The size limit of the subjects of all roots, in bytes. Envoy lists the subjects of all importers in a TLS message that
 /// holds 64 KiB.
 const SUBJECTS_MAX: usize = 4 << 10;
-
-/// The size limit of the routes of all services, which travel in one frame with the roots.
-pub(super) const ROUTES_BYTES_MAX: usize = 2 << 20;
 
 impl Peerings {
     /// The description of this cluster for the peer `name`, without what only a dialer needs.
@@ -84,8 +81,11 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     Datacenter::parse(cluster.datacenter.as_str()).map_err(|why| fault("datacenter", why.to_string()))?;
     peering::check_name(&cluster.name_for_us).map_err(|why| fault("name for this cluster", why.to_string()))?;
 
-    if !(1..=ROOTS_MAX).contains(&cluster.roots.len()) {
-        return Err(fault("trust bundle", format!("expected 1 to {ROOTS_MAX} roots, found {}", cluster.roots.len())));
+    if !(1..=PEER_ROOTS_MAX).contains(&cluster.roots.len()) {
+        return Err(fault(
+            "trust bundle",
+            format!("expected 1 to {PEER_ROOTS_MAX} roots, found {}", cluster.roots.len()),
+        ));
     }
     if cluster.revoked.len() > 2 * weft_model::ca::Revocation::COUNT_MAX
         || cluster.revoked.iter().any(|key| key.len() > ROOT_ID_MAX)
@@ -95,12 +95,12 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     if cluster
         .trusted_roots
         .iter()
-        .any(|ids| ids.len() > ROOTS_MAX + OTHER_IDS_MAX || ids.iter().any(|id| id.len() > ROOT_ID_MAX))
+        .any(|ids| ids.len() > PEER_ROOTS_MAX + OTHER_IDS_MAX || ids.iter().any(|id| id.len() > ROOT_ID_MAX))
     {
-        return Err(fault("list of trusted roots", format!("expected at most {ROOTS_MAX} IDs")));
+        return Err(fault("list of trusted roots", format!("expected at most {PEER_ROOTS_MAX} IDs")));
     }
-    if cluster.routes.values().map(String::len).sum::<usize>() > ROUTES_BYTES_MAX {
-        return Err(fault("list of routes", format!("it has more than {ROUTES_BYTES_MAX} bytes")));
+    if cluster.routes.values().map(String::len).sum::<usize>() > PEER_ROUTES_BYTES_MAX {
+        return Err(fault("list of routes", format!("it has more than {PEER_ROUTES_BYTES_MAX} bytes")));
     }
 
     let mut subject_bytes = 0;

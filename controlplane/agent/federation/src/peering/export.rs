@@ -88,7 +88,7 @@ impl Export for PeerExport {
         let mut routes_bytes = 0;
         cluster.routes.retain(|_, routes| {
             routes_bytes += routes.len();
-            routes_bytes <= super::description::ROUTES_BYTES_MAX
+            routes_bytes <= weft_host::limits::PEER_ROUTES_BYTES_MAX
         });
 
         let mut trusted = self.trusted.ids.borrow_and_update().clone();

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use weft_host::limits::PEER_BYTES_MAX;
 use weft_model::replication::{Change, Row, RowKey};
 
 use super::description;
-
-/// The size limit of all rows of one peer, in bytes.
-const STORED_MAX: usize = 64 << 20;
 
 /// The sizes of the rows that one stream has sent. A stream begins with all rows, so these are the stored ones.
 #[derive(Default)]
@@ -33,8 +31,11 @@ impl Quota {
             self.sizes.insert(change.key(), size);
             self.total += size;
         }
-        if self.total > STORED_MAX {
-            return Err(format!("the peer exports more than {} MiB: export fewer services there", STORED_MAX >> 20));
+        if self.total > PEER_BYTES_MAX {
+            return Err(format!(
+                "the peer exports more than {} MiB: export fewer services there",
+                PEER_BYTES_MAX >> 20
+            ));
         }
         Ok(())
     }

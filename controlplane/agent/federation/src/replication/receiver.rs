@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use futures::FutureExt as _;
 use tokio::time::timeout;
+use weft_host::limits::UPDATE_BYTES_MAX;
 use weft_model::datacenter::FederationOp;
 use weft_model::replication::{Change, Feed, Origin, Replication, Row};
 use weft_state::{State, StateView, Store, reconcile};
@@ -14,9 +15,6 @@ use super::frame::{BEAT, Frame, FrameReader, batches};
 
 /// A stream without a frame for this long is cut, even if its connection answers pings.
 const SILENCE_MAX: Duration = BEAT.saturating_mul(3);
-
-/// The size limit of the changes that wait in memory until their update is complete, in bytes.
-const UPDATE_MAX: usize = 256 << 20;
 
 /// Checks the changes of a stream before they are stored, and may amend them.
 pub(crate) trait Admission: Send {
@@ -126,8 +124,8 @@ async fn next_update(frames: &mut FrameReader, merges: bool) -> Result<Option<(V
         };
 
         size += length;
-        if size > UPDATE_MAX {
-            return Err(format!("an update has more than {UPDATE_MAX} bytes"));
+        if size > UPDATE_BYTES_MAX {
+            return Err(format!("an update has more than {UPDATE_BYTES_MAX} bytes"));
         }
 
         match frame {

@@ -15,6 +15,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use weft_http::{Handler, Stop};
+use weft_metrics::limits::watched;
 use weft_proto::peer::peer_server::PeerServer;
 
 use super::connection_limit::ConnectionLimit;
@@ -71,11 +72,11 @@ async fn accept_all(
 
     // Every connection counts as a server's until its handshake names another protocol. Each other protocol has a limit
     // of its own, because there may be many more client agents than servers.
-    let server_limit = Arc::new(ConnectionLimit::for_servers());
+    let server_limit = watched(ConnectionLimit::for_servers());
     let protocol_limits = [
-        (ALPN_CLIENT, Arc::new(ConnectionLimit::for_clients())),
-        (ALPN_DATACENTER, Arc::new(ConnectionLimit::for_datacenters())),
-        (ALPN_TOKEN, Arc::new(ConnectionLimit::for_datacenters())),
+        (ALPN_CLIENT, watched(ConnectionLimit::for_clients())),
+        (ALPN_DATACENTER, watched(ConnectionLimit::for_datacenters())),
+        (ALPN_TOKEN, watched(ConnectionLimit::for_datacenters())),
     ];
 
     let mut connections = JoinSet::new();

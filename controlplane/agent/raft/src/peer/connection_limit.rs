@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use weft_metrics::limits::{Limit, Measure, Usage};
 
 /// The maximum number of connections from one address, without those of client agents. A server keeps two
 /// connections to each peer. The rest leaves room for reconnects and for many servers behind one address.
@@ -26,6 +27,7 @@ pub(super) struct ConnectionLimit {
     open: Mutex<HashMap<IpAddr, usize>>,
     per_address: usize,
     total: usize,
+    name: Limit,
 }
 
 /// An admitted connection, which counts towards the limits until this value is dropped.
@@ -37,15 +39,25 @@ pub(super) struct ConnectionPermit {
 
 impl ConnectionLimit {
     pub(super) fn for_servers() -> Self {
-        Self { open: Mutex::default(), per_address: PER_ADDRESS_MAX, total: TOTAL_MAX }
+        Self { open: Mutex::default(), per_address: PER_ADDRESS_MAX, total: TOTAL_MAX, name: Limit::ServerConnections }
     }
 
     pub(super) fn for_clients() -> Self {
-        Self { open: Mutex::default(), per_address: CLIENTS_PER_ADDRESS_MAX, total: CLIENTS_MAX }
+        Self {
+            open: Mutex::default(),
+            per_address: CLIENTS_PER_ADDRESS_MAX,
+            total: CLIENTS_MAX,
+            name: Limit::AgentConnections,
+        }
     }
 
     pub(super) fn for_datacenters() -> Self {
-        Self { open: Mutex::default(), per_address: DATACENTERS_PER_ADDRESS_MAX, total: DATACENTERS_MAX }
+        Self {
+            open: Mutex::default(),
+            per_address: DATACENTERS_PER_ADDRESS_MAX,
+            total: DATACENTERS_MAX,
+            name: Limit::DatacenterConnections,
+        }
     }
 
     pub(super) fn try_acquire(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
@@ -71,6 +83,17 @@ impl Drop for ConnectionPermit {
                 open.remove(&self.address);
             }
         }
+    }
+}
+
+impl Measure for ConnectionLimit {
+    fn measure(&self) -> Vec<Usage> {
+        let open = self.open.lock();
+        let mut all = vec![self.name.usage(open.values().sum(), self.total)];
+        if let Some((address, count)) = open.iter().max_by_key(|(_, count)| **count) {
+            all.push(self.name.usage(*count, self.per_address).of(address));
+        }
+        all
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use weft_calls::{AllServers, ServersAsked};
 use weft_host::{Taps, TooManyTaps};
+use weft_metrics::limits::Limit;
 use weft_model::ServiceName;
 use weft_policy::observed::{TapEvent, TapQuery, TapStatus};
 use weft_state::{StateView, Store};
@@ -45,7 +46,7 @@ pub struct TapSessions {
 
 impl TapSessions {
     pub fn new(all: AllServers, store: Arc<Store>) -> Self {
-        Self { all, store, permits: Arc::new(Semaphore::new(SESSIONS_MAX)) }
+        Self { all, store, permits: Limit::Taps.semaphore(SESSIONS_MAX) }
     }
 }
 

@@ -33,6 +33,7 @@ use serde_json::Value;
 use weft_calls::{AllServers, Call, Handlers};
 use weft_host::canary::STEP_COUNTS;
 use weft_host::{Edges, OUTCOMES, TableSizes};
+use weft_metrics::limits::watched;
 use weft_model::Datacenter;
 use weft_policy::observed::{EdgeHistory, EdgeQuery, EdgeSummary};
 
@@ -59,9 +60,9 @@ pub struct LocalEdges {
 impl Default for LocalEdges {
     fn default() -> Self {
         Self {
-            table: Arc::new(Mutex::new(Table::new(weft_host::now()))),
+            table: watched(Mutex::new(Table::new(weft_host::now()))),
             canaries: Arc::default(),
-            outcomes: Arc::default(),
+            outcomes: watched(Mutex::default()),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use weft_host::TableSizes;
 use weft_mesh::ProxyId;
+use weft_metrics::limits::{Limit, Measure, Usage};
 use weft_model::{ServiceName, Timestamp};
 use weft_names::cluster_name::{is_of_service, split_statistic};
 use weft_names::detection;
@@ -264,6 +265,16 @@ impl Cluster {
     fn samples(&self, now: Timestamp) -> impl Iterator<Item = Sample> {
         let aged = self.samples.iter().flatten().map(move |(at, sample)| Sample { age: now.since(*at), ..*sample });
         aged.filter(|sample| sample.age < KEPT)
+    }
+}
+
+impl Measure for OutcomeTable {
+    fn measure(&self) -> Vec<Usage> {
+        let mut all = vec![Limit::DiagnosedClusters.usage(self.size, CLUSTERS_MAX)];
+        if let Some((name, size)) = self.sizes.iter().max_by_key(|(_, size)| **size) {
+            all.push(Limit::DiagnosedClusters.usage(*size, OF_SERVICE_MAX).of(name));
+        }
+        all
     }
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use weft_host::TableSizes;
 use weft_mesh::ProxyId;
 use weft_mesh::report_interval::{LONGEST_INTERVAL, USUAL_INTERVAL};
+use weft_metrics::limits::{Limit, Measure, Usage};
 use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_policy::observed::{EdgeQuery, PortProtocol};
@@ -500,4 +501,15 @@ fn hash(edge: (&ServiceName, &Callee)) -> u64 {
     let mut hasher = DefaultHasher::new();
     edge.hash(&mut hasher);
     hasher.finish()
+}
+
+impl Measure for Table {
+    fn measure(&self) -> Vec<Usage> {
+        let mut all =
+            vec![Limit::Edges.usage(self.edges, EDGES_MAX), Limit::EdgeSubsets.usage(self.subsets, SUBSETS_MAX)];
+        if let Some((name, caller)) = self.callers.iter().max_by_key(|(_, caller)| caller.edges.len()) {
+            all.push(Limit::Edges.usage(caller.edges.len(), CALLEES_MAX).of(name));
+        }
+        all
+    }
 }

@@ -3,6 +3,7 @@
 mod autopilot;
 mod defaults;
 mod join_secret;
+pub(super) mod limits;
 mod policy;
 mod raft;
 mod revived;
@@ -22,6 +23,7 @@ pub(crate) enum Operator {
     Raft(raft::Raft),
     Defaults(defaults::Defaults),
     JoinSecret(join_secret::JoinSecret),
+    Limits(limits::Limits),
     Revived(revived::Revived),
 }
 
@@ -33,6 +35,7 @@ impl Operator {
             Self::Raft(raft) => raft.run(env).await,
             Self::Defaults(defaults) => defaults.run(env).await,
             Self::JoinSecret(secret) => secret.run(env).await,
+            Self::Limits(limits) => limits.run(env).await,
             Self::Revived(revived) => revived.run(env).await,
         }
     }

@@ -1,5 +1,6 @@
 //! `weft status`: reads the answers of several endpoints, which `parts` judges.
 
+mod operations;
 mod parts;
 
 use serde::de::DeserializeOwned;
@@ -13,6 +14,7 @@ use weft_client::{Client, ClientError, Request};
 use weft_model::{ErrorCode, ServiceName};
 use weft_policy::observed::proxies::AllProxies;
 
+use crate::commands::operator::limits;
 use crate::kubeconfig::{Connection, MeshFlags};
 use crate::output;
 use crate::view::{View, ViewFlags};
@@ -20,8 +22,9 @@ use parts::{Part, State};
 
 /// Show whether the mesh is well, and what to run next
 ///
-/// The command judges servers, agents, services, proxies, config entries and other datacenters, as far as the token may read
-/// them. Calls count for one minute. Exit code 0 means that nothing is wrong, 2 that something is or is not known, 1 an error.
+/// The command judges servers, agents, services, proxies, config entries, other datacenters, backups and limits, as far as
+/// the token may read them. Calls count for one minute.
+/// Exit code 0 means that nothing is wrong, 2 that something is or is not known, 1 an error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -85,6 +88,11 @@ async fn read(connection: &Connection) -> Result<Report, Failure> {
     report.read("Canaries", client.get("/v1/weft/canaries"), |rows: &Vec<_>| parts::canaries(rows)).await;
     report.read("Datacenter", client.get("/v1/weft/datacenters"), parts::datacenters).await;
     report.read("Peers", client.get("/v1/peerings"), |rows: &Vec<_>| parts::peers(rows)).await;
+    if report.parts.iter().any(|part| matches!(part.name, "Datacenter" | "Peers")) {
+        report.read("Lag", client.get("/v1/weft/links"), operations::lag).await;
+    }
+    report.read("Backups", client.get("/v1/weft/backups"), operations::backups).await;
+    report.add("Limits", limits::read(client).await, operations::limits);
 
     if connection.is_kubernetes() {
         report.suggest_kubernetes_commands();

@@ -64,7 +64,7 @@ impl Part {
         Self { name: "", state, summary, next: None }
     }
 
-    fn then(self, command: impl Into<String>) -> Self {
+    pub(super) fn then(self, command: impl Into<String>) -> Self {
         Self { next: Some(command.into()), ..self }
     }
 
@@ -79,7 +79,7 @@ impl Part {
 }
 
 /// Lists the first names, and counts the others: `a, b, c and 2 more`.
-fn abbreviated(names: &[String]) -> String {
+pub(super) fn abbreviated(names: &[String]) -> String {
     if names.len() <= NAMES_MAX {
         return names.join(", ");
     }

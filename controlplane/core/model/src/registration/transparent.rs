@@ -20,7 +20,7 @@ const MODE: &str = "mode";
 const PORT: &str = "outbound_listener_port";
 
 /// The number of ports from 15001 on among which each sidecar gets one for redirected connections.
-const PORTS: u16 = 999;
+pub const PORTS: u16 = 999;
 
 /// Makes a sidecar transparent, unless its mode is `direct`, and gives it the settings that it lacks for that.
 /// `is_used` tells whether another service of the node has a port.

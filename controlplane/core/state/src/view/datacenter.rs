@@ -7,7 +7,7 @@ use weft_model::ca::CaState;
 use weft_model::catalog::{Indexed, Service};
 use weft_model::datacenter::{Federation, OtherDatacenters};
 use weft_model::replication::{ImportedInstance, Listing, Origin, Row};
-use weft_model::{Topic, acl};
+use weft_model::{Timestamp, Topic, acl};
 
 use super::{Instance, StateView};
 
@@ -25,6 +25,14 @@ pub struct OwnData {
 }
 
 impl StateView<'_> {
+    /// The number of join tokens with which a datacenter can still join.
+    #[must_use]
+    pub fn unused_join_tokens(&self, now: Timestamp) -> usize {
+        self.note(Topic::Replication);
+        let tokens = self.state.federation.join_tokens.values();
+        tokens.filter(|grant| grant.used_by.is_none() && grant.expires > now).count()
+    }
+
     /// The other datacenters by name.
     #[must_use]
     pub fn datacenters(&self) -> Arc<OtherDatacenters> {

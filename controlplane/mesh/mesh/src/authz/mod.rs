@@ -52,7 +52,7 @@ pub(crate) use peers::intentions_of_peer;
 pub(crate) use proxyless::is_grpc_metadata;
 use rules::rules;
 pub use rules::{ListedRule, requests_text};
-pub(crate) use size::compiled_bytes;
+pub use size::compiled_bytes;
 
 /// The action for a request, with the rule that decides.
 #[derive(Clone, Debug, PartialEq, Eq)]

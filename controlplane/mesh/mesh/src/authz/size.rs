@@ -12,7 +12,7 @@ const IDENTITY_BYTES: usize = 100;
 
 /// Estimates the size of an entry's compiled rules from the JSON size of their conditions. Each source counts with the
 /// default policy that makes its rules larger.
-pub(crate) fn compiled_bytes(entry: &ServiceIntentions) -> usize {
+pub fn compiled_bytes(entry: &ServiceIntentions) -> usize {
     let token_bytes = entry.jwt.as_ref().map_or(0, json_bytes);
     let all_callers_bytes: usize = entry.sources.iter().map(|source| source.name.as_str().len() + IDENTITY_BYTES).sum();
     let destination_bytes = denial::escaped(entry.name.as_str()).len();

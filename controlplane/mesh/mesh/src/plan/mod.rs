@@ -86,7 +86,7 @@ pub use server_names::ServerNameListener;
 pub(crate) use telemetry::check_tracing;
 pub use telemetry::{Collector, CollectorProtocol, OtlpLog, Tracer, Tracing};
 pub use template::Template;
-pub use transparent::{CalledAddress, Passthrough, TransparentChain, TransparentListener};
+pub use transparent::{CalledAddress, PEER_SERVICES_MAX, Passthrough, TransparentChain, TransparentListener};
 pub use upstreams::PlannedUpstream;
 
 /// Identifies a proxy by its node and instance id.

@@ -32,7 +32,7 @@ use crate::opaque::Opaque;
 use crate::{Mesh, authz, effective, names, outside};
 
 /// The largest number of services of one peer for which a transparent proxy gets filter chains.
-const PEER_SERVICES_MAX: usize = 1000;
+pub const PEER_SERVICES_MAX: usize = 1000;
 
 /// The name of the filter chain that closes connections.
 pub(super) const REFUSED: &str = "refused connections";

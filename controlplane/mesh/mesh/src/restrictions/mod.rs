@@ -33,7 +33,10 @@ use crate::Notice;
 use crate::plan::{ISOLATED, asks_for_isolation};
 use crate::routing::http_route;
 use crate::settings::TlsRules;
-pub use sizes::{check_filter_size, check_proxy_size, check_registration_size, check_size};
+pub use sizes::{
+    ALL_PERMISSIONS_MAX, COMPILED_BYTES_MAX, UPSTREAMS_MAX, check_filter_size, check_proxy_size,
+    check_registration_size, check_size,
+};
 
 /// Checks that proxies can enforce each setting of a config entry that restricts calls.
 ///

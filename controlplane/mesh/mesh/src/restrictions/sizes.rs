@@ -10,20 +10,20 @@ use weft_state::StateView;
 
 use crate::authz;
 
-const UPSTREAMS_MAX: usize = 2048;
+pub const UPSTREAMS_MAX: usize = 2048;
 
 /// The keys of one `Config` map, with those of its nested maps.
 const CONFIG_KEYS_MAX: usize = 512;
 
 /// The permissions of one intention, and of all intentions of a destination.
 const PERMISSIONS_MAX: usize = 1024;
-const ALL_PERMISSIONS_MAX: usize = 4096;
+pub const ALL_PERMISSIONS_MAX: usize = 4096;
 
 /// With a JWT for the whole entry, the named rule of each permission repeats the earlier permissions.
 const PERMISSIONS_WITH_JWT_MAX: usize = 256;
 
 /// The conditions in the compiled rules of a destination.
-const COMPILED_BYTES_MAX: usize = 4 << 20;
+pub const COMPILED_BYTES_MAX: usize = 4 << 20;
 
 /// The regular expressions of one filter, and of the filters of all subsets of a service.
 const PATTERNS_MAX: usize = 32;

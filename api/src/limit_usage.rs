@@ -1,0 +1,171 @@
+//! Measures the limits of the replicated state, and those of an agent's own node.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::RangeInclusive;
+
+use weft_host::Host;
+use weft_host::canary::RUNNING_MAX;
+use weft_host::limits::{COPIED_SERVICES_MAX, PEER_BYTES_MAX, PEER_ROOTS_MAX, PEER_ROUTES_BYTES_MAX, UPDATE_BYTES_MAX};
+use weft_host::pool::Queue;
+use weft_mesh::plan::PEER_SERVICES_MAX;
+use weft_mesh::restrictions::{ALL_PERMISSIONS_MAX, COMPILED_BYTES_MAX, UPSTREAMS_MAX};
+use weft_mesh::{authz, exposed_checks};
+use weft_metrics::limits::{self, Limit, Usage};
+use weft_model::backup::JOBS_MAX;
+use weft_model::catalog::TransparentProxy;
+use weft_model::config_entry::{Canary, Grant, Invariant, KINDS, ServiceIntentions};
+use weft_model::datacenter::{JOIN_TOKENS_MAX, OTHERS_MAX};
+use weft_model::peering::PEERINGS_MAX;
+use weft_model::registration::transparent;
+use weft_model::replication::{Feed, Origin};
+use weft_policy::invariants::{INVARIANTS_MAX, OF_NAMESPACE_MAX};
+use weft_snapshot::archive::STATE_MAX_BYTES;
+use weft_state::{State, StateView, change_size, row_size};
+
+use crate::limits::ENTRY_MAX_BYTES;
+use crate::v1::machines::SERVICES_MAX;
+
+/// The limits of this agent's process and node.
+pub(crate) async fn of_agent(host: &Host) -> Vec<Usage> {
+    Queue::Duties.run(|| measure_agent(host)).await
+}
+
+fn measure_agent(host: &Host) -> Vec<Usage> {
+    let state = host.store.current();
+    let view = StateView::untracked(&state);
+    let node = &host.agent.node.name;
+    let of_ports = |limit: Limit, ports: RangeInclusive<u16>| {
+        let used = ports.clone().filter(|port| view.users_of_port(node, *port).next().is_some());
+        limit.usage(used.count(), ports.len())
+    };
+
+    let mut all = limits::of_process();
+    let (first, last) = host.agent.sidecar_ports;
+    if first > 0 {
+        all.push(of_ports(Limit::SidecarPorts, first..=last));
+    }
+    let outbound = TransparentProxy::PORT;
+    all.push(of_ports(Limit::TransparentPorts, outbound..=outbound + (transparent::PORTS - 1)));
+
+    let exposed = exposed_checks::of_node(&view, node).iter().filter(|check| check.path.is_ok()).count();
+    all.push(Limit::ExposedCheckPorts.usage(exposed, exposed_checks::PORTS.len()));
+    limits::fullest(all)
+}
+
+/// The limits of the replicated state, which only a server has.
+pub(crate) async fn of_cluster(host: &Host) -> Vec<Usage> {
+    let measure = || host.metrics.state_usage.get_or_measure(|| of_state(&host.store.current()));
+    Queue::Duties.run(measure).await
+}
+
+fn of_state(state: &State) -> Vec<Usage> {
+    let view = StateView::untracked(state);
+    let mut all = vec![Limit::BackupJobs.usage(state.backups().count(), JOBS_MAX)];
+
+    let mut size = ByteCount(0);
+    if state.encode_to(&mut size).is_ok() {
+        all.push(Limit::StateBytes.usage(size.0, STATE_MAX_BYTES as usize));
+    }
+
+    let upstreams =
+        view.registrations().filter_map(|(_, service)| Some((service.proxy.as_ref()?.upstreams.len(), &service.id)));
+    if let Some((count, id)) = upstreams.max() {
+        all.push(Limit::UpstreamsOfProxy.usage(count, UPSTREAMS_MAX).of(id));
+    }
+    for (node, machine) in view.machines() {
+        all.push(Limit::ServicesOfMachine.usage(machine.services.len(), SERVICES_MAX).of(node));
+    }
+
+    all.extend(of_config_entries(&view));
+    all.extend(of_datacenters(state, &view));
+    all.extend(of_peers(state, &view));
+    limits::fullest(all)
+}
+
+fn of_config_entries(view: &StateView<'_>) -> Vec<Usage> {
+    let running = view.documents::<Canary>().filter(|canary| canary.phase().is_active());
+    let mut all = vec![
+        Limit::Grants.usage(view.documents::<Grant>().count(), Grant::COUNT_MAX),
+        Limit::Invariants.usage(view.documents::<Invariant>().count(), INVARIANTS_MAX),
+        Limit::Canaries.usage(running.count(), RUNNING_MAX),
+    ];
+
+    let mut invariants = BTreeMap::<&str, usize>::new();
+    for namespace in view.documents::<Invariant>().filter_map(Invariant::namespace) {
+        *invariants.entry(namespace).or_default() += 1;
+    }
+    for (namespace, count) in invariants {
+        all.push(Limit::InvariantsOfNamespace.usage(count, OF_NAMESPACE_MAX).of(namespace));
+    }
+
+    for intentions in view.documents::<ServiceIntentions>() {
+        let permissions = intentions.sources.iter().map(|source| source.permissions.len()).sum();
+        let bytes = authz::compiled_bytes(intentions);
+        all.push(Limit::PermissionsOfService.usage(permissions, ALL_PERMISSIONS_MAX).of(&intentions.name));
+        all.push(Limit::RuleBytesOfService.usage(bytes, COMPILED_BYTES_MAX).of(&intentions.name));
+    }
+
+    for row in KINDS {
+        for entry in view.config_entries(row.kind) {
+            let bytes = weft_codec::json::to_vec(&*entry.value).map_or(0, |json| json.len());
+            let name = format!("{} {}", row.name, entry.value.name());
+            all.push(Limit::BytesOfEntry.usage(bytes, ENTRY_MAX_BYTES).of(name));
+        }
+    }
+    all
+}
+
+fn of_datacenters(state: &State, view: &StateView<'_>) -> Vec<Usage> {
+    let others = view.datacenters();
+    let mut all = vec![
+        Limit::Datacenters.usage(others.len(), OTHERS_MAX),
+        Limit::DatacenterJoinTokens.usage(view.unused_join_tokens(weft_host::now()), JOIN_TOKENS_MAX),
+    ];
+    if view.federation().is_none() || others.is_empty() {
+        return all;
+    }
+
+    let bytes = state.primary_changes(&State::default()).iter().map(change_size).sum();
+    all.push(Limit::ReplicatedBytes.usage(bytes, UPDATE_BYTES_MAX));
+    for name in others.keys() {
+        let listings = view.imported_listings(&Origin::Datacenter(name.clone()));
+        all.push(Limit::ServicesOfDatacenter.usage(listings.len(), COPIED_SERVICES_MAX).of(name));
+    }
+    all
+}
+
+fn of_peers(state: &State, view: &StateView<'_>) -> Vec<Usage> {
+    let peerings = view.peerings();
+    let mut all = vec![Limit::Peerings.usage(peerings.len(), PEERINGS_MAX)];
+    if !peerings.is_empty() {
+        all.extend(view.ca().map(|ca| Limit::RootsForPeers.usage(ca.value.roots.len(), PEER_ROOTS_MAX)));
+    }
+
+    for peering in &peerings {
+        let name = &peering.value.name;
+        let origin = Origin::Peer(name.clone());
+        all.push(Limit::ServicesOfPeer.usage(view.imported_ips(&origin).count(), PEER_SERVICES_MAX).of(name));
+
+        let imported = state.copies(&Feed::Instances(origin)).iter().filter_map(|row| row_size(row).ok()).sum();
+        all.push(Limit::BytesOfPeer.usage(imported, PEER_BYTES_MAX).of(name));
+
+        let routes = peering.value.routes.values().map(|published| published.routes.len()).sum();
+        all.push(Limit::RouteBytesForPeer.usage(routes, PEER_ROUTES_BYTES_MAX).of(name));
+    }
+    all
+}
+
+/// A writer that only counts.
+struct ByteCount(usize);
+
+impl io::Write for ByteCount {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,175 @@
+//! The table of the limits that a mesh can grow into. The maximum of each stays with the code that enforces it.
+//!
+//! A limit on one request has no row, because its sender gets the error. Neither has a cache that drops its oldest entry.
+
+/// What a full limit causes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Writes, connections or calls fail.
+    Refusal,
+    /// Work is delayed, or reports are incomplete.
+    Degradation,
+}
+
+impl Effect {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Refusal => "refusal",
+            Self::Degradation => "degradation",
+        }
+    }
+}
+
+/// The description of a limit.
+#[derive(Debug)]
+pub struct Row {
+    /// The name in metrics and in the API.
+    pub name: &'static str,
+    pub effect: Effect,
+    pub counts: &'static str,
+    /// What happens at the limit, and what to do about it.
+    pub when_full: &'static str,
+}
+
+macro_rules! limits {
+    ($($limit:ident $name:literal $effect:ident $counts:literal $when_full:literal,)*) => {
+        /// A limit whose usage is measured.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Limit { $($limit,)* }
+
+        /// The rows, in the order of the variants.
+        const ROWS: &[Row] =
+            &[$(Row { name: $name, effect: Effect::$effect, counts: $counts, when_full: $when_full },)*];
+    };
+}
+
+limits! {
+    // The replicated state.
+    StateBytes "state_bytes" Refusal "bytes of the state"
+        "snapshots cannot be restored. Delete keys or services",
+    ReplicatedBytes "replicated_bytes" Refusal "bytes of the rows that secondaries copy"
+        "replication cannot resume. Delete unused tokens and config entries",
+    Datacenters "datacenters" Refusal "other datacenters"
+        "no further one can join. Forget those that are gone",
+    DatacenterJoinTokens "datacenter_join_tokens" Refusal "unused join tokens of datacenters"
+        "no further one is created until one is used or expires",
+    ServicesOfDatacenter "services_of_datacenter" Refusal "services copied from one datacenter"
+        "further ones cannot be called there. Declare only the upstreams in use",
+    Peerings "peerings" Refusal "peerings"
+        "no further one can be created. Delete unused ones",
+    BytesOfPeer "bytes_of_peer" Refusal "bytes imported from one peer"
+        "replication from the peer stops. Export fewer services there",
+    ServicesOfPeer "services_of_peer" Refusal "services imported from one peer"
+        "transparent proxies need a redirect for further ones",
+    RouteBytesForPeer "route_bytes_for_peer" Refusal "bytes of routes exported to one peer"
+        "the peer gets no routes for further services",
+    RootsForPeers "roots_for_peers" Refusal "roots of a CA with peers"
+        "peers refuse updates. Rotate less often",
+    Grants "grants" Refusal "grants"
+        "no further one can be given until one ends",
+    Invariants "invariants" Refusal "invariants"
+        "no further one can be written. Combine their assertions",
+    InvariantsOfNamespace "invariants_of_namespace" Refusal "invariants of one namespace"
+        "no further one can be written. Combine their assertions",
+    Canaries "canaries" Degradation "running canaries"
+        "further ones wait",
+    BackupJobs "backup_jobs" Degradation "backup jobs"
+        "a new one replaces the oldest. Forget retired ones",
+
+    // Single objects that grow with the mesh.
+    BytesOfEntry "bytes_of_entry" Refusal "bytes of one config entry"
+        "the entry cannot be written as a whole. Shorten it",
+    PermissionsOfService "permissions_of_service" Refusal "permissions in the intentions of one service"
+        "no further one can be written. Combine them",
+    RuleBytesOfService "rule_bytes_of_service" Refusal "bytes of the compiled intentions of one service"
+        "no further one can be written. Combine permissions",
+    UpstreamsOfProxy "upstreams_of_proxy" Refusal "upstreams of one proxy"
+        "its registration is refused. Use a transparent proxy",
+    ServicesOfMachine "services_of_machine" Refusal "services in the join token of one machine"
+        "a token with more is refused",
+
+    // Each server.
+    ServerConnections "server_connections" Refusal "connections of servers to the server port"
+        "further ones are closed",
+    AgentConnections "agent_connections" Refusal "connections of client agents"
+        "further ones are closed. Add servers",
+    DatacenterConnections "datacenter_connections" Refusal "connections of datacenters, peers and joining machines"
+        "further ones are closed",
+    ForwardedRequests "forwarded_requests" Refusal "requests on their way to one datacenter"
+        "further ones are refused",
+    WaitingWrites "waiting_writes" Refusal "requests that wait for proxies"
+        "further ones are refused",
+    Taps "taps" Degradation "taps"
+        "further ones are refused",
+    Edges "edges" Degradation "edges with calls in the last hour"
+        "further ones have no figures",
+    EdgeSubsets "edge_subsets" Degradation "subsets of these edges"
+        "further ones have no figures",
+    DiagnosedClusters "diagnosed_clusters" Degradation "clusters whose outcomes proxies report"
+        "troubleshooting lacks further ones",
+    RefusedPairs "refused_pairs" Degradation "pairs of services with refused calls"
+        "further ones are counted without names",
+    TrialPairs "trial_pairs" Degradation "pairs of services in one trial"
+        "the trial is incomplete",
+    ObservedAddresses "observed_addresses" Degradation "outside hosts, or callers without TLS, in the last hour"
+        "further ones are counted without names",
+
+    // Each agent.
+    OpenFiles "open_files" Refusal "open files"
+        "connections fail. Raise LimitNOFILE",
+    SidecarPorts "sidecar_ports" Refusal "automatic ports of sidecars"
+        "no further sidecar can be registered. Raise ports.sidecar_max_port",
+    TransparentPorts "transparent_ports" Refusal "outbound ports of transparent sidecars"
+        "further sidecars get no free port",
+    ExposedCheckPorts "exposed_check_ports" Degradation "ports of exposed checks"
+        "further checks bypass the sidecar",
+    HttpConnectionsOfClient "http_connections_of_client" Refusal "HTTP connections of one client address"
+        "further ones are refused. Raise limits.http_max_conns_per_client",
+    TlsHandshakesOfClient "tls_handshakes_of_client" Refusal "waiting TLS handshakes of one client address"
+        "further connections are closed",
+    EventStreams "event_streams" Refusal "event streams"
+        "further ones are refused",
+    RunningChecks "running_checks" Degradation "health checks in progress"
+        "further ones run late. Shorten their timeouts",
+    DnsQueries "dns_queries" Refusal "DNS queries that wait for a server or a recursor"
+        "further ones are dropped",
+    DnsConnections "dns_connections" Refusal "DNS connections over TCP"
+        "further ones are not served",
+
+    // Each built-in proxy.
+    GatewayConnections "gateway_connections" Refusal "connections of a gateway's clients"
+        "the largest client loses some. Raise --max-connections",
+    GatewayMemory "gateway_memory" Refusal "bytes of a gateway's clients"
+        "the largest client loses connections. Raise --max-client-memory",
+    SocketMemory "socket_memory" Degradation "bytes of a proxy's receive buffers"
+        "transfers over long distances slow down. Raise the proxy's memory limit",
+}
+
+impl Limit {
+    #[must_use]
+    pub const fn row(self) -> &'static Row {
+        &ROWS[self as usize]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_has_the_same_table() {
+        const RULE: &str = "|---|---|---|\n";
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/book/reference/limits.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let (text, table) = page.split_once(RULE).unwrap();
+
+        let lines = ROWS.iter().map(|row| format!("| `{}` | {} | {} |\n", row.name, row.counts, row.when_full));
+        let wanted: String = lines.collect();
+        if std::env::var_os("UPDATE_GOLDEN").is_some() {
+            std::fs::write(path, [text, RULE, &wanted].concat()).unwrap();
+        } else {
+            assert_eq!(table, wanted, "UPDATE_GOLDEN=1 rewrites the page");
+        }
+    }
+}

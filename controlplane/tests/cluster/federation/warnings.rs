@@ -1,0 +1,84 @@
+//! Metrics and `weft status` warn of a lost link, a failing backup and a limit that fills up.
+
+use serde_json::{Value, json};
+use weft_testkit::{Output, Server, run};
+
+use super::{ACLS, ROOT, federation, ok, send, until, weft};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_reports_its_link_and_its_own_backups() {
+    let mut cluster = federation(2, ACLS).await;
+    let folder = cluster.path().join("backups");
+    let [dc1, dc2] = &mut cluster.servers[..] else { panic!("two servers") };
+    until_gauge(dc2, "federation.reachable", |value| value == 1.0).await;
+    until_gauge(dc2, "federation.lag_seconds", |value| value < 15.0).await;
+    assert_status(dc1, "✓ Lag").await;
+
+    let once = ["snapshot", "agent", "--interval=0", "--retain=1", "--local-path", folder.to_str().unwrap()];
+    let back_up = async |server: &Server, flags: &[&str]| command(server, &[&once[..], flags].concat()).await;
+    assert_eq!(back_up(dc2, &["--command", r#"cmp - "$1""#]).await.code, 0);
+    assert_status(dc2, "✓ Backups").await;
+    assert_eq!(ok(dc1, "GET", "/v1/weft/backups", &Value::Null).await["Jobs"], json!([]));
+
+    // The output only ends when the children of the shell are gone.
+    let hung = back_up(dc2, &["--command", "sleep 600 | cat", "--command-timeout=100ms"]).await;
+    assert!(hung.code == 1 && hung.stderr.contains("did not end within 100ms"), "{}", hung.stderr);
+    assert_eq!(back_up(dc2, &["--command", "false; true"]).await.code, 1);
+    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1);
+
+    dc1.kill();
+    until_gauge(dc2, "federation.reachable", |value| value == 0.0).await;
+    dc2.kill();
+    dc2.restart();
+    until(dc2, "/v1/weft/backups", |backups| backups["Jobs"][0]["AgeSeconds"].is_u64()).await;
+    until_gauge(dc2, "backup.failing", |value| value == 1.0).await;
+    assert_status(dc2, "once has failed (last success").await;
+
+    weft(dc2, "snapshot forget once").await.unwrap();
+    assert!(weft(dc2, "snapshot jobs").await.unwrap().starts_with("No backup"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_is_named_before_it_refuses() {
+    let cluster = federation(1, "ports { sidecar_min_port = 21000  sidecar_max_port = 21004 }").await;
+    let server = &cluster.servers[0];
+    let register = async |number: u16| {
+        let service =
+            json!({ "Name": format!("s{number}"), "Port": 9000 + number, "Connect": { "SidecarService": {} } });
+        send(server, "PUT", "/v1/agent/service/register", &service).await.0
+    };
+
+    for number in 1..=4 {
+        weft(server, "operator limits").await.unwrap();
+        assert_eq!(register(number).await, 200);
+    }
+    assert_status(server, "! Limits 4 of 5 automatic ports of sidecars on").await;
+    assert_eq!(register(5).await, 200);
+    assert_status(server, "✕ Limits 5 of 5").await;
+    assert_ne!(register(6).await, 200);
+
+    let large = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "note": "x".repeat(900_000) } });
+    ok(server, "PUT", "/v1/config", &large).await;
+    until(server, "/v1/weft/limits", |answer| {
+        let rows = answer["Limits"].as_array().unwrap();
+        rows.iter().any(|row| row["Near"] == true && row["Object"] == "proxy-defaults global")
+    })
+    .await;
+}
+
+async fn command(server: &Server, words: &[&str]) -> Output {
+    let address = format!("{}:8500", server.setup.address);
+    run(&[words, &["--http-addr", address.as_str(), "--token", ROOT][..]].concat()).await
+}
+
+async fn assert_status(server: &Server, wanted: &str) {
+    let status = command(server, &["status"]).await;
+    let words = Vec::from_iter(status.stdout.split_whitespace()).join(" ");
+    assert!(words.contains(wanted), "{}{}", status.stdout, status.stderr);
+}
+
+async fn until_gauge(server: &Server, name: &str, fits: fn(f64) -> bool) {
+    let is_wanted =
+        |gauge: &Value| gauge["Name"].as_str().unwrap().ends_with(name) && fits(gauge["Value"].as_f64().unwrap());
+    until(server, "/v1/agent/metrics", |metrics| metrics["Gauges"].as_array().unwrap().iter().any(is_wanted)).await;
+}
