@@ -46,6 +46,8 @@ thread_local! {
 pub(crate) struct Reader {
     /// The size of the buffer for the next read; 0: that read is likely to be small.
     size: usize,
+    /// Memory is short, so that no read gets the largest buffer.
+    pub(crate) saves_memory: bool,
 }
 
 impl Reader {
@@ -104,7 +106,7 @@ impl Reader {
         clock::pass();
         self.size = match read {
             ..MUCH => 0,
-            _ if read < READ_FIRST * 3 / 4 => READ_FIRST,
+            _ if read < READ_FIRST * 3 / 4 || self.saves_memory => READ_FIRST,
             _ => READ_MAX,
         };
     }

@@ -17,6 +17,7 @@ use weft_proto::envoy::core::Node;
 use crate::access_log::agent;
 use crate::admin::{Admin, ProxyView, SetLogLevel};
 use crate::clients::ClientLimits;
+use crate::conn::limit_receive_buffers;
 use crate::control_plane::ControlPlane;
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
 use crate::lifecycle::{self, Lifecycle, Listeners};
@@ -46,6 +47,8 @@ pub struct Settings {
     pub threads: usize,
     /// The limits for the clients of a gateway; `None`: the proxy is a sidecar.
     pub gateway: Option<ClientLimits>,
+    /// The bytes by which the receive buffers of all sockets may grow; 0: no limit.
+    pub socket_memory: usize,
     /// Sets the log level of the process; `None`: the admin interface cannot change it.
     pub set_log_level: Option<SetLogLevel>,
     /// The state directory, which makes a start without the control plane possible. `None`: no state is saved.
@@ -61,8 +64,21 @@ pub struct Settings {
 /// # Errors
 /// The proxy cannot start, or does not replace its predecessor in time.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let Settings { node, control_plane, admin, threads, gateway, set_log_level, state, mut predecessor, drain_time } =
-        settings;
+    if settings.socket_memory > 0 {
+        limit_receive_buffers(settings.socket_memory);
+    }
+    let Settings {
+        node,
+        control_plane,
+        admin,
+        threads,
+        gateway,
+        set_log_level,
+        state,
+        mut predecessor,
+        drain_time,
+        ..
+    } = settings;
     raise_file_limit();
     let is_sidecar = gateway.is_none();
 

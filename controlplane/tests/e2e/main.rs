@@ -57,6 +57,7 @@ mod secure_xds;
 mod server_names;
 mod several_ports;
 mod sizes;
+mod socket_memory;
 mod suggested_fixes;
 mod timeouts;
 mod timeouts_agree;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use weft_metrics::limits::{Measure, Usage, watched};
 
 pub(crate) use table::Exceeded;
 
@@ -98,7 +99,7 @@ pub(crate) struct Charge {
 
 impl Clients {
     pub(crate) fn new(limits: ClientLimits) -> Arc<Self> {
-        Arc::new(Self { limits, table: Mutex::new(Table::new(limits.connections, limits.memory)) })
+        watched(Self { limits, table: Mutex::new(Table::new(limits.connections, limits.memory)) })
     }
 
     pub(crate) fn admit(self: &Arc<Self>, address: IpAddr, kind: AddressOf) -> Result<Rc<Client>, Exceeded> {
@@ -121,6 +122,12 @@ impl Clients {
             })?
             .into();
         Ok(Rc::new(Client { clients: Arc::clone(self), kind, slot, charged: Cell::new(0), evicted }))
+    }
+}
+
+impl Measure for Clients {
+    fn measure(&self) -> Vec<Usage> {
+        self.table.lock().usage()
     }
 }
 

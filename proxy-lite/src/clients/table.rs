@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ipnet::Ipv6Net;
 use tokio::sync::Notify;
+use weft_metrics::limits::{Limit, Usage as LimitUsage};
 
 /// An address may use the handshakes of this time at once.
 const BURST: Duration = Duration::from_secs(4);
@@ -71,6 +72,13 @@ impl Resource {
 }
 
 impl Table {
+    pub(super) fn usage(&self) -> Vec<LimitUsage> {
+        vec![
+            Limit::GatewayConnections.usage(self.connections.total, self.connections.limit),
+            Limit::GatewayMemory.usage(self.memory.total, self.memory.limit),
+        ]
+    }
+
     pub(super) fn new(connections: usize, memory: usize) -> Self {
         let connections = Resource::new(connections);
         let memory = Resource::new(memory);

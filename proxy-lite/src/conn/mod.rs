@@ -4,6 +4,7 @@
 
 mod deadline;
 mod http2_connection;
+mod receive_buffer;
 mod splice;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -25,6 +26,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 
 pub(crate) use http2_connection::{Connection, Event, IDLE_MAX, is_preface};
+pub(crate) use receive_buffer::limit_receive_buffers;
 pub(crate) use tunnel::{HalfClose, Observer, Sender, tunnel};
 
 use crate::address::NetAddr;
@@ -36,6 +38,7 @@ use crate::http2;
 use crate::stats::{Active, ClusterStats};
 use crate::tls::{TlsSession, TlsStream};
 use deadline::Deadline;
+use receive_buffer::ReceiveBuffer;
 use splice::Spliced;
 
 /// The default TCP keep-alive: a silent peer is probed after a minute.
@@ -130,6 +133,7 @@ pub(crate) struct Conn {
     /// Output that waits in the kernel, before `output`.
     spliced: Option<Spliced>,
     reader: Reader,
+    receive_buffer: ReceiveBuffer,
     /// `false`: TLS may still buffer written bytes, and has to be flushed.
     is_flushed: bool,
     /// A write or a check has seen that the peer has reset the connection. The kernel reports that only once, so a read
@@ -162,6 +166,7 @@ impl Conn {
             charge: None,
             spliced: None,
             reader: Reader::default(),
+            receive_buffer: ReceiveBuffer::default(),
             is_flushed: true,
             was_reset: false,
             next_check: None,
@@ -227,8 +232,17 @@ impl Conn {
         if self.charge.is_some() {
             // While the client does not read, the stream of the endpoint fills its window.
             let of_stream = endpoint.stream().map_or(0, |stream| stream.memory(self.is_blocked()));
-            self.charge(endpoint.memory() + of_stream + more);
+            let in_kernel = self.queued_from(endpoint) + endpoint.queued_from(self);
+            self.charge(endpoint.memory() + of_stream + in_kernel + more);
         }
+    }
+
+    /// What waits in the kernel while this connection's peer does not read. A larger receive buffer has its own budget.
+    fn queued_from(&self, source: &Self) -> usize {
+        if !self.is_blocked() {
+            return 0;
+        }
+        self.tcp().map_or(0, |_| UNSENT_MAX as usize) + source.tcp().map_or(0, |_| receive_buffer::INITIAL_SIZE)
     }
 
     fn memory(&self) -> usize {
@@ -245,7 +259,7 @@ impl Conn {
             to.spliced = Spliced::read(socket)?;
             if let Some(Spliced { length, .. }) = to.spliced {
                 self.reader.note(length);
-                self.received += length as u64;
+                self.count_received(length);
                 return Poll::Ready(Ok(length));
             }
         }
@@ -276,8 +290,23 @@ impl Conn {
         if read == 0 && self.was_reset && matches!(self.stream, Stream::Tcp(_) | Stream::Unix(_)) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
-        self.received += read as u64;
+        self.count_received(read);
         Poll::Ready(Ok(read))
+    }
+
+    fn count_received(&mut self, bytes: usize) {
+        self.received += bytes as u64;
+        if !self.receive_buffer.note_read(bytes) {
+            return;
+        }
+
+        let socket = match &self.stream {
+            Stream::Tcp(stream) => SockRef::from(stream),
+            Stream::Tls(stream) => SockRef::from(&stream.tcp),
+            Stream::Unix(_) | Stream::Http2(_) | Stream::Local(_) => return,
+        };
+        self.receive_buffer.check(&socket);
+        self.reader.saves_memory = self.receive_buffer.is_small();
     }
 
     pub(crate) async fn fill(&mut self) -> io::Result<usize> {

@@ -55,6 +55,10 @@ impl Server {
                 gauge(name, bytes);
             }
         }
+
+        for usage in weft_metrics::limits::of_process() {
+            server.add(&format!("limit_percent.{}", usage.limit.row().name), Value::Gauge(usage.percent()));
+        }
     }
 }
 

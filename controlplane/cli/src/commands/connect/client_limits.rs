@@ -1,6 +1,7 @@
 //! The flags with which `weft connect proxy` limits the clients of a gateway.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use weft_client::failure::Failure;
@@ -35,6 +36,13 @@ pub(super) struct LimitFlags {
 }
 
 impl LimitFlags {
+    /// The default of `--max-socket-memory` in bytes; 0 if the memory of the proxy has no limit.
+    pub(super) fn socket_memory(&self) -> usize {
+        let of_clients = self.max_client_memory.filter(|mib| *mib > 0).map(|mib| mib.saturating_mul(1 << 20) / 2);
+        let of_process = cgroup_memory().map(|bytes| bytes / 4);
+        of_clients.into_iter().chain(of_process).min().unwrap_or(0)
+    }
+
     /// The limits of a gateway; `None` for a sidecar.
     pub(super) fn limits(&self, is_gateway: bool) -> Result<Option<ClientLimits>, Failure> {
         if !is_gateway && *self != Self::default() {
@@ -50,19 +58,31 @@ impl LimitFlags {
             handshake_timeout: self.handshake_timeout.unwrap_or(default.handshake_timeout),
             header_timeout: self.header_timeout.unwrap_or(default.header_timeout),
             body_rate: self.min_body_rate.unwrap_or(default.body_rate),
-            memory: self
-                .max_client_memory
-                .map_or_else(|| default.memory.min(cgroup_memory() / 2), |mib| mib.saturating_mul(1 << 20)),
+            memory: self.max_client_memory.map_or_else(
+                || default.memory.min(cgroup_memory().unwrap_or(usize::MAX) / 2),
+                |mib| mib.saturating_mul(1 << 20),
+            ),
         }))
     }
 }
 
-/// The memory that the container or systemd unit of this process may use.
-fn cgroup_memory() -> usize {
+/// The memory that the container or systemd unit of this process may use. Its pod or slice can have the lower limit.
+fn cgroup_memory() -> Option<usize> {
+    // Version 1 shows a huge number instead of no limit.
+    const UNLIMITED: usize = usize::MAX / 4;
+    const VERSIONS: [(&str, &str, &str); 2] =
+        [("0::/", "/sys/fs/cgroup", "memory.max"), (":memory:/", "/sys/fs/cgroup/memory", "memory.limit_in_bytes")];
+
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default();
-    let files = [&format!("/sys/fs/cgroup{own}/memory.max"), "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-    files.iter().find_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).unwrap_or(usize::MAX)
+    let mut limits = Vec::new();
+    for (prefix, root, file) in VERSIONS {
+        let (_, own) = groups.lines().find_map(|line| line.split_once(prefix)).unwrap_or_default();
+        for group in Path::new(own).ancestors() {
+            let text = fs::read_to_string(Path::new(root).join(group).join(file)).unwrap_or_default();
+            limits.extend(text.trim().parse::<usize>().ok());
+        }
+    }
+    limits.into_iter().min().filter(|bytes| *bytes < UNLIMITED)
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {

@@ -74,6 +74,10 @@ pub(crate) struct Proxy {
     /// Number of threads that serve connections [default: one for each core]
     #[arg(long, value_name = "NUMBER")]
     concurrency: Option<NonZero<usize>>,
+    /// Most memory by which the kernel may grow the receive buffers of all sockets; 0 is no limit [default: a quarter of
+    /// the container's or unit's limit]
+    #[arg(long, value_name = "MIB")]
+    max_socket_memory: Option<usize>,
     /// Directory to save the last configuration, the certificate and its key, with which the proxy can start while the
     /// control plane is unavailable; "" saves nothing [default: below the user's state directory, by ID]
     #[arg(long, value_name = "DIR")]
@@ -152,6 +156,9 @@ impl Proxy {
             admin,
             threads,
             gateway: self.limits.limits(resolved.kind.is_gateway())?,
+            socket_memory: self
+                .max_socket_memory
+                .map_or_else(|| self.limits.socket_memory(), |mib| mib.saturating_mul(1 << 20)),
             set_log_level: Some(Box::new(move |wanted| Ok(level.reload(wanted)?))),
             state,
             predecessor,

@@ -290,6 +290,8 @@ impl<'a> PodProxy<'a> {
             .args(["k8s", "cni", "proxy", &format!("--user={}", self.user), "--"])
             .args(&proxy.arguments)
             .args(["--hot-restart", DRAIN_TIME])
+            // The proxy cannot see its control group, which it also joins only after its start.
+            .arg(format!("--max-socket-memory={}", self.node.settings.mebibytes.div_ceil(4)))
             .env_clear()
             .envs(proxy.variables.iter().cloned())
             .current_dir(self.dir.path())
