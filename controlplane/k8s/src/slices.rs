@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use weft_base::cloud_metadata;
 use weft_model::config_entry::BackendEndpoint;
 
 use crate::cluster::Cluster;
@@ -240,13 +241,13 @@ fn owners(cluster: &Cluster) -> Owners<'_> {
     owners
 }
 
-/// Whether an address would lead a caller to itself or to its own link.
+/// Whether an address would lead a caller to itself, to its own link or to the credentials of its node.
 const fn is_local(address: IpAddr) -> bool {
     let is_link_local = match address {
         IpAddr::V4(address) => address.is_link_local(),
         IpAddr::V6(address) => address.is_unicast_link_local(),
     };
-    is_link_local || address.is_loopback() || address.is_unspecified()
+    is_link_local || address.is_loopback() || address.is_unspecified() || cloud_metadata::contains(address)
 }
 
 /// The Service whose endpoints are being listed, and its surroundings.

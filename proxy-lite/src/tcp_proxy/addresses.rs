@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use weft_base::cloud_metadata;
 
 /// How long an address counts as one of its host. Clients keep addresses beyond their TTL.
 const KEPT: Duration = Duration::from_secs(300);
@@ -89,10 +90,10 @@ fn keep(name: String, resolved: Vec<IpAddr>) {
 /// to the mesh, and the owner of a name can choose any.
 pub(super) fn is_outside(address: IpAddr) -> bool {
     let is_special = match address {
-        IpAddr::V4(ip) => ip.is_link_local() || matches!(ip.octets(), [0 | 224.., ..]),
+        IpAddr::V4(ip) => matches!(ip.octets(), [0 | 224.., ..]),
         IpAddr::V6(ip) => ip.is_unicast_link_local() || ip.is_multicast() || ip.is_unspecified(),
     };
-    !is_special && !address.is_loopback()
+    !is_special && !address.is_loopback() && !cloud_metadata::contains(address)
 }
 
 #[cfg(test)]
@@ -112,6 +113,6 @@ mod tests {
     fn a_name_leads_to_no_address_of_the_machine_or_the_mesh() {
         let is = |text: &str| text.parse().is_ok_and(is_outside);
         assert!(["127.0.0.1", "0.0.0.0", "169.254.0.9", "240.0.0.1", "::1", "::", "fe80::1"].iter().all(|it| !is(it)));
-        assert!(is("10.0.0.1") && is("2001:db8::1"));
+        assert!(is("10.0.0.1") && is("2001:db8::1") && is("fd00::1") && !is("fd00:ec2::254"));
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod backoff;
 pub mod clock_jumps;
+pub mod cloud_metadata;
 pub mod recent;
 pub mod secret_file;
 pub mod tcp_sockets;

@@ -2,13 +2,10 @@
 //! Go's `net` package, as in Consul.
 
 use std::io::{Error, ErrorKind};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use tokio::net::{TcpStream, lookup_host};
-
-/// The IPv6 address of the cloud metadata service, which health checks must not reach, because it holds credentials.
-/// Its IPv4 address is link-local.
-const CLOUD_METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
+use weft_base::cloud_metadata;
 
 /// Connects to `HOST:PORT`.
 ///
@@ -38,7 +35,7 @@ pub async fn resolve(network: &'static str, address: &str) -> Result<Vec<SocketA
     let port: u16 = port.parse().map_err(|_| DialError::UnknownPort { network, port: port.to_owned() })?;
     let found = lookup_host((host, port)).await;
     let found: Vec<_> = found.map_err(|_| DialError::UnknownHost { network, host: host.to_owned() })?.collect();
-    match found.iter().find(|found| is_reserved(found.ip())) {
+    match found.iter().find(|found| cloud_metadata::contains(found.ip())) {
         Some(reserved) => Err(DialError::LinkLocal { network, address: *reserved }),
         None => Ok(found),
     }
@@ -48,13 +45,6 @@ pub async fn resolve(network: &'static str, address: &str) -> Result<Vec<SocketA
 pub fn split(address: &str) -> Option<(&str, &str)> {
     let (host, port) = address.rsplit_once(':')?;
     Some((host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host), port))
-}
-
-fn is_reserved(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.is_link_local(),
-        IpAddr::V6(address) => address == CLOUD_METADATA,
-    }
 }
 
 /// The usual names of network errors, as Go prints them.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
+use weft_base::cloud_metadata;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
 use weft_model::replication::{Change, Listing, Row};
@@ -45,6 +46,7 @@ fn reach(ip: IpAddr) -> Option<(Reach, &'static str)> {
         (is_loopback, Reach::Machine, "a loopback"),
         (is_unspecified, Reach::Machine, "an unspecified"),
         (is_link_local, Reach::Link, "a link-local"),
+        (cloud_metadata::contains(ip), Reach::Link, "a cloud metadata"),
     ];
     ranges.into_iter().find(|(contains, ..)| *contains).map(|(_, reach, range)| (reach, range))
 }
