@@ -45,12 +45,21 @@ while True:
 "#;
 
 /// Prints the greeting of a host, or the echo of a datagram. With `hold`, it then waits for the end of the connection.
+/// `hello HOST TYPE` sends a ClientHello with another name and an extension of this type.
 const CLIENT: &str = r#"
 import socket, sys
 if sys.argv[1] == "udp":
     own = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     own.settimeout(5)
     own.sendto(b"echo", ("10.79.0.2", 443))
+elif sys.argv[1] == "hello":
+    sized = lambda width, data: len(data).to_bytes(width, "big") + data
+    name = bytes(2) + sized(2, sized(2, bytes(1) + sized(2, b"provider.test")))
+    extensions = sized(2, name + bytes.fromhex(sys.argv[3]) + sized(2, bytes(40)))
+    hello = b"\1" + sized(3, b"\3\3" + bytes(33) + sized(2, b"\x13\1") + b"\1\0" + extensions)
+    own = socket.create_connection((sys.argv[2], 443), 60)
+    own.sendall(b"\x16\3\1" + sized(2, hello))
+    sys.exit(print("answered" if own.recv(1) else ""))
 else:
     own = socket.create_connection((sys.argv[1], 25), 60)
 print(own.recv(99).decode(), flush=True)
@@ -161,6 +170,11 @@ impl Machine {
         assert_eq!(call(WEB, "http://[fd79::2]").await, "fd79::2");
         until_answered(WEB, "http://other.test", "").await;
         assert_eq!(call(WEB, "https://[fd79::2]").await, "");
+        if host == "pay.test" {
+            for (hello, wanted) in [("pay.test fe0d", "answered"), ("pay.test 0015", ""), ("other.test fe0d", "")] {
+                assert_eq!(output(self.client(WEB, &format!("hello {hello}"))).await, wanted, "ECH is fe0d: {hello}");
+            }
+        }
         assert_eq!([call(JOB, "http://other.test").await, call(JOB, "https://pay.test").await], ["10.79.0.5", ""]);
         until_ok("UDP is refused", 10 * SECOND, async || {
             Some(output(self.client(WEB, "udp")).await).filter(|echo| !echo.is_empty()).map_or(Ok(()), Err)

@@ -13,12 +13,18 @@ const RECORD_HEADER: usize = 5;
 /// The types of extensions.
 pub(crate) const SERVER_NAME: [u8; 2] = [0, 0];
 const ALPN: [u8; 2] = [0, 16];
+const ENCRYPTED_CLIENT_HELLO: [u8; 2] = [0xfe, 0x0d];
 
 /// The server name in lower case; `None`: the client names no server.
 pub(crate) fn server_name(input: &[u8]) -> Result<Option<String>, Unparsed> {
     let message = message(input)?;
     let name = extension(&message, SERVER_NAME).ok_or(Invalid)?;
     name.map(|(_, content)| only_name(content).ok_or(Invalid)).transpose()
+}
+
+/// Whether the client may have encrypted the real server name (ECH). Browsers also send the extension as a decoy.
+pub(crate) fn may_hide_name(input: &[u8]) -> bool {
+    place_in_records(input, ENCRYPTED_CLIENT_HELLO).is_some()
 }
 
 /// The ALPN protocols that the client offers.

@@ -6,7 +6,8 @@ use weft_names::outside::host_name;
 use super::Unparsed::{self, Incomplete, Invalid};
 use super::client_hello;
 
-const METHODS: [&[u8]; 8] = [b"GET ", b"HEAD ", b"POST ", b"PUT ", b"DELETE ", b"OPTIONS ", b"PATCH ", b"PROPFIND "];
+/// The longest registered method is `UPDATEREDIRECTREF`.
+const METHOD_MAX: usize = 20;
 
 /// `Invalid`: the bytes name no host.
 pub(crate) fn name(input: &[u8]) -> Result<String, Unparsed> {
@@ -19,15 +20,16 @@ pub(crate) fn name(input: &[u8]) -> Result<String, Unparsed> {
 
 /// The host, without its port, of the HTTP/1 request that `input` begins with. Requires exactly one `Host` header.
 fn of_request(input: &[u8]) -> Result<String, Unparsed> {
-    if !METHODS.iter().any(|method| input.starts_with(method) || method.starts_with(input)) {
+    // Other protocols must differ early, because their clients may wait for an answer. A request with an absolute URL
+    // goes to a forward proxy, and not to its host.
+    let method = input.iter().take_while(|byte| matches!(**byte, b'A'..=b'Z' | b'-' | b'_')).count();
+    if !(1..=METHOD_MAX).contains(&method) || !matches!(&input[method..], [] | [b' '] | [b' ', b'/', ..]) {
         return Err(Invalid);
     }
 
     let request_line = &input[..memchr::memchr(b'\n', input).ok_or(Incomplete)?];
-    // A request with an absolute URL goes to a forward proxy, and not to its host.
-    let has_path = request_line.split(|byte| *byte == b' ').nth(1).is_some_and(|target| target.starts_with(b"/"));
     let is_http1 = request_line.ends_with(b" HTTP/1.1\r") || request_line.ends_with(b" HTTP/1.0\r");
-    if !has_path || !is_http1 {
+    if !is_http1 {
         return Err(Invalid);
     }
 
@@ -52,7 +54,16 @@ mod tests {
         let request = b"GET / HTTP/1.1\r\nAccept: */*\r\nHOST: Api.Test.:8080 \r\n\r\n";
         assert_eq!(name(request), Ok("api.test".to_owned()));
         assert!((0..request.len()).all(|end| name(&request[..end]) == Err(Incomplete)));
+        for method in ["MKCOL", "REPORT", "VERSION-CONTROL", "QUERY"] {
+            assert_eq!(
+                name(format!("{method} /a HTTP/1.1\r\nhost: dav.test\r\n\r\n").as_bytes()),
+                Ok("dav.test".into())
+            );
+        }
         for other in [
+            "AMQP\0",
+            "EHLO a",
+            "CONNECT a:443 HTTP/1.1\r\nhost: a\r\n\r\n",
             "GET key\r\n",
             "SSH-2.0-OpenSSH",
             "GET http://a/ HTTP/1.1\r\nhost: a\r\n\r\n",

@@ -26,7 +26,7 @@ use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::conn::{Conn, HalfClose, tunnel};
-use crate::inspect::{INSPECTED_MAX, Unparsed, host, proxy_header};
+use crate::inspect::{INSPECTED_MAX, Unparsed, client_hello, host, proxy_header};
 use crate::listener::{ListenerHandle, Service, Tcp};
 use crate::upstream::{Client, Connected, Target, Want, connect};
 
@@ -337,13 +337,27 @@ async fn host_name(
             name
         }
     };
+
+    // With ECH, the claim is the public name of the host's provider, so the connection counts as one without a name.
+    let needs_host = !(has_connected_early && is_allowed) && is_unlisted(rules, called, &claim);
+    if needs_host
+        && client_hello::may_hide_name(&down.input)
+        && let Some(host) = host_at(rules, called).await
+    {
+        return Some(host);
+    }
     Some(if has_connected_early { claim } else { effective_name(rules, called, claim).await })
+}
+
+fn is_unlisted(rules: &Rules, called: SocketAddr, name: &str) -> bool {
+    rules.deciding(destination(called, Some(name))).is_none_or(|rule| !rule.pattern.is_name())
 }
 
 /// The name by which a claim is judged. A name that no rule has must not hide the address of a restricted host.
 async fn effective_name(rules: &Rules, called: SocketAddr, claim: String) -> String {
-    let is_unlisted = rules.deciding(destination(called, Some(&claim))).is_none_or(|rule| !rule.pattern.is_name());
-    let may_hide = is_unlisted && rules.allows(destination(called, None)) && restricts_name(rules, called.port());
+    let may_hide = is_unlisted(rules, called, &claim)
+        && rules.allows(destination(called, None))
+        && restricts_name(rules, called.port());
     if may_hide && !addresses::resolve(&claim, called.ip(), URGENT).await.contains(&called.ip()) {
         return host_at(rules, called).await.unwrap_or(claim);
     }
