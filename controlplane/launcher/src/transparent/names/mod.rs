@@ -5,12 +5,13 @@ mod answers;
 mod message;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
 use rustix::net::sockopt;
-use tokio::net::UdpSocket;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -91,7 +92,7 @@ impl DnsCache {
     }
 
     fn cached_answer(&self, query: &Message) -> Option<Message> {
-        self.lock().answers.get(query)
+        self.lock().answers.get(query)?.stale()
     }
 
     /// Answers a DNS query with the agent's answer, or the cached one if the agent fails or is slow. Without either,
@@ -176,10 +177,35 @@ async fn ask_agent(agent: SocketAddr, query: &Message) -> Option<Message> {
         return None;
     }
 
-    // After a truncated answer the client would retry over TCP, which is not redirected. It may also expect recursion.
-    answer.header.metadata.truncation = false;
+    // After a truncated answer the client would retry over TCP, and so reach its usual resolver, which lacks the name.
+    // The cache retries in its place.
+    if answer.header.truncation
+        && let Ok(Some(longer)) = timeout(AGENT_TIMEOUT / 2, ask_over_tcp(agent, query)).await
+    {
+        answer = longer;
+    }
+    if std::mem::take(&mut answer.header.metadata.truncation) {
+        static WARNING: Once = Once::new();
+        let name = &query.question.name;
+        WARNING.call_once(|| {
+            tracing::warn!("a client gets only some records of {name}: all do not fit into its datagram")
+        });
+    }
+
     answer.header.metadata.recursion_available = true;
     Some(answer)
+}
+
+async fn ask_over_tcp(agent: SocketAddr, query: &Message) -> Option<Message> {
+    let bytes = query.to_bytes()?;
+    let length = u16::try_from(bytes.len()).ok()?.to_be_bytes();
+    let mut stream = TcpStream::connect(agent).await.ok()?;
+    stream.write_all(&[&length[..], &bytes[..]].concat()).await.ok()?;
+
+    let mut whole = vec![0; usize::from(stream.read_u16().await.ok()?)];
+    stream.read_exact(&mut whole).await.ok()?;
+    let answer = query.fit(&whole, MESSAGE_MAX)?;
+    (answer.is_answer_to(query) && answer.header.response_code == ResponseCode::NoError).then_some(answer)
 }
 
 async fn connect(agent: SocketAddr) -> std::io::Result<UdpSocket> {
