@@ -68,8 +68,8 @@ struct Proxies {
     sidecars: Sidecars,
     /// The supervisor of each proxy, by proxy ID.
     supervisors: BTreeMap<String, Supervisor<Children>>,
-    /// The proxies that have exited successfully, which they do when a process of another service unit has taken over.
-    /// Restarting them would take the listeners back.
+    /// The proxies that a process of somebody else runs, which has taken over or could not be replaced. Restarting them
+    /// would disturb that process.
     taken_over: BTreeSet<String>,
     /// The failure of the last round, so that a lasting one is logged only once.
     last_failure: Option<String>,
@@ -162,6 +162,10 @@ impl Proxies {
                 None => {}
                 Some(Ok(status)) if status.success() => {
                     tracing::info!("the proxy {id} has ended");
+                    self.taken_over.insert(id.clone());
+                }
+                Some(Ok(_)) if supervisor.processes.latest().is_none() && self.sidecars.runs_elsewhere(id) => {
+                    tracing::info!("the proxy {id} is left to the process that runs it already");
                     self.taken_over.insert(id.clone());
                 }
                 Some(Ok(status)) => tracing::warn!("the proxy {id} has ended and is restarted: {status}"),
@@ -309,7 +313,7 @@ impl Sidecars {
         Policy { restart_pause: RESTART_PAUSE, hot_restart, max_generations: None }
     }
 
-    /// Whether another service unit is in charge of a proxy whose process has exited successfully.
+    /// Whether another service unit is in charge of a proxy whose process has exited.
     fn runs_elsewhere(&self, id: &str) -> bool {
         match self {
             Self::One(_) => false,

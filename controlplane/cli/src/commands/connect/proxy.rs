@@ -133,6 +133,9 @@ impl Proxy {
         let admin = admin_address(self.admin_bind.as_deref().unwrap_or(ADMIN))?;
         let requested_id = &*self.gateway.requested_id(&self.sidecar, env)?;
         let path = self.state_dir.as_ref().map_or_else(|| default_dir(env, requested_id), PathBuf::from);
+        if self.hot_restart && StateDir::is_locked(&path) {
+            self.check_before_takeover(env).await?;
+        }
         // With --hot-restart, the process that uses the state directory releases the directory to this process.
         let predecessor = if self.hot_restart { ask_predecessor(&path) } else { None };
         let known = path.is_dir().then(|| open_state(&path));
@@ -178,6 +181,18 @@ impl Proxy {
 }
 
 impl Proxy {
+    /// Fails if the agent refuses this proxy. An attempt to take over interrupts the running proxy's xDS stream, so a
+    /// process that lacks the token must not make one.
+    async fn check_before_takeover(&self, env: &Env) -> Result<(), Failure> {
+        let Ok(Err(failure)) = timeout(AGENT_TIMEOUT, self.gateway.resolve(&self.sidecar, env, false)).await else {
+            return Ok(());
+        };
+        if timeout(AGENT_TIMEOUT, self.sidecar.agent_is_unavailable(env)).await.unwrap_or(true) {
+            return Ok(());
+        }
+        Err(failure)
+    }
+
     /// Queries the agent for the proxy's registration. While the agent is unavailable, the saved registration is used.
     async fn resolve(&self, env: &Env, state: Option<&StateDir>) -> Result<(ResolvedProxy, Source), Failure> {
         let requested_id = &*self.gateway.requested_id(&self.sidecar, env)?;
