@@ -75,9 +75,15 @@ inside tee /etc/weft.d/server.hcl >/dev/null <<'HCL'
 server           = true
 bootstrap_expect = 1
 bind_addr        = "127.0.0.1"
+addresses { http = "127.0.0.1 unix:///run/weft/http.sock" }
+unix_sockets { group = "weft" }
 HCL
 inside systemctl enable --quiet --now weft
 inside curl -sSf 127.0.0.1:8500/v1/status/leader | grep -q 8300
+inside curl -sSf --unix-socket /run/weft/http.sock localhost/v1/agent/host | grep -F "$(uname -r)" >/dev/null
+# The package does not depend on procps.
+inside rm /bin/kill
+inside systemctl reload weft
 inside weft kv put kept before >/dev/null
 exposure=$(inside systemd-analyze security --no-pager weft | sed -n 's/.*exposure level for weft.service: \([0-9.]*\).*/\1/p')
 awk -v exposure="$exposure" 'BEGIN { exit !(exposure != "" && exposure <= 1.5) }'

@@ -55,7 +55,8 @@ impl Flags {
 /// All IP addresses of this machine, ordered by network interface.
 pub(super) fn all() -> Result<Vec<Interface>, String> {
     let known = get_if_addrs().map_err(|error| format!("cannot list the network interfaces: {error}"))?;
-    let default = default_interface(&fs::read_to_string("/proc/net/route").unwrap_or_default());
+    // A unit with `ProcSubset=pid` has no /proc/net.
+    let default = default_interface(&fs::read_to_string("/proc/self/net/route").unwrap_or_default());
     let flags: BTreeMap<String, Flags> =
         known.iter().map(|entry| (entry.name.clone(), Flags::of(&entry.name))).collect();
 
