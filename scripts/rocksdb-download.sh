@@ -4,6 +4,13 @@
 # usage: rocksdb-download.sh OUTDIR
 set -euo pipefail
 out=$1
+for library in snappy z zstd; do
+    if [ ! -f "$(gcc -print-file-name="lib$library.a")" ]; then
+        echo "The prebuilt RocksDB needs the static library lib$library.a, which is not installed." >&2
+        echo "Fedora and others have static libraries in separate packages, such as libzstd-static." >&2
+        exit 1
+    fi
+done
 work=$(mktemp -d "$out.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 

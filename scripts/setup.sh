@@ -6,10 +6,26 @@
 # usage: setup.sh [PACKAGE...]        PACKAGE: more Debian packages to install. Prints nothing when nothing is missing
 set -euo pipefail
 cd "$(dirname "$0")/.."
+if [ "$(uname -s)" != Linux ]; then
+    echo "weft builds only on Linux. On $(uname -s), run make in a Debian container or virtual machine." >&2
+    exit 1
+fi
 source scripts/env.sh
 
 packages=(bind9-dnsutils build-essential bzip2 ca-certificates curl e2fsprogs git iproute2 libclang-dev libsnappy-dev
     libzstd-dev mount nftables pkg-config python3-venv strace unzip zlib1g-dev zstd "$@")
+
+# Without apt, nothing was installed. Name what is missing before anything is downloaded.
+check_tools() {
+    local missing=() name
+    for name in curl flock g++; do
+        command -v "$name" >/dev/null || missing+=("$name")
+    done
+    if [ ${#missing[@]} -gt 0 ]; then
+        echo "Install these programs first: ${missing[*]}" >&2
+        exit 1
+    fi
+}
 
 install_rust() {
     if ! command -v cargo >/dev/null; then
@@ -43,6 +59,7 @@ forget_other_clone() {
 }
 
 scripts/packages.sh "${packages[@]}"
+check_tools
 install_rust
 forget_other_clone
 install_rocksdb 9<scripts/rocksdb-download.sh
