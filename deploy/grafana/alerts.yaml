@@ -26,6 +26,66 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of the server {{ $labels.instance }} is full, so the server stores no writes."
+      - alert: WeftDatacenterUnreachable
+        expr: 'min by (job, remote_datacenter) (consul_federation_reachable{job!=""}) == 0'
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "A server of the job {{ $labels.job }} cannot reach the datacenter {{ $labels.remote_datacenter }}. Run: weft datacenter list"
+      - alert: WeftReplicationLags
+        expr: 'max by (job, instance) (consul_federation_secondary{job!=""}) == 1 unless max by (job, instance) (consul_federation_lag_seconds{job!=""}) < 60'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The server {{ $labels.instance }} may lack changes of the primary datacenter. Run: weft datacenter list"
+      - alert: WeftFederationProblem
+        expr: 'max by (job) (consul_federation_problems{job!=""}) > 0'
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The datacenter of the job {{ $labels.job }} reports a problem. Run: weft datacenter list"
+      - alert: WeftPeerDown
+        expr: 'max by (job, peer_name) (consul_peering_healthy{job!=""}) == 0'
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The job {{ $labels.job }} gets no updates from the peer {{ $labels.peer_name }}. Run: weft peering list"
+      - alert: WeftPeerLags
+        expr: 'min by (job, peer_name) (consul_peering_lag_seconds{job!=""}) >= 60'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The job {{ $labels.job }} is more than a minute behind the peer {{ $labels.peer_name }}. Run: weft peering list"
+      - alert: WeftBackupFailing
+        expr: 'max by (job, backup) (consul_backup_failing{job!=""}) > 0'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup {{ $labels.backup }} of the job {{ $labels.job }} has failed. Run: weft snapshot jobs"
+      - alert: WeftBackupOverdue
+        expr: 'min by (job, backup) (consul_backup_overdue{job!=""}) > 0'
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The backup {{ $labels.backup }} of the job {{ $labels.job }} is overdue. Run: weft snapshot jobs"
+      - alert: WeftNoBackup
+        expr: 'min by (job) (consul_backup_missing{job!=""}) > 0'
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The job {{ $labels.job }} has had no backup for a day. Run: weft snapshot agent --help"
+      - alert: WeftLimitNear
+        expr: 'max by (job, instance, limit) (100 * consul_limit_used{job!=""} / consul_limit_max{job!=""} or label_replace({__name__=~"envoy_server_limit_percent_.+"}, "limit", "$1", "__name__", "envoy_server_limit_percent_(.+)")) >= 80'
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The limit {{ $labels.limit }} is nearly reached on {{ $labels.instance }}."
+      - alert: WeftLimitReached
+        expr: 'max by (job, instance, limit) (consul_limit_used{job!="", effect="refusal"} / consul_limit_max{job!=""}) >= 1'
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The limit {{ $labels.limit }} is reached on {{ $labels.instance }}. Run: weft operator limits"
       - alert: WeftProxiesNotInStep
         expr: 'sum by (job, instance) (consul_xds_server_proxies{job!="", state="waiting"}) > 0'
         for: 5m

@@ -105,6 +105,144 @@ tests:
             exp_annotations:
               summary: "A service of a transparent machine is not in the mesh. Run: weft lint"
 
+  - interval: 1m
+    input_series:
+      - { series: 'consul_federation_reachable{job="weft", instance="a", remote_datacenter="dc1"}', values: 0x30 }
+      - { series: 'consul_federation_reachable{job="weft", instance="b", remote_datacenter="dc1"}', values: 1x30 }
+      - { series: 'consul_federation_reachable{job="weft", instance="a", remote_datacenter="dc3"}', values: 1x30 }
+    alert_rule_test:
+      - { eval_time: 15s, alertname: WeftDatacenterUnreachable }
+      - eval_time: 30s
+        alertname: WeftDatacenterUnreachable
+        exp_alerts:
+          - exp_labels: { severity: critical, job: weft, remote_datacenter: dc1 }
+            exp_annotations: { summary: "A server of the job weft cannot reach the datacenter dc1. Run: weft datacenter list" }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_federation_secondary{job="weft", instance="late"}', values: 1x30 }
+      - { series: 'consul_federation_secondary{job="weft", instance="restarted"}', values: 1x30 }
+      - { series: 'consul_federation_secondary{job="weft", instance="current"}', values: 1x30 }
+      - { series: 'consul_federation_secondary{job="weft", instance="primary"}', values: 0x30 }
+      - { series: 'consul_federation_lag_seconds{job="weft", instance="late"}', values: 60+60x30 }
+      - { series: 'consul_federation_lag_seconds{job="weft", instance="current"}', values: 2x30 }
+    alert_rule_test:
+      - { eval_time: 45s, alertname: WeftReplicationLags }
+      - eval_time: 1m
+        alertname: WeftReplicationLags
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft, instance: late }
+            exp_annotations: { summary: "The server late may lack changes of the primary datacenter. Run: weft datacenter list" }
+          - exp_labels: { severity: warning, job: weft, instance: restarted }
+            exp_annotations: { summary: "The server restarted may lack changes of the primary datacenter. Run: weft datacenter list" }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_federation_problems{job="weft", instance="a"}', values: 1x30 }
+      - { series: 'consul_federation_problems{job="weft", instance="b"}', values: 0x30 }
+    alert_rule_test:
+      - { eval_time: 285s, alertname: WeftFederationProblem }
+      - eval_time: 5m
+        alertname: WeftFederationProblem
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft }
+            exp_annotations: { summary: "The datacenter of the job weft reports a problem. Run: weft datacenter list" }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_peering_healthy{job="weft", instance="a", peer_name="east"}', values: 0x30 }
+      - { series: 'consul_peering_healthy{job="weft", instance="a", peer_name="west"}', values: 0x30 }
+      - { series: 'consul_peering_healthy{job="weft", instance="b", peer_name="west"}', values: 1x30 }
+    alert_rule_test:
+      - { eval_time: 45s, alertname: WeftPeerDown }
+      - eval_time: 1m
+        alertname: WeftPeerDown
+        exp_alerts:
+          - exp_labels: { severity: critical, job: weft, peer_name: east }
+            exp_annotations: { summary: "The job weft gets no updates from the peer east. Run: weft peering list" }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_peering_lag_seconds{job="weft", peer_name="east"}', values: 60+60x30 }
+      - { series: 'consul_peering_lag_seconds{job="weft", peer_name="west"}', values: 3x30 }
+    alert_rule_test:
+      - { eval_time: 45s, alertname: WeftPeerLags }
+      - eval_time: 1m
+        alertname: WeftPeerLags
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft, peer_name: east }
+            exp_annotations: { summary: "The job weft is more than a minute behind the peer east. Run: weft peering list" }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_backup_failing{job="weft", backup="offsite"}', values: 1x30 }
+      - { series: 'consul_backup_failing{job="weft", backup="agent"}', values: 0x30 }
+    alert_rule_test:
+      - { eval_time: 45s, alertname: WeftBackupFailing }
+      - eval_time: 1m
+        alertname: WeftBackupFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft, backup: offsite }
+            exp_annotations: { summary: "The backup offsite of the job weft has failed. Run: weft snapshot jobs" }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_backup_overdue{job="weft", instance="a", backup="offsite"}', values: 1x30 }
+      - { series: 'consul_backup_overdue{job="weft", instance="a", backup="agent"}', values: 0x30 }
+      - { series: 'consul_backup_overdue{job="weft", instance="cut-off", backup="agent"}', values: 1x30 }
+    alert_rule_test:
+      - { eval_time: 285s, alertname: WeftBackupOverdue }
+      - eval_time: 5m
+        alertname: WeftBackupOverdue
+        exp_alerts:
+          - exp_labels: { severity: critical, job: weft, backup: offsite }
+            exp_annotations: { summary: "The backup offsite of the job weft is overdue. Run: weft snapshot jobs" }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_backup_missing{job="weft", instance="a"}', values: 1x30 }
+    alert_rule_test:
+      - { eval_time: 885s, alertname: WeftNoBackup }
+      - eval_time: 15m
+        alertname: WeftNoBackup
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft }
+            exp_annotations: { summary: "The job weft has had no backup for a day. Run: weft snapshot agent --help" }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_limit_used{job="weft", instance="a", limit="grants"}', values: 800x30 }
+      - { series: 'consul_limit_max{job="weft", instance="a", limit="grants"}', values: 1000x30 }
+      - { series: 'consul_limit_used{job="weft", instance="a", limit="invariants"}', values: 799x30 }
+      - { series: 'consul_limit_max{job="weft", instance="a", limit="invariants"}', values: 1000x30 }
+      - { series: 'envoy_server_limit_percent_gateway_memory{job="weft", instance="edge"}', values: 90x30 }
+      - { series: 'envoy_server_limit_percent_open_files{job="weft", instance="edge"}', values: 3x30 }
+    alert_rule_test:
+      - { eval_time: 285s, alertname: WeftLimitNear }
+      - eval_time: 5m
+        alertname: WeftLimitNear
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft, instance: a, limit: grants }
+            exp_annotations: { summary: "The limit grants is nearly reached on a." }
+          - exp_labels: { severity: warning, job: weft, instance: edge, limit: gateway_memory }
+            exp_annotations: { summary: "The limit gateway_memory is nearly reached on edge." }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_limit_used{job="weft", instance="a", limit="grants", effect="refusal"}', values: 1000x30 }
+      - { series: 'consul_limit_max{job="weft", instance="a", limit="grants", effect="refusal"}', values: 1000x30 }
+      - { series: 'consul_limit_used{job="weft", instance="a", limit="invariants", effect="refusal"}', values: 999x30 }
+      - { series: 'consul_limit_max{job="weft", instance="a", limit="invariants", effect="refusal"}', values: 1000x30 }
+      - { series: 'consul_limit_used{job="weft", instance="a", limit="taps", effect="degradation"}', values: 8x30 }
+      - { series: 'consul_limit_max{job="weft", instance="a", limit="taps", effect="degradation"}', values: 8x30 }
+    alert_rule_test:
+      - { eval_time: 45s, alertname: WeftLimitReached }
+      - eval_time: 1m
+        alertname: WeftLimitReached
+        exp_alerts:
+          - exp_labels: { severity: critical, job: weft, instance: a, limit: grants }
+            exp_annotations: { summary: "The limit grants is reached on a. Run: weft operator limits" }
+
   # The time of a test begins at 0.
   - interval: 1m
     input_series:

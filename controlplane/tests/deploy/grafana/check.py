@@ -7,6 +7,7 @@ import math
 import os
 import re
 import socket
+import subprocess
 import sys
 import tempfile
 import threading
@@ -43,6 +44,8 @@ CONSUL_SERIES = [
     'envoy_listener_downstream_cx_overload_reject{consul_source_service="api", envoy_listener_address!=""}',
     'envoy_listener_downstream_global_cx_overflow{consul_source_service="api", envoy_listener_address!=""}',
 ]
+# The queries find this series by a pattern.
+PROXY_LIMIT = "envoy_server_limit_percent_open_files"
 
 
 class Application(BaseHTTPRequestHandler):
@@ -137,8 +140,28 @@ class Mesh:
         request(self.agent, "PUT", "/v1/kv/written", b"1")
 
 
+def start_federation(weft: str, peer: str, folder: Path, stack: ExitStack) -> str:
+    """Starts a primary and a secondary, which has a peer and a backup. Returns the address of the secondary."""
+    secret = subprocess.check_output([weft, "keygen"], text=True).strip()
+    primary = free_address()
+    for name, server in [("first", primary), ("second", free_address())]:
+        address = free_address()
+        stack.enter_context(Program(
+            folder / f"{name}.log", weft, "agent", "--server", "--bootstrap-expect=1", "--bind=127.0.0.1", f"--encrypt={secret}",
+            f"--datacenter={name}", f"--data-dir={folder / name}", f"--retry-join-wan={primary}", f"--server-port={port(server)}",
+            f"--http-port={port(address)}", f"--grpc-port={port(free_address())}", "--dns-port=-1",
+            "--hcl", 'primary_datacenter = "first" ports { grpc_tls = -1 } telemetry { prometheus_retention_time = "1m" }',
+        ))
+    until("the secondary has a CA", lambda: request(address, "GET", "/v1/connect/ca/roots")["Roots"])
+
+    token = request(address, "POST", "/v1/peering/token", {"PeerName": "shop"})
+    request(peer, "POST", "/v1/peering/establish", {"PeerName": "second", **token})
+    subprocess.check_output([weft, "snapshot", "save", "--http-addr", address, folder / "second.snap"])
+    return address
+
+
 class Prometheus:
-    def __init__(self, program, mesh, folder, stack):
+    def __init__(self, program, mesh, secondary, folder, stack):
         def job(name, path, parameters, targets):
             return {"job_name": name, "metrics_path": path, "params": parameters, "static_configs": [{"targets": targets}]}
 
@@ -148,6 +171,7 @@ class Prometheus:
             "rule_files": [str(generate.HERE / "alerts.yaml")],
             "scrape_configs": [
                 job("weft", "/v1/agent/metrics", {"format": ["prometheus"]}, [mesh.agent]),
+                job("secondary", "/v1/agent/metrics", {"format": ["prometheus"]}, [secondary]),
                 job("proxies", "/stats/prometheus", {}, list(mesh.admins.values())),
             ],
         }
@@ -191,7 +215,7 @@ def faults(prometheus, of_dashboards):
     alerts = [generate.expand(alert["when"], generate.OF_ALERTS | alert) for alert in generate.TABLE["alerts"].values()]
     # A query with a fallback to 0 answers even if the name of its metric is wrong.
     names = set(re.findall(r"(\w+)\{", " ".join([*of_dashboards.values(), *alerts])))
-    for place, query in [*of_dashboards.items(), *((series, series) for series in [*sorted(names), *CONSUL_SERIES])]:
+    for place, query in [*of_dashboards.items(), *((series, series) for series in [*sorted(names), *CONSUL_SERIES, PROXY_LIMIT])]:
         if not prometheus.ask(filled(query)):
             yield f"no answer: {place}"
 
@@ -222,7 +246,8 @@ def main(weft, program):
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         mesh = Mesh(weft, folder, stack)
-        prometheus = Prometheus(program, mesh, folder, stack)
+        secondary = start_federation(weft, mesh.agent, folder, stack)
+        prometheus = Prometheus(program, mesh, secondary, folder, stack)
         broken = {"Name": "builtin/lua", "Arguments": {"Listener": "outbound", "Script": "not a script"}}
         mesh.write({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": [broken]})
         until("Prometheus is ready", lambda: request(prometheus.address, "GET", "/-/ready"))
