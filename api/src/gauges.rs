@@ -90,6 +90,7 @@ fn federation(server: &ServerParts, state: &State) -> Vec<Gauge> {
     let mut gauges = vec![
         Gauge::count("federation.problems", vec![], server.datacenters.problems().len()),
         Gauge::new("federation.secondary", vec![], primary.is_some().into()),
+        Gauge::count("federation.undelivered_revocations", vec![], state.undelivered_revocations().count()),
     ];
     if let Some(at) = primary.and_then(|primary| links.get(&primary)?.in_step_at) {
         gauges.push(Gauge::new("federation.lag_seconds", vec![], weft_host::now().since(at).as_secs()));
@@ -143,6 +144,7 @@ fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {
         Gauge::count("state.service_instances", within(vec![]), usage.service_instances),
         Gauge::count("state.billable_service_instances", within(vec![]), usage.billable_service_instances),
         Gauge::count("state.kv_entries", within(vec![]), view.kv_count()),
+        Gauge::count("state.revocations", within(vec![]), state.revocation_count()),
     ];
     for (kind, instances) in usage.connect_service_instances {
         gauges.push(Gauge::count("state.connect_instances", within(vec![("kind", kind.to_owned())]), instances));

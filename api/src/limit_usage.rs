@@ -13,12 +13,18 @@ use weft_mesh::restrictions::{ALL_PERMISSIONS_MAX, COMPILED_BYTES_MAX, UPSTREAMS
 use weft_mesh::{authz, exposed_checks};
 use weft_metrics::limits::{self, Limit, Usage};
 use weft_model::backup::JOBS_MAX;
+use weft_model::ca::Revocation;
 use weft_model::catalog::TransparentProxy;
-use weft_model::config_entry::{Canary, Grant, Invariant, KINDS, ServiceIntentions};
+use weft_model::config_entry::{
+    Canary, Grant, Invariant, KINDS, NETWORK_SOURCES_MAX, NetworkIntentions, ServiceIntentions,
+};
 use weft_model::datacenter::{JOIN_TOKENS_MAX, OTHERS_MAX};
+use weft_model::feature::REVOCATION_ROWS;
 use weft_model::peering::PEERINGS_MAX;
 use weft_model::registration::transparent;
+use weft_model::remembered::{self, EdgeKind};
 use weft_model::replication::{Feed, Origin};
+use weft_model::revocation::PEER_ROWS_MAX;
 use weft_policy::invariants::{INVARIANTS_MAX, OF_NAMESPACE_MAX};
 use weft_snapshot::archive::STATE_MAX_BYTES;
 use weft_state::{State, StateView, change_size, row_size};
@@ -77,10 +83,26 @@ fn of_state(state: &State) -> Vec<Usage> {
         all.push(Limit::ServicesOfMachine.usage(machine.services.len(), SERVICES_MAX).of(node));
     }
 
+    if state.level() < REVOCATION_ROWS {
+        all.push(Limit::RevocationsBeforeUpgrade.usage(view.revoked().len(), Revocation::COUNT_MAX));
+    }
+
+    all.extend(of_remembered_edges(state));
     all.extend(of_config_entries(&view));
     all.extend(of_datacenters(state, &view));
     all.extend(of_peers(state, &view));
     limits::fullest(all)
+}
+
+fn of_remembered_edges(state: &State) -> [Usage; 4] {
+    let memory = state.edge_memory();
+    let of_kind = |limit: Limit, kind: EdgeKind| limit.usage(memory.len(kind), kind.total_max());
+    [
+        of_kind(Limit::RememberedEdges, EdgeKind::Service),
+        of_kind(Limit::RememberedHosts, EdgeKind::Host),
+        of_kind(Limit::RememberedPlainCallers, EdgeKind::Plain),
+        Limit::RememberedServices.usage(memory.services(), remembered::SERVICES_MAX),
+    ]
 }
 
 fn of_config_entries(view: &StateView<'_>) -> Vec<Usage> {
@@ -104,6 +126,10 @@ fn of_config_entries(view: &StateView<'_>) -> Vec<Usage> {
         let bytes = authz::compiled_bytes(intentions);
         all.push(Limit::PermissionsOfService.usage(permissions, ALL_PERMISSIONS_MAX).of(&intentions.name));
         all.push(Limit::RuleBytesOfService.usage(bytes, COMPILED_BYTES_MAX).of(&intentions.name));
+    }
+
+    for entry in view.documents::<NetworkIntentions>() {
+        all.push(Limit::NetworksOfService.usage(entry.sources.len(), NETWORK_SOURCES_MAX).of(&entry.name));
     }
 
     for row in KINDS {
@@ -139,6 +165,7 @@ fn of_peers(state: &State, view: &StateView<'_>) -> Vec<Usage> {
     let peerings = view.peerings();
     let mut all = vec![Limit::Peerings.usage(peerings.len(), PEERINGS_MAX)];
     if !peerings.is_empty() {
+        all.push(Limit::RevocationsOfPeering.usage(state.revocation_count(), PEER_ROWS_MAX));
         all.extend(view.ca().map(|ca| Limit::RootsForPeers.usage(ca.value.roots.len(), PEER_ROOTS_MAX)));
     }
 
@@ -146,6 +173,7 @@ fn of_peers(state: &State, view: &StateView<'_>) -> Vec<Usage> {
         let name = &peering.value.name;
         let origin = Origin::Peer(name.clone());
         all.push(Limit::ServicesOfPeer.usage(view.imported_ips(&origin).count(), PEER_SERVICES_MAX).of(name));
+        all.push(Limit::RevocationsOfPeering.usage(state.revocation_count_of_peer(name), PEER_ROWS_MAX).of(name));
 
         let imported = state.copies(&Feed::Instances(origin)).iter().filter_map(|row| row_size(row).ok()).sum();
         all.push(Limit::BytesOfPeer.usage(imported, PEER_BYTES_MAX).of(name));

@@ -94,10 +94,6 @@ impl Peerings for Alone {
 }
 
 impl Edges for Alone {
-    fn table_sizes(&self) -> weft_host::TableSizes {
-        weft_host::TableSizes::default()
-    }
-
     fn outgoing(&self, _: EdgeQuery, _: Datacenter) -> BoxFuture<'_, serde_json::Value> {
         nothing()
     }

@@ -58,9 +58,7 @@ pub use proxies::{
     Change, Enforcement, PROBE, PROBE_MAX, PROXY_RESOURCES, PlanRefused, ProbeQuery, ProxyLedger, ProxyStream,
     ResourcesQuery, ServiceImpact, StreamsQuery, UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement,
 };
-pub use reports::{
-    Edges, OUTCOMES, OUTSIDE_CALLS, PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS, TableSizes, Taps, TooManyTaps,
-};
+pub use reports::{Edges, OUTCOMES, OUTSIDE_CALLS, PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS, Taps, TooManyTaps};
 pub use seal_key::SealKey;
 pub use transparent_sidecars::TransparentSidecars;
 

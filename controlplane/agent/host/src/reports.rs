@@ -19,22 +19,6 @@ pub trait Edges: Send + Sync {
 
     /// The counts of the edges to another datacenter, for its [`weft_policy::observed::Incoming`].
     fn outgoing(&self, query: EdgeQuery, to: Datacenter) -> BoxFuture<'_, Value>;
-
-    fn table_sizes(&self) -> TableSizes;
-}
-
-/// The numbers of rows in which this server keeps traffic metrics.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TableSizes {
-    pub edges: usize,
-    pub subsets: usize,
-    pub ports: usize,
-    /// The upstreams of single proxies whose last calls `weft troubleshoot` reads.
-    pub samples: usize,
-}
-
-impl TableSizes {
-    pub const MAX: Self = Self { edges: 30_000, subsets: 5000, ports: 20_000, samples: 50_000 };
 }
 
 /// The taps of this server's clients.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use weft_metrics::limits::{Limit, Usage};
 use weft_model::{ServiceName, Timestamp};
 
 pub(super) const KEPT: Duration = Duration::from_secs(3600);
@@ -60,6 +61,11 @@ impl<K: Ord, V: Default> ExpiringTable<K, V> {
     #[cfg(test)]
     pub(super) fn size(&self) -> usize {
         self.size
+    }
+
+    pub(super) fn usage(&mut self, now: Timestamp) -> Usage {
+        self.sweep_if_due(now);
+        Limit::ObservedAddresses.usage(self.size, ALL_MAX)
     }
 
     fn sweep_if_due(&mut self, now: Timestamp) {

@@ -30,6 +30,7 @@ use weft_calls::Handlers;
 use weft_host::{OUTSIDE_CALLS, PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS};
 use weft_mesh::plan::is_permissive;
 use weft_metrics::Metrics;
+use weft_metrics::limits::watched;
 use weft_model::{ServiceName, Timestamp};
 use weft_policy::observed::{OutsideCalls, PlainCallers, RefusalQuery, TrialCounts};
 use weft_policy::trial::PLAIN_REPORT_DELAY;
@@ -58,13 +59,13 @@ pub struct LocalAccessLogs {
 
 impl LocalAccessLogs {
     pub fn new(store: Arc<Store>, ledger: Ledger, metrics: Arc<Metrics>) -> Self {
-        let refusals = Arc::new(Mutex::new(RefusalTable::new(metrics)));
+        let refusals = watched(Mutex::new(RefusalTable::new(metrics)));
         let started = weft_host::now();
         let trial = Arc::new(Mutex::new(TrialTable::new(started)));
         Self {
             refusals,
-            plain_callers: Arc::default(),
-            outside: Arc::default(),
+            plain_callers: watched(Mutex::default()),
+            outside: watched(Mutex::default()),
             taps: Taps::new(Arc::clone(&store), ledger),
             trial,
             store,

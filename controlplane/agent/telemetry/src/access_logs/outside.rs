@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use weft_metrics::limits::{MeasureTable, Usage};
 use weft_model::remembered::Counterpart;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::outside::{HOST_TAG, host_name};
@@ -137,6 +138,12 @@ impl OutsideTable {
             .iter()
             .filter(|(from, _)| query.from.iter().chain(&query.service).all(|wanted| wanted == *from));
         services.flat_map(|(_, rows)| rows.values()).filter_map(|row| row.value.within(query.window, now)).collect()
+    }
+}
+
+impl MeasureTable for OutsideTable {
+    fn measure(&mut self) -> Vec<Usage> {
+        vec![self.rows.usage(weft_host::now())]
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use weft_metrics::limits::{MeasureTable, Usage};
 use weft_model::{ServiceName, Timestamp};
 use weft_policy::observed::{PlainCaller, RefusalQuery};
 
@@ -65,6 +66,12 @@ impl PlainCallerTable {
             }
         }
         callers
+    }
+}
+
+impl MeasureTable for PlainCallerTable {
+    fn measure(&mut self) -> Vec<Usage> {
+        vec![self.rows.usage(weft_host::now())]
     }
 }
 

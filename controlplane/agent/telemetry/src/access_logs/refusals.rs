@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use weft_metrics::limits::{Limit, MeasureTable, Usage};
 use weft_metrics::{Counter, Metrics};
 use weft_model::{ServiceName, Timestamp};
 use weft_policy::observed::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair};
@@ -243,4 +244,14 @@ fn selects(query: &RefusalQuery, pair: &RefusedPair) -> bool {
     query.from.as_ref().is_none_or(is_caller)
         && query.to.as_ref().is_none_or(|to| *to == pair.to)
         && query.service.as_ref().is_none_or(|service| is_caller(service) || *service == pair.to)
+}
+
+impl MeasureTable for RefusalTable {
+    fn measure(&mut self) -> Vec<Usage> {
+        self.expire(weft_host::now());
+        vec![
+            Limit::RefusedPairs.usage(self.pairs, ALL_PAIRS_MAX),
+            Limit::RefusalSeries.usage(self.series.len(), SERIES_MAX),
+        ]
+    }
 }

@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use weft_calls::{AllServers, Call, Handlers};
 use weft_host::canary::STEP_COUNTS;
-use weft_host::{Edges, OUTCOMES, TableSizes};
+use weft_host::{Edges, OUTCOMES};
 use weft_metrics::limits::watched;
 use weft_model::Datacenter;
 use weft_policy::observed::{EdgeHistory, EdgeQuery, EdgeSummary};
@@ -93,12 +93,6 @@ impl ClusterEdges {
 }
 
 impl Edges for ClusterEdges {
-    fn table_sizes(&self) -> TableSizes {
-        let now = weft_host::now();
-        let samples = self.local.outcomes.lock().size(now);
-        TableSizes { samples, ..self.local.table.lock().sizes(now) }
-    }
-
     fn summary(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {
         async move {
             let question = Question::with_trend(query, weft_host::now());

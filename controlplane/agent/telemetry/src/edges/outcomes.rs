@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use weft_host::TableSizes;
 use weft_mesh::ProxyId;
-use weft_metrics::limits::{Limit, Measure, Usage};
+use weft_metrics::limits::{Limit, MeasureTable, Usage};
 use weft_model::{ServiceName, Timestamp};
 use weft_names::cluster_name::{is_of_service, split_statistic};
 use weft_names::detection;
@@ -20,7 +19,7 @@ const KEPT: Duration = Duration::from_secs(300);
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
 
 /// The number of clusters that a server keeps, and of those of one service's proxies, so that one token cannot fill the table.
-const CLUSTERS_MAX: usize = TableSizes::MAX.samples;
+const CLUSTERS_MAX: usize = 50_000;
 const OF_SERVICE_MAX: usize = 5000;
 const NAME_BYTES_MAX: usize = 512;
 
@@ -183,11 +182,6 @@ impl OutcomeTable {
         }
     }
 
-    pub(super) fn size(&mut self, now: Timestamp) -> usize {
-        self.sweep(now);
-        self.size
-    }
-
     fn sweep(&mut self, now: Timestamp) {
         if now.since(self.swept).max(self.swept.since(now)) < SWEEP_EVERY {
             return;
@@ -268,8 +262,9 @@ impl Cluster {
     }
 }
 
-impl Measure for OutcomeTable {
-    fn measure(&self) -> Vec<Usage> {
+impl MeasureTable for OutcomeTable {
+    fn measure(&mut self) -> Vec<Usage> {
+        self.sweep(weft_host::now());
         let mut all = vec![Limit::DiagnosedClusters.usage(self.size, CLUSTERS_MAX)];
         if let Some((name, size)) = self.sizes.iter().max_by_key(|(_, size)| **size) {
             all.push(Limit::DiagnosedClusters.usage(*size, OF_SERVICE_MAX).of(name));

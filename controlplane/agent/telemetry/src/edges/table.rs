@@ -6,10 +6,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weft_host::TableSizes;
 use weft_mesh::ProxyId;
 use weft_mesh::report_interval::{LONGEST_INTERVAL, USUAL_INTERVAL};
-use weft_metrics::limits::{Limit, Measure, Usage};
+use weft_metrics::limits::{Limit, MeasureTable, Usage};
 use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_policy::observed::{EdgeQuery, PortProtocol};
@@ -20,15 +19,16 @@ use super::report::Callee;
 use super::series::{COARSE, Coverage, FINE, Series, floor};
 
 /// The number of edges that a server keeps, and of those of one caller, so that one token cannot fill the table.
-pub(super) const EDGES_MAX: usize = TableSizes::MAX.edges;
+pub(super) const EDGES_MAX: usize = 30_000;
 pub(super) const CALLEES_MAX: usize = 1000;
 
 /// The number of subsets that a server keeps for all edges, and for one edge, where the least recently called one makes room.
-pub(super) const SUBSETS_MAX: usize = TableSizes::MAX.subsets;
+pub(super) const SUBSETS_MAX: usize = 5000;
 pub(super) const EDGE_SUBSETS_MAX: usize = 8;
 
-/// The number of ports of one edge that have their own counts.
+/// The number of ports of one edge, and of all edges, that have their own counts.
 const EDGE_PORTS_MAX: usize = 16;
+const PORTS_MAX: usize = 20_000;
 
 /// The number of detected protocols of one edge, at all its ports.
 const DETECTED_MAX: usize = 16;
@@ -292,9 +292,17 @@ impl Table {
         self.edges
     }
 
-    pub(super) fn sizes(&mut self, now: Timestamp) -> TableSizes {
+    pub(super) fn usage(&mut self, now: Timestamp) -> Vec<Usage> {
         self.sweep(now.seconds());
-        TableSizes { edges: self.edges, subsets: self.subsets, ports: self.ports, ..TableSizes::default() }
+        let mut all = vec![
+            Limit::Edges.usage(self.edges, EDGES_MAX),
+            Limit::EdgeSubsets.usage(self.subsets, SUBSETS_MAX),
+            Limit::EdgePorts.usage(self.ports, PORTS_MAX),
+        ];
+        if let Some((name, caller)) = self.callers.iter().max_by_key(|(_, caller)| caller.edges.len()) {
+            all.push(Limit::Edges.usage(caller.edges.len(), CALLEES_MAX).of(name));
+        }
+        all
     }
 
     /// Adds a report that has arrived now.
@@ -334,7 +342,7 @@ impl Table {
         for ((callee, name), counts) in calls.ports {
             let Some(Edge { ports, .. }) = caller.edges.get_mut(&callee) else { continue };
             if !ports.contains_key(&name) {
-                if ports.len() >= EDGE_PORTS_MAX || self.ports >= TableSizes::MAX.ports {
+                if ports.len() >= EDGE_PORTS_MAX || self.ports >= PORTS_MAX {
                     continue;
                 }
                 self.ports += 1;
@@ -503,13 +511,8 @@ fn hash(edge: (&ServiceName, &Callee)) -> u64 {
     hasher.finish()
 }
 
-impl Measure for Table {
-    fn measure(&self) -> Vec<Usage> {
-        let mut all =
-            vec![Limit::Edges.usage(self.edges, EDGES_MAX), Limit::EdgeSubsets.usage(self.subsets, SUBSETS_MAX)];
-        if let Some((name, caller)) = self.callers.iter().max_by_key(|(_, caller)| caller.edges.len()) {
-            all.push(Limit::Edges.usage(caller.edges.len(), CALLEES_MAX).of(name));
-        }
-        all
+impl MeasureTable for Table {
+    fn measure(&mut self) -> Vec<Usage> {
+        self.usage(weft_host::now())
     }
 }

@@ -139,7 +139,7 @@ fn the_errors_of_one_port_do_not_fail_a_service_whose_default_port_works() {
 
         let tables = &mut [table];
         let stats = summary(tables, last(60), 10).services.remove(0).stats;
-        assert_eq!(tables[0].sizes(at(4000)), weft_host::TableSizes::default());
+        assert!(tables[0].usage(at(4000)).iter().all(|usage| usage.used == 0));
         (Health::of_traffic(&stats), Vec::from_iter(stats.ports.values().map(|port| port.error_rate)))
     };
 

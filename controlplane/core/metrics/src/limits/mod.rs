@@ -40,7 +40,12 @@ pub trait Measure: Send + Sync {
     fn measure(&self) -> Vec<Usage>;
 }
 
-impl<T: Measure> Measure for Mutex<T> {
+/// The same for a table behind a lock, which first drops its expired rows.
+pub trait MeasureTable: Send {
+    fn measure(&mut self) -> Vec<Usage>;
+}
+
+impl<T: MeasureTable> Measure for Mutex<T> {
     fn measure(&self) -> Vec<Usage> {
         self.lock().measure()
     }

@@ -66,6 +66,10 @@ limits! {
         "the peer gets no routes for further services",
     RootsForPeers "roots_for_peers" Refusal "roots of a CA with peers"
         "peers refuse updates. Rotate less often",
+    RevocationsOfPeering "revocations_of_peering" Refusal "revocations that one peer sends to another"
+        "replication between the peers stops. Shorten LeafCertTTL",
+    RevocationsBeforeUpgrade "revocations_before_upgrade" Refusal "revocations of a cluster with older servers"
+        "no further certificate can be revoked. Upgrade all servers",
     Grants "grants" Refusal "grants"
         "no further one can be given until one ends",
     Invariants "invariants" Refusal "invariants"
@@ -74,6 +78,14 @@ limits! {
         "no further one can be written. Combine their assertions",
     Canaries "canaries" Degradation "running canaries"
         "further ones wait",
+    RememberedEdges "remembered_edges" Degradation "remembered edges between services"
+        "new ones may not be remembered. Lower edge_retention_days",
+    RememberedHosts "remembered_hosts" Degradation "remembered edges to outside hosts"
+        "new ones may not be remembered. Lower edge_retention_days",
+    RememberedPlainCallers "remembered_plain_callers" Degradation "remembered callers without TLS"
+        "new ones may not be remembered. Lower edge_retention_days",
+    RememberedServices "remembered_services" Degradation "services with remembered edges"
+        "new ones may not be remembered. Lower edge_retention_days",
     BackupJobs "backup_jobs" Degradation "backup jobs"
         "a new one replaces the oldest. Forget retired ones",
 
@@ -84,6 +96,8 @@ limits! {
         "no further one can be written. Combine them",
     RuleBytesOfService "rule_bytes_of_service" Refusal "bytes of the compiled intentions of one service"
         "no further one can be written. Combine permissions",
+    NetworksOfService "networks_of_service" Refusal "source networks of one service"
+        "no further one can be allowed. Combine them",
     UpstreamsOfProxy "upstreams_of_proxy" Refusal "upstreams of one proxy"
         "its registration is refused. Use a transparent proxy",
     ServicesOfMachine "services_of_machine" Refusal "services in the join token of one machine"
@@ -104,14 +118,16 @@ limits! {
         "further ones are refused",
     Edges "edges" Degradation "edges with calls in the last hour"
         "further ones have no figures",
-    EdgeSubsets "edge_subsets" Degradation "subsets of these edges"
+    EdgeSubsets "edge_subsets" Degradation "subsets of edges"
+        "further ones have no figures",
+    EdgePorts "edge_ports" Degradation "ports of edges"
         "further ones have no figures",
     DiagnosedClusters "diagnosed_clusters" Degradation "clusters whose outcomes proxies report"
         "troubleshooting lacks further ones",
     RefusedPairs "refused_pairs" Degradation "pairs of services with refused calls"
         "further ones are counted without names",
-    TrialPairs "trial_pairs" Degradation "pairs of services in one trial"
-        "the trial is incomplete",
+    RefusalSeries "refusal_series" Degradation "metric series of refused calls"
+        "further pairs share one series",
     ObservedAddresses "observed_addresses" Degradation "outside hosts, or callers without TLS, in the last hour"
         "further ones are counted without names",
 

@@ -83,7 +83,10 @@ pub use load_balancer::{
 pub use mesh::{
     EscapedSlashesAction, HttpConfig, MESH_NAME, Mesh, MeshTls, RequestNormalization, TlsDirection, UnderscoresAction,
 };
-pub use network_intentions::{NetworkIntentions, NetworkRule, NetworkSource, SourceNetworkError, source_network};
+pub use network_intentions::{
+    NetworkIntentions, NetworkRule, NetworkSource, SOURCES_MAX as NETWORK_SOURCES_MAX, SourceNetworkError,
+    source_network,
+};
 pub use otel_access_log::{LogRetries, OtelAccessLog};
 pub use property_override::{PatchedResource, PropertyPatch};
 pub use protocol::Protocol;

@@ -17,7 +17,7 @@ use crate::is_default;
 use crate::names::ServiceName;
 
 /// Envoy gets a filter chain for each source.
-pub(super) const SOURCES_MAX: usize = 256;
+pub const SOURCES_MAX: usize = 256;
 const DESCRIPTION_BYTES_MAX: usize = 512;
 
 /// The `network-intentions` config entry. Its name is the destination service. Not part of Consul.
