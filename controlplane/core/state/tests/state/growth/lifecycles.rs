@@ -12,6 +12,7 @@ use weft_model::acl::{
     TokenForm,
 };
 use weft_model::autopilot::AutopilotConfig;
+use weft_model::backup::BackupOp;
 use weft_model::ca::CaState;
 use weft_model::catalog::{Node, Proxy, Service, ServiceKind, Upstream};
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite, Target};
@@ -41,6 +42,7 @@ pub(super) const LIFECYCLES: &[(Step, Step)] = &[
     (create_intentions, delete_intentions),
     (create_entries, delete_entries),
     (create_lock, delete_lock),
+    (report_backup, forget_backup),
     (create_acl, delete_acl),
     (create_machine, delete_machine),
     (create_datacenter, delete_datacenter),
@@ -255,6 +257,14 @@ fn delete_lock(run: &mut Run, names: &Names) {
     let since = run.primary.index();
     run.write(Command::LockDelayOver { key: names.name(""), since });
     run.write(Command::Kv(KvOp::new(KvVerb::DeleteTree, names.name.as_str())));
+}
+
+fn report_backup(run: &mut Run, names: &Names) {
+    run.write(Command::Backup(Box::new(BackupOp::Report { job: names.name(""), error: None, max_age: None })));
+}
+
+fn forget_backup(run: &mut Run, names: &Names) {
+    run.write(Command::Backup(Box::new(BackupOp::Forget { job: names.name("") })));
 }
 
 fn issue_leaf(run: &mut Run, names: &Names, holder: Uuid) {
