@@ -23,7 +23,9 @@ use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::kv::KvVerb;
 use weft_model::peering::{Dialer, PeerCluster, PeeringOp, PublishedRoutes, RoutedTarget, Side};
 use weft_model::registration::{Registration, ServiceRegistration};
+use weft_model::remembered::{Counterpart, EdgeKind, EdgesOp, Sighting};
 use weft_model::replication::{Change, Feed, ImportedInstance, Listing, Origin, Row};
+use weft_model::revocation::{Closes, Deletion, Holder, RevocationOp, RevokedHolder};
 use weft_model::{ApplyError, Command, KvOp, ServiceName, Session, TxnOp, rfc3339};
 use weft_state::StateView;
 use weft_state::history::BYTES_MAX;
@@ -45,6 +47,8 @@ pub(super) const LIFECYCLES: &[(Step, Step)] = &[
     (report_backup, forget_backup),
     (create_acl, delete_acl),
     (create_machine, delete_machine),
+    (create_holder, revoke_holder),
+    (report_edges, forget_edges),
     (create_datacenter, delete_datacenter),
     (create_peerings, delete_peerings),
     (abandon_objects, operate_cluster),
@@ -107,6 +111,12 @@ pub(super) fn found(run: &mut Run) {
     for number in 0..256 {
         run.write(Command::EventFire(Box::new(event(number))));
     }
+
+    // Revocations share 256 topics, by a hash of their services.
+    let rows =
+        (60_000..63_000).map(Names::of).map(|names| revocation(run, &names, names.name(""), Closes::Nothing)).collect();
+    run.write(RevocationOp::Merge(rows));
+    run.wait(super::YEAR);
 }
 
 /// The number of the token that is never deleted.
@@ -333,6 +343,41 @@ fn delete_machine(run: &mut Run, names: &Names) {
     run.acl(AclOp::Machine(Box::new(MachineOp::Remove(names.name("")))));
 }
 
+fn create_holder(run: &mut Run, names: &Names) {
+    run.acl(AclOp::TokenSet { token: Box::new(names.token(0)), form: TokenForm::Create });
+    issue_leaf(run, names, names.id(0));
+}
+
+fn revoke_holder(run: &mut Run, names: &Names) {
+    run.write(RevocationOp::Delete { deletion: Deletion::Token(names.id(0)), closes: Closes::Tcp, elsewhere: None });
+    run.write(RevocationOp::Merge(vec![revocation(run, names, "*/*".into(), Closes::All)]));
+}
+
+fn revocation(run: &Run, names: &Names, service: ServiceName, closes: Closes) -> (Holder, Arc<RevokedHolder>) {
+    let until = run.now.plus(MINUTE * 600);
+    let row = RevokedHolder { services: vec![service], at: run.now, until, closes, ..RevokedHolder::default() };
+    (Holder::new(names.number << 64), Arc::new(row))
+}
+
+fn report_edges(run: &mut Run, names: &Names) {
+    let mut sightings = Vec::new();
+    for caller in [names.name.as_str(), "web"] {
+        let counterparts = [
+            None,
+            Some(Counterpart::local(names.name("-db"))),
+            Some(Counterpart::Host { host: names.name(".example.com"), port: 443 }),
+            Some(Counterpart::Plain { address: Ipv4Addr::from(names.number as u32).into(), port: Some(80) }),
+        ];
+        sightings.extend(counterparts.map(|counterpart| Sighting::at(caller.into(), counterpart, run.now)));
+    }
+    run.write(Command::Edges(EdgesOp::Seen(sightings)));
+}
+
+/// The other edges expire.
+fn forget_edges(run: &mut Run, names: &Names) {
+    run.write(Command::Edges(EdgesOp::Forget { service: names.name(""), kind: EdgeKind::Host, to: None }));
+}
+
 fn datacenter(names: &Names) -> OtherDatacenter {
     OtherDatacenter {
         name: names.name(""),
@@ -396,6 +441,10 @@ fn create_peerings(run: &mut Run, names: &Names) {
         run.write(FederationOp::Peering(op));
     }
     import(run, names, Origin::Peer(names.name("")));
+
+    let (holder, row) = revocation(run, names, names.name(""), Closes::Tcp);
+    let changes = vec![Change::Set(Row::Revocation(holder, row)), Change::Set(Row::RevokedThrough(1))];
+    run.write(replicate(&run.primary, Feed::Instances(Origin::Peer(names.name(""))), changes));
 }
 
 fn delete_peerings(run: &mut Run, names: &Names) {

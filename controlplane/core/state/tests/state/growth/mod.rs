@@ -11,9 +11,12 @@ use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use weft_model::Command;
 use weft_model::acl::{AclOp, MachineOp};
+use weft_model::backup::BackupOp;
 use weft_model::config_entry::KINDS;
 use weft_model::datacenter::FederationOp;
 use weft_model::peering::PeeringOp;
+use weft_model::remembered::EdgesOp;
+use weft_model::revocation::RevocationOp;
 use weft_state::{RETENTION, State};
 
 use lifecycles::{LIFECYCLES, Names};
@@ -93,6 +96,9 @@ fn unused(run: &Run) -> Vec<String> {
         variants::<MachineOp>(),
         variants::<FederationOp>(),
         variants::<PeeringOp>(),
+        variants::<RevocationOp>(),
+        variants::<EdgesOp>(),
+        variants::<BackupOp>(),
     ]
     .concat();
     all.extend(KINDS.iter().map(|row| run::variant(&row.kind)));

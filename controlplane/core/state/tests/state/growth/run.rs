@@ -9,6 +9,7 @@ use weft_model::acl::AclOp;
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::feature::LEVEL;
 use weft_model::replication::{Change, Feed, Replication};
+use weft_model::revocation::RevocationOp;
 use weft_model::{ApplyError, Command, Envelope, Reply, RequestId, Timestamp};
 use weft_state::{State, apply_in_place};
 
@@ -91,9 +92,12 @@ impl Run {
     pub(super) fn wait(&mut self, time: Duration) {
         self.copy();
         self.now = self.now.plus(time);
-        for command in [Command::Acl(Box::new(AclOp::TokenReap)), Command::Prune] {
+        for command in [Command::Acl(Box::new(AclOp::TokenReap)), RevocationOp::Sweep.into(), Command::Prune] {
             self.write(command.clone());
             self.write_secondary(command);
+        }
+        if let Some(command) = self.primary.expired_edges(self.now) {
+            self.write(command);
         }
     }
 
@@ -102,8 +106,17 @@ impl Run {
         if let Command::ConfigUpsert { entry, .. } = command {
             self.used.insert(variant(&entry.kind()));
         }
+        if let Command::Edges(op) = command {
+            self.used.insert(variant(op));
+        }
+        if let Command::Backup(op) = command {
+            self.used.insert(variant(&**op));
+        }
         if let Command::Acl(op) = command {
             self.used.insert(variant(&**op));
+            if let AclOp::Revocation(op) = &**op {
+                self.used.insert(variant(&**op));
+            }
             if let AclOp::Machine(op) = &**op {
                 self.used.insert(variant(&**op));
             }
