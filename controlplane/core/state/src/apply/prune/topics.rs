@@ -79,6 +79,7 @@ impl State {
             | Topic::Replication
             | Topic::Peerings
             | Topic::Trial
+            | Topic::Revoked(_)
             | Topic::MeshDestinations
             | Topic::Transparent(_)
             | Topic::Everything => true,
