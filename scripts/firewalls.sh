@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
 
-scripts/packages.sh dbus haproxy iptables python3-firewall ufw >&2
+scripts/packages.sh dbus haproxy iptables python3-firewall python3-nftables ufw >&2
 
 dir=$WEFT_CACHE/firewalls
 if [ ! -d "$dir" ]; then
