@@ -125,6 +125,12 @@ async fn until_printed(host: &Host, line: &str, text: &str) {
     .await;
 }
 
+async fn all_is_verified_once_it_can_be_reached(host: &Host) {
+    until_printed(host, "weft verify", "? closed     db at [fd79::1]:5000: no server or proxy").await;
+    host.shell(&format!("{} ip route add fd79::/64 via fd78::1", host.client)).await.unwrap();
+    until_printed(host, "weft verify", "14 verified, 0 failed, 0 not known").await;
+}
+
 /// Runs a command when the unit is started, which is after `enable` has read the firewall.
 fn at_start(command: &str) {
     let script = fs::read_to_string("/run/host/systemctl").unwrap();
@@ -178,7 +184,7 @@ async fn a_loss_of_protection_shows_everywhere() {
     }
     let host = Host::start(&Drawn::default()).await;
     host.weft("transparent enable").await.unwrap();
-    until_printed(&host, "weft verify", "0 failed, 0 not known").await;
+    all_is_verified_once_it_can_be_reached(&host).await;
 
     let gauge = "curl -s $WEFT_HTTP_ADDR/v1/agent/metrics?format=prometheus | grep mesh_not_in_mesh";
     let (cause, cure) = BREACHES[1].commands(5000);
@@ -215,7 +221,7 @@ async fn each_breach_is_found_with_envoys() {
     let host = Host::start(&Drawn { has_envoy: true, ..Drawn::default() }).await;
     host.set_mode("strict").await;
     host.weft("transparent enable").await.unwrap();
-    until_printed(&host, "weft verify", "0 failed, 0 not known").await;
+    all_is_verified_once_it_can_be_reached(&host).await;
     for breach in BREACHES {
         finds(&host, "db", 5000, breach).await;
     }
