@@ -21,7 +21,7 @@ use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::discovery_chain::Target;
 use weft_policy::observed::proxies::ProxyRow;
-use weft_policy::verify::report::{Check, CheckResult, Problem, Verification};
+use weft_policy::verify::report::{Check, CheckResult, Hop, Problem, Verification};
 use weft_policy::verify::{Instance, PATHS_MAX, Path, Planner};
 use weft_state::{State, StateView};
 
@@ -161,11 +161,15 @@ fn plan(
         }
 
         work.instances = own.iter().filter_map(|proxy| planner.instance(proxy)).collect();
+        for reason in work.instances.iter().filter_map(|instance| instance.unserved.clone()) {
+            work.gaps.push(Problem::failed(reason, "Correct the setting").at(Hop::Sidecar));
+        }
         if *calls == Calls::All && node.is_empty() {
             work.paths = planner.incoming(service);
         }
         if *calls != Calls::None {
             work.paths.extend(planner.outgoing(&own));
+            work.gaps.extend(own.iter().flat_map(|proxy| planner.omitted_upstreams(proxy)));
         }
         if registered == 0 && work.paths.is_empty() {
             let message =

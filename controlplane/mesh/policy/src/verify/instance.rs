@@ -21,6 +21,8 @@ pub struct Instance {
     pub proxy: ProxyId,
     pub service: ServiceName,
     pub ports: Vec<Port>,
+    /// Why a port of the application has no public listener, and so is missing in `ports`.
+    pub unserved: Option<String>,
     /// The routable addresses at which the mesh knows the instance. Each needs a result.
     pub addresses: BTreeSet<IpAddr>,
     /// The addresses that the agent of its node reports for itself.
@@ -110,6 +112,7 @@ impl Instance {
             proxy: proxy.clone(),
             service: plan.service.clone(),
             ports,
+            unserved: plan.closed.as_ref().filter(|_| !has_no_port(&sidecar)).map(ToString::to_string),
             addresses: addresses.filter(|ip| is_routable(*ip)).collect(),
             agent_addresses: agent_addresses(view, &proxy.node),
             sidecar_ports,

@@ -144,6 +144,17 @@ impl<'a> Planner<'a> {
             .collect()
     }
 
+    /// The declared upstreams of a proxy that have no listener, and so no path.
+    #[must_use]
+    pub fn omitted_upstreams(&self, proxy: &ProxyId) -> Vec<Problem> {
+        let Some(plan) = plan::plan(&self.mesh, self.view, proxy, self.form(proxy)) else { return Vec::new() };
+        let problem = |name: &String| {
+            let message = format!("{proxy} has no listener for its upstream {name}");
+            Problem::failed(message, "Correct the upstream; `weft lint` says what is wrong with it").at(Hop::Caller)
+        };
+        plan.omitted.keys().map(problem).collect()
+    }
+
     fn form(&self, proxy: &ProxyId) -> ListenerForm {
         let is_built_in = self.proxies.get(proxy).is_some_and(|row| row.program.as_deref() == Some("weft"));
         if is_built_in { ListenerForm::BuiltInProxy } else { ListenerForm::LATEST }
