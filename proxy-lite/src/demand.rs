@@ -47,6 +47,11 @@ impl Demand {
         Some(InUse(Arc::clone(self), address))
     }
 
+    /// Whether a connection uses an address, or waits for its destination.
+    pub(crate) fn has_connections(&self) -> bool {
+        self.table.lock().used.values().any(|usage| usage.connections > 0)
+    }
+
     pub(crate) fn addresses(&self) -> BTreeSet<IpAddr> {
         self.table.lock().used.keys().copied().collect()
     }

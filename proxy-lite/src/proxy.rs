@@ -47,7 +47,7 @@ pub(crate) struct Proxy {
     node: Node,
     threads: Threads,
     session: Session,
-    demand: Arc<Demand>,
+    pub(crate) demand: Arc<Demand>,
     /// The certificate for this proxy's own private key. `None`: none is issued yet, or the control plane makes the
     /// keys.
     credentials: Option<Credentials>,

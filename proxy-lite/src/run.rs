@@ -19,6 +19,7 @@ use crate::admin::{Admin, ProxyView, SetLogLevel};
 use crate::clients::ClientLimits;
 use crate::conn::limit_receive_buffers;
 use crate::control_plane::ControlPlane;
+use crate::demand::Demand;
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
 use crate::lifecycle::{self, Lifecycle, Listeners};
 use crate::prober::Prober;
@@ -93,6 +94,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let store = StateStore::new(state, &node);
     let shared = (view, Arc::clone(&stats), lifecycle_receiver.clone());
     let mut proxy = Proxy::new(node.clone(), (threads, gateway.map(within_file_limit)), store, inherited, shared)?;
+    let demand = Arc::clone(&proxy.demand);
 
     let (reporting, end) = tokio::sync::oneshot::channel();
     let reports = reports::send(node.clone(), control_plane.token.clone(), Arc::clone(&stats), proxy.connection(), end);
@@ -130,7 +132,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
         // end.
         tokio::select! {
             () = proxy.follow(&control_plane) => {}
-            _ = timeout(drain_time, until_no_clients(&stats, LOOK_EVERY)) => {}
+            _ = timeout(drain_time, until_no_clients(&stats, &demand, LOOK_EVERY)) => {}
         }
     };
     let outcome = tokio::select! {
@@ -157,7 +159,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
             state.closed = state.closed.max(Listeners::Inbound);
         });
         proxy.apply_config(None).await;
-        let _ = timeout(ACCEPTING_MAX, until_no_clients(&stats, LOOK_EVERY / 100)).await;
+        let _ = timeout(ACCEPTING_MAX, until_no_clients(&stats, &demand, LOOK_EVERY / 100)).await;
     }
     proxy.end(until).await?;
 
@@ -257,11 +259,11 @@ async fn confirm_takeover(
 }
 
 /// Waits until no client is connected to the proxy.
-async fn until_no_clients(stats: &Stats, every: Duration) {
+async fn until_no_clients(stats: &Stats, demand: &Demand, every: Duration) {
     loop {
         // Connections are counted after their TLS handshake: wait before the first check, too.
         sleep(every).await;
-        if stats.connections() == 0 {
+        if stats.connections() == 0 && !demand.has_connections() {
             return;
         }
     }
