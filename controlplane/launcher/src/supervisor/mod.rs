@@ -17,7 +17,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::process::stop_signal;
@@ -36,6 +36,8 @@ const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
 const RESTART_PAUSE: Duration = Duration::from_millis(900);
 /// The timeout of `weft version`, which tests that an installed binary works.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long proxies get to connect the calls that they have accepted, before they stop for a restart.
+const CONNECTING_TIME: Duration = Duration::from_secs(1);
 
 const SHUTDOWN: Shutdown = Shutdown {
     grace_period: Duration::from_secs(15),
@@ -105,6 +107,7 @@ pub async fn run(sidecars: Sidecars, env: &Env) -> CommandResult {
                 if proxies.prepare_restart() {
                     return Ok(DONE);
                 }
+                sleep(CONNECTING_TIME).await;
                 break;
             }
             _ = &mut stop => break,

@@ -92,6 +92,7 @@ pub struct Machine {
     closed_ports: ClosedPorts,
     /// Until when connections wait for a proxy that does not listen, instead of being refused.
     awaits_proxies_until: Instant,
+    are_proxies_stopping: bool,
     slices: Slices,
     host: Namespace,
     /// The other network namespaces that own a service.
@@ -137,6 +138,7 @@ impl Machine {
             dns_cache,
             closed_ports,
             awaits_proxies_until: Instant::now() + READY_MAX,
+            are_proxies_stopping: false,
             slices: Slices::default(),
             host: Namespace::host(),
             namespaces: BTreeMap::new(),
@@ -309,7 +311,12 @@ impl Machine {
 
         let in_mesh = self.closed_ports.in_mesh.borrow().clone();
         let awaits_proxies = Instant::now() < self.awaits_proxies_until;
-        let unavailable = Unavailable { in_mesh: &in_mesh, local: &self.closed_ports.local, awaits_proxies };
+        let unavailable = Unavailable {
+            in_mesh: &in_mesh,
+            local: &self.closed_ports.local,
+            awaits_proxies,
+            are_proxies_stopping: self.are_proxies_stopping,
+        };
 
         let mut are_all_written = true;
         for namespace in std::iter::once(&mut self.host).chain(self.namespaces.values_mut()) {

@@ -54,6 +54,7 @@ impl Machine {
         }
 
         self.awaits_proxies_until = Instant::now() + READY_MAX;
+        self.are_proxies_stopping = true;
         if self.saved.is_some() {
             self.configure_namespaces(&mut Vec::new());
         }

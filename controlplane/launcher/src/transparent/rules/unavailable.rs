@@ -23,6 +23,8 @@ pub(in crate::transparent) struct Unavailable<'a> {
     pub(in crate::transparent) local: &'a BTreeMap<String, Vec<u16>>,
     /// Whether a proxy that does not listen will do so shortly.
     pub(in crate::transparent) awaits_proxies: bool,
+    /// Whether the proxies are about to stop for a restart. They would accept outbound connections until they end.
+    pub(in crate::transparent) are_proxies_stopping: bool,
 }
 
 impl Rules<'_> {
@@ -33,7 +35,7 @@ impl Rules<'_> {
         }
         match self.firewall_sees {
             FirewallView::Sidecars => chains.push(self.refuse_arrivals(unavailable.local)),
-            FirewallView::Applications if unavailable.awaits_proxies => chains.push(self.await_proxies()),
+            FirewallView::Applications if unavailable.awaits_proxies => chains.push(self.await_proxies(unavailable)),
             FirewallView::Applications => {}
         }
 
@@ -75,11 +77,16 @@ impl Rules<'_> {
     }
 
     /// Drops the SYNs that the kernel would refuse for lack of a proxy. Clients send them again.
-    fn await_proxies(&self) -> Chain {
+    fn await_proxies(&self, unavailable: &Unavailable<'_>) -> Chain {
         let redirected = self.workloads.iter().filter(|workload| workload.is_redirected);
         let ports: Vec<_> = redirected.flat_map(|workload| workload.sidecar.listeners()).collect();
 
         let mut chain = Chain::filter("waiting", Hook::Input, LAST);
+        if unavailable.are_proxies_stopping {
+            for port in self.sidecars().filter_map(|sidecar| sidecar.outbound_port) {
+                chain.add(packets().syn().tcp_dport(port).conntrack(Conntrack::DestinationTranslated).then(Drop));
+            }
+        }
         if !ports.is_empty() {
             let to_proxies = packets().syn().tcp_dport(any_of(&ports));
             chain.add(to_proxies.clone().with_socket().then(Accept));
