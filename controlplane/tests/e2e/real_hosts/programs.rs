@@ -55,14 +55,17 @@ async fn firewalld_decides_as_before() {
     let zones = "set -e
         firewall-cmd --permanent --zone work --add-source 10.79.0.2 --add-source 10.78.0.2
         firewall-cmd --permanent --zone work --add-port 5000/tcp
-        firewall-cmd --permanent --add-port 8080/tcp --add-forward-port port=80:proto=tcp:toport=8080
+        firewall-cmd --permanent --add-port 8080/tcp
+        firewall-cmd --permanent --add-forward-port port=80:proto=tcp:toport=8080
         firewall-cmd --reload";
     host.shell(zones).await.unwrap();
     moves_unchanged(&host, "firewall-cmd --reload").await;
 
     let egress = "set -e
         firewall-cmd --permanent --new-policy egress
-        firewall-cmd --permanent --policy egress --add-ingress-zone HOST --add-egress-zone ANY --add-port 7000/tcp
+        firewall-cmd --permanent --policy egress --add-ingress-zone HOST
+        firewall-cmd --permanent --policy egress --add-egress-zone ANY
+        firewall-cmd --permanent --policy egress --add-port 7000/tcp
         firewall-cmd --permanent --policy egress --set-target DROP
         firewall-cmd --reload";
     host.shell(egress).await.unwrap();
