@@ -177,6 +177,7 @@ on db-2 systemctl restart postgresql@15-main
 until_ok prints '^10.80.0.12\|streaming' on db-1 runuser -u postgres -- psql -tAc 'select client_addr, state from pg_stat_replication'
 until_ok works
 on db-1 systemctl stop redis-server
+until_ok prints 'Connection refused' as_shop redis-cli -h db-1 ping
 master() { as_shop redis-cli -h db-2 -p 26379 sentinel get-master-addr-by-name main; }
 until_ok prints '^10.80.0.1[23]' master
 until_ok prints 'connected_slaves:1' as_shop redis-cli -h "$(master | head -n 1)" info replication
@@ -194,6 +195,15 @@ asking=$!
 for _ in 1 2; do on db-2 systemctl reload weft-transparent; done
 wait $asking
 say "a reload of the unit loses no query"
+
+as_shop sh -ec 'until [ -e /srv/restarted ]; do redis-cli -h db-2 ping; sleep 0.02; done' >/dev/null &
+calling=$!
+on app-1 systemctl restart weft-transparent
+[ -n "${ENVOY:-}" ] || on db-2 systemctl restart weft-transparent
+sleep 5
+on app-1 touch /srv/restarted
+wait $calling
+say "a restart of the unit fails no call"
 
 on app-1 sed -i '/^service "blog"/s/ }$/ slice = "blog.slice" }/' /etc/weft-transparent.hcl
 in_slice() { on app-1 systemd-run --quiet --wait --pipe --slice blog.slice --uid shop redis-cli -h db-1 ping; }

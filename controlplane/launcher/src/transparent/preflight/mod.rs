@@ -8,6 +8,8 @@ mod conflicts;
 mod iptables;
 mod nft;
 mod ruleset;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::io;
