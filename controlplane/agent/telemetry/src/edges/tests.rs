@@ -135,7 +135,7 @@ fn the_errors_of_one_port_do_not_fail_a_service_whose_default_port_works() {
             }
             table.record(calls, at(5));
         }
-        assert_eq!(table.sizes(at(5)).ports, ports.len());
+        assert!(table.usage(at(5)).contains(&weft_metrics::limits::Limit::EdgePorts.usage(ports.len(), 20_000)));
 
         let tables = &mut [table];
         let stats = summary(tables, last(60), 10).services.remove(0).stats;
