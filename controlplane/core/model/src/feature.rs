@@ -307,6 +307,14 @@ pub const FEATURES: &[Feature] = &[
     },
     Feature { level: SOURCE_NETWORKS, name: "intentions for source networks", is_written_by: uses_networks },
     Feature {
+        level: SOURCE_NETWORKS,
+        name: "trials with source networks",
+        is_written_by: |command| {
+            let Command::TrialStart(trial) = command else { return false };
+            trial.services.values().any(|service| service.networks.is_some())
+        },
+    },
+    Feature {
         level: REMEMBERED_EDGES,
         name: "remembered edges",
         is_written_by: |command| {

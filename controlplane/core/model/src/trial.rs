@@ -1,9 +1,11 @@
 //! A trial: intentions that are not committed yet, by which sidecars judge live requests without enforcing the result.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config_entry::{NetworkIntentions, NetworkRule};
 use crate::intention::{DefaultPolicy, Intention};
 use crate::remembered::Losses;
 use crate::{ServiceName, Timestamp};
@@ -43,6 +45,20 @@ pub struct TrialService {
     /// Whether the service would stop accepting connections without TLS.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub becomes_strict: bool,
+    /// The networks from which it would still accept them then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub networks: Option<NetworkIntentions>,
+}
+
+impl TrialService {
+    /// Whether the service would refuse a connection without TLS that it accepts now.
+    #[must_use]
+    pub fn refuses_plain(&self, from: Option<IpAddr>, port: Option<u16>) -> bool {
+        let mut rules = self.networks.iter().flat_map(NetworkIntentions::rules);
+        let is_admitted =
+            from.is_some_and(|from| rules.any(|rule| rule.covers(NetworkRule { network: from.into(), port })));
+        self.becomes_strict && !is_admitted
+    }
 }
 
 impl Trial {

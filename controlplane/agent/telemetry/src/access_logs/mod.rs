@@ -141,8 +141,18 @@ impl LocalAccessLogs {
         // This server may have learnt of the trial late.
         let during = RefusalQuery { window: now.since(since), ..RefusalQuery::default() };
         let callers = self.plain_callers.lock().select(&during, now);
-        for caller in callers.iter().filter(|caller| is_strict(&caller.to)) {
-            counts.plain_connections.entry(caller.to.clone()).or_insert(1);
+        for caller in callers {
+            let Some(tried) = trial.value.services.get(&caller.to) else { continue };
+            // The row of further addresses does not tell whether the tried networks contain them.
+            if caller.address.is_none() && tried.networks.is_some() {
+                continue;
+            }
+
+            let ports = caller.called.iter().map(|called| Some(called.port()));
+            let mut ports = ports.chain(caller.called.is_empty().then_some(None));
+            if ports.any(|port| tried.refuses_plain(caller.address, port)) {
+                counts.plain_connections.entry(caller.to.clone()).or_insert(1);
+            }
         }
         counts
     }

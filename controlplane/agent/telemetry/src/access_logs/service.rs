@@ -140,8 +140,7 @@ impl Receiver {
                 self.logs.taps.offer(&service, &requests);
             }
             (Log::PlainCallers, Some(LogEntries::TcpLogs(logs))) => {
-                let is_tried = |trial: &Trial| trial.services.get(&service).is_some_and(|tried| tried.becomes_strict);
-                let trial = view.trial_of(&service).filter(|trial| is_tried(&trial.value));
+                let trial = view.trial_of(&service);
                 for connection in logs.log_entry.iter().filter_map(|entry| reader.plain_connection(entry)) {
                     self.logs.plain_callers.lock().add(&service, connection, weft_host::now());
                     let (called, port) = connection.called.map(|called| (called.ip(), called.port())).unzip();
@@ -150,7 +149,10 @@ impl Receiver {
                         Counterpart::Plain { address: connection.from, port },
                         called,
                     );
-                    if let Some(trial) = &trial {
+                    if let Some(trial) = trial
+                        && let Some(tried) = trial.value.services.get(&service)
+                        && tried.refuses_plain(Some(connection.from), port)
+                    {
                         self.logs.trial.lock().add_plain(trial.create_index, &service, connection.is_new);
                     }
                 }

@@ -85,8 +85,8 @@ pub fn losses(
     // The edges of a service are next to each other.
     for of_service in edges.chunk_by(|one, next| one.service == next.service) {
         for edge in of_service {
-            if edge.counterpart == Counterpart::Further(EdgeKind::Service) {
-                period.not_known.push(format!("{} calls more services than are remembered", edge.service));
+            if matches!(edge.counterpart, Counterpart::Further(_)) {
+                period.not_known.push(format!("there was no room for {edge}"));
             }
             lost.extend(judge.loss(edge, of_service).map(|loss| LostEdge { edge: edge.clone(), loss }));
         }
@@ -231,7 +231,16 @@ impl Judge<'_> {
     }
 
     fn of_plain_caller(&self, edge: &RememberedEdge) -> Option<Loss> {
-        let is_admitted = self.sides.each_ref().map(|calls| is_permissive(calls.router.view, &edge.service));
+        let is_admitted = self.sides.each_ref().map(|calls| {
+            let view = calls.router.view;
+            let has_network = if let Counterpart::Plain { address, port } = edge.counterpart {
+                view.admitting_network(&edge.service, address, port).is_some()
+            } else {
+                // The further addresses of a service that is open to the public are taken for its visitors.
+                view.network_rules(&edge.service).iter().any(|rule| rule.network.bits() == 0)
+            };
+            has_network || is_permissive(view, &edge.service)
+        });
         if is_admitted != [true, false] {
             return None;
         }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_mesh::call::{Basis, CallView, Caller, End, Guard, Ports};
 use weft_mesh::{authz, effective, plan};
 use weft_model::catalog::ServiceKind;
-use weft_model::config_entry::{Kind, Protocol};
+use weft_model::config_entry::{Kind, NetworkIntentions, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::{ALL, WILDCARD};
 use weft_model::trial::{Trial, TrialService};
@@ -70,7 +70,10 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
         let keeps_intentions = was == intentions;
         if !keeps_intentions || becomes_strict || (has_other_default && depends_on_default(&before, name)) {
             let intentions = if keeps_intentions { Vec::new() } else { intentions };
-            services.insert(name.clone(), TrialService { intentions, keeps_intentions, is_http, becomes_strict });
+            let networks =
+                if becomes_strict { after.document::<NetworkIntentions>(name.as_str()).cloned() } else { None };
+            services
+                .insert(name.clone(), TrialService { intentions, keeps_intentions, is_http, becomes_strict, networks });
         }
     }
     Ok(services)
@@ -258,7 +261,11 @@ fn enforced(view: &StateView<'_>, service: &ServiceName) -> Vec<Intention> {
 #[must_use]
 pub fn is_outdated(state: &State, trial: &Trial) -> bool {
     let of_service = |name: &ServiceName| {
-        [Topic::Intentions(name.clone()), Topic::ConfigEntry(Kind::ServiceDefaults, name.to_string())]
+        [
+            Topic::Intentions(name.clone()),
+            Topic::ConfigEntry(Kind::ServiceDefaults, name.to_string()),
+            Topic::ConfigEntry(Kind::NetworkIntentions, name.to_string()),
+        ]
     };
     let general = [
         Topic::Intentions(WILDCARD.into()),

@@ -123,6 +123,19 @@ fn strict_mode_loses_callers_without_tls_and_only_strangers_stop_its_trial() {
         "10.0.0.9 -> db:5432 without TLS: All, 10.0.0.1 -> db:5432 without TLS: Possible"
     );
 
+    let network = |port: u16| {
+        entry(
+            json!({"Kind": "network-intentions", "Name": "db", "Sources": [{"Network": "10.0.0.0/24", "Port": port}]}),
+        )
+    };
+    assert_eq!(lost(&mesh(), vec![strict.clone(), network(5432)]), "");
+    assert_eq!(lost(&mesh(), vec![strict.clone(), network(80)]), lost(&mesh(), vec![strict.clone()]));
+
+    let tried = weft_policy::trial::services(&mesh(), &after(&mesh(), [strict.clone(), network(5432)])).unwrap();
+    let refuses = |(from, port): (&str, _)| tried["db"].refuses_plain(from.parse().ok(), port);
+    let connections = [("10.0.0.9", Some(5432)), ("10.0.0.9", None), ("10.0.1.9", Some(5432))];
+    assert_eq!(connections.map(refuses), [false, true, true]);
+
     let listed = lost_on(21, &mesh(), vec![strict]);
     assert_eq!(objection(&listed), None);
     assert!(objection(&Losses { is_binding: true, ..listed }).unwrap().contains("a remembered caller"));

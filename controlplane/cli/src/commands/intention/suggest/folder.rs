@@ -31,20 +31,20 @@ pub(super) fn write(folder: &Path, suggested: &[Value], rules: &Rules, format: S
     for entry in suggested {
         let name = document::text(entry, "Name").unwrap_or_default();
         let kind = document::text(entry, "Kind").unwrap_or_default();
-        let is_destination = kind == "service-defaults";
+        let is_other_kind = kind != "service-intentions";
         let new = folder.join(export::layout::path(&format!("{kind}/{name}"), format.extension()));
         let refuse = |path: &Path, why: &str| {
             Err(Failure::new(printable(&format!("No file was written: {} {why}", path.display()))))
         };
 
-        let existing_file = if is_destination { None } else { existing.remove(name) };
+        let existing_file = if is_other_kind { None } else { existing.remove(name) };
         let (path, syntax) = match existing_file {
             Some(Existing { path, syntax: Some(syntax), .. }) if force => (path, syntax),
             Some(Existing { path, syntax: Some(_), .. }) => return refuse(&path, "exists. Overwrite it with --force"),
             Some(Existing { path, .. }) => {
                 return refuse(&path, &format!("has the intentions of {name}, and must be edited by hand"));
             }
-            None if new.exists() && !(force && is_destination) => return refuse(&new, "has other contents. Rename it"),
+            None if new.exists() && !(force && is_other_kind) => return refuse(&new, "has other contents. Rename it"),
             None => (new, format),
         };
         texts.push((path, syntax.render(entry)));

@@ -3,6 +3,7 @@
 mod coverage;
 mod folder;
 mod outside;
+mod plain;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,13 +13,13 @@ use serde_json::{Value, json};
 use weft_api::offline::{Offline, Refusal};
 use weft_api::wire::access_logs::OutsideAnswer;
 use weft_api::wire::edges::EdgesAnswer;
-use weft_api::wire::remembered::CallRow;
+use weft_api::wire::remembered::{CallRow, RememberedAnswer};
 use weft_api::wire::topology::ServiceRow;
 use weft_api::wire::txn::ConfigRequest;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, ClientError, HttpFlags, ServiceArg};
-use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
+use weft_model::config_entry::{ConfigEntry, NetworkIntentions, ServiceIntentions};
 use weft_model::decode::DecodeError;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{ErrorCode, ServiceName, TxnError};
@@ -67,6 +68,9 @@ pub(crate) struct Suggest {
     /// Suggest destinations and intentions for the connections to hosts outside the mesh instead
     #[arg(long, conflicts_with = "to")]
     outside: bool,
+    /// Suggest source networks for the remembered callers without TLS instead
+    #[arg(long, conflicts_with_all = ["from", "outside", "refused"])]
+    plain: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -90,6 +94,13 @@ struct DeclaredCall {
     need: Option<Need>,
 }
 
+/// The suggested entries, and the rows of their report.
+struct Suggestion {
+    entries: Vec<Value>,
+    added: Vec<[String; 2]>,
+    left_out: Vec<[String; 2]>,
+}
+
 /// The stored intentions by their destination.
 type Rules = BTreeMap<ServiceName, ServiceIntentions>;
 
@@ -103,6 +114,8 @@ impl Suggest {
         let unscoped = client.clone().without_namespace();
         if self.outside {
             self.suggest_for_egress(&client, &unscoped).await
+        } else if self.plain {
+            self.suggest_for_plain_callers(&client, &unscoped).await
         } else {
             self.suggest_for_mesh(&client, &unscoped).await
         }
@@ -124,7 +137,7 @@ impl Suggest {
             outside::add_remembered(&mut answer.calls, memory.hosts);
         }
 
-        let outside::Suggestion { entries, added, left_out } = outside::suggest(&answer.calls, &stored, self.refused);
+        let Suggestion { entries, added, left_out } = outside::suggest(&answer.calls, &stored, self.refused);
 
         let caution = "The names are those that the applications have sent: check each one before you allow it.\n";
         report += &match section("New intentions", added) {
@@ -134,6 +147,25 @@ impl Suggest {
         report.extend(section("Left out", left_out));
         report += &labels::unseen_outside(&answer);
         self.finish(&report, &entries, &stored)
+    }
+
+    /// Suggests the source networks for the callers without TLS. `unscoped` is `client` without its namespace.
+    async fn suggest_for_plain_callers(&self, client: &Client, unscoped: &Client) -> CommandResult {
+        let to = self.to.as_ref().map(|to| to.full(client));
+        let request =
+            unscoped.get(remembered::PATH).param_if("window", self.window.as_deref()).param_if("to", to.as_deref());
+        let mut memory: RememberedAnswer = request.read().await.context("Error reading the callers")?;
+        memory.plain_callers.retain(|caller| client.includes(caller.to.as_str()));
+
+        let request = unscoped.get("/v1/config/network-intentions");
+        let networks: Vec<NetworkIntentions> = request.read().await.context("Error reading the source networks")?;
+        let Suggestion { entries, added, left_out } = plain::suggest(&memory.plain_callers, &networks);
+
+        let caution = "Anybody could connect to a permissive service: check each address before you allow it.\n";
+        let mut report = remembered::period(&memory.period);
+        report += &section("New intentions", added).map_or(NOTHING.to_owned(), |added| added + caution);
+        report.extend(section("Left out", left_out));
+        self.finish(&report, &entries, &stored_intentions(unscoped).await?)
     }
 
     /// Suggests the intentions for the calls between services. `unscoped` is `client` without its namespace.

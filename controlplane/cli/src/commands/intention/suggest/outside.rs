@@ -9,18 +9,11 @@ use weft_model::ServiceName;
 use weft_model::discovery_chain::digest;
 use weft_model::names::{ALL, WILDCARD};
 
-use super::{Pairs, extended};
+use super::{Pairs, Suggestion, extended};
 use crate::remembered;
 
 /// The length to which the host in the name of a destination is cut, so that the name is a label of DNS.
 const HOST_MAX: usize = 36;
-
-pub(super) struct Suggestion {
-    pub(super) entries: Vec<Value>,
-    /// The rows of the report.
-    pub(super) added: Vec<[String; 2]>,
-    pub(super) left_out: Vec<[String; 2]>,
-}
 
 /// Adds the hosts that have had no connection in the last hour.
 pub(super) fn add_remembered(rows: &mut Vec<OutsideRow>, remembered: Vec<HostRow>) {
