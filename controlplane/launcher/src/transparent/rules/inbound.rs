@@ -80,7 +80,7 @@ impl Rules<'_> {
 
             for version in IpVersion::BOTH {
                 let mut allowed = Vec::new();
-                for &address in self.addresses_of(sidecar) {
+                for address in self.addresses_of(sidecar, port) {
                     if IpVersion::of(address) == version && !address.is_loopback() {
                         allowed.push(Addresses::from(address));
                     }

@@ -228,12 +228,19 @@ impl Rules<'_> {
         self.workloads.iter().map(|workload| workload.sidecar)
     }
 
-    /// The addresses by which the mesh knows an instance: the one in its registration, or else those of the node.
-    fn addresses_of<'a>(&'a self, sidecar: &'a Sidecar) -> &'a [IpAddr] {
-        match &sidecar.address {
-            Some(address) => std::slice::from_ref(address),
-            None => self.node_addresses,
+    /// The addresses by which the mesh knows a port of an instance: the one in its registration, or else those of the node.
+    /// A further address of the node does not count if another instance is registered there with this port.
+    fn addresses_of(&self, sidecar: &Sidecar, port: u16) -> Vec<IpAddr> {
+        if let Some(address) = sidecar.address {
+            return vec![address];
         }
+
+        let is_taken = |address: IpAddr| {
+            self.sidecars().any(|other| other.address == Some(address) && other.ports.contains_key(&port))
+        };
+        let mut addresses = self.node_addresses.iter().copied();
+        let advertised = addresses.next();
+        advertised.into_iter().chain(addresses.filter(|address| !is_taken(*address))).collect()
     }
 
     fn sent_by_proxies(&self) -> Packets {

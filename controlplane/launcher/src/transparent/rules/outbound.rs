@@ -98,7 +98,7 @@ impl Rules<'_> {
             } else {
                 DnatToPort(neighbour.listener_port)
             };
-            for &address in self.addresses_of(neighbour.sidecar) {
+            for address in self.addresses_of(neighbour.sidecar, neighbour.port) {
                 if !address.is_loopback() {
                     chain.add(to_socket(SocketAddr::new(address, neighbour.port)).then(translation));
                 }
@@ -108,7 +108,7 @@ impl Rules<'_> {
         // A service reaches itself directly: at any local address, or only at its own if another service has the same port.
         for protected in &caller_ports {
             let is_shared = neighbour_ports.iter().any(|neighbour| neighbour.port == protected.port);
-            let address = match self.addresses_of(protected.sidecar).first() {
+            let address = match self.addresses_of(protected.sidecar, protected.port).first() {
                 Some(&address) if is_shared => address,
                 _ => Ipv4Addr::UNSPECIFIED.into(),
             };

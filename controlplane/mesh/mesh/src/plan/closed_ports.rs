@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use weft_model::ServiceName;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::registration::transparent::CLOSED_PORTS_META;
-use weft_state::{Sidecar, StateView};
+use weft_state::{Claim, Sidecar, StateView};
 
 use super::destinations;
 use super::instances::has_direct_calls;
@@ -40,6 +40,11 @@ pub fn closed_ports(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<SocketAddr, S
 }
 
 fn is_closed(view: &StateView<'_>, instance: &Sidecar, port: u16) -> bool {
+    // On the caller's machine, a shared address may lead to another program.
+    if instance.claim == Claim::Shared {
+        return false;
+    }
+
     let Some(reported) = instance.registration.meta.get(CLOSED_PORTS_META) else { return false };
     if !reported.split(',').any(|closed| closed.parse() == Ok(port)) || !has_direct_calls(view, instance) {
         return false;
