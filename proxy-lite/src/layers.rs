@@ -40,6 +40,7 @@ const ORDER: &[&str] = &[
     "address",
     "decode",
     "control_plane",
+    "receive_budget",
     "buffer",
     "clock",
     "ids",

@@ -34,6 +34,7 @@ mod listener;
 mod matcher;
 mod prober;
 mod proxy;
+mod receive_budget;
 mod refresh;
 mod reports;
 mod request;

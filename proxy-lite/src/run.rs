@@ -17,13 +17,13 @@ use weft_proto::envoy::core::Node;
 use crate::access_log::agent;
 use crate::admin::{Admin, ProxyView, SetLogLevel};
 use crate::clients::ClientLimits;
-use crate::conn::limit_receive_buffers;
 use crate::control_plane::ControlPlane;
 use crate::demand::Demand;
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
 use crate::lifecycle::{self, Lifecycle, Listeners};
 use crate::prober::Prober;
 use crate::proxy::Proxy;
+use crate::receive_budget;
 use crate::reports;
 use crate::state::{StateDir, StateStore};
 use crate::stats::Stats;
@@ -48,7 +48,7 @@ pub struct Settings {
     pub threads: usize,
     /// The limits for the clients of a gateway; `None`: the proxy is a sidecar.
     pub gateway: Option<ClientLimits>,
-    /// The bytes by which the receive buffers of all sockets may grow; 0: no limit.
+    /// The bytes by which all receive buffers and HTTP/2 windows may grow; 0: no limit.
     pub socket_memory: usize,
     /// Sets the log level of the process; `None`: the admin interface cannot change it.
     pub set_log_level: Option<SetLogLevel>,
@@ -66,7 +66,7 @@ pub struct Settings {
 /// The proxy cannot start, or does not replace its predecessor in time.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     if settings.socket_memory > 0 {
-        limit_receive_buffers(settings.socket_memory);
+        receive_budget::set(settings.socket_memory);
     }
     let Settings {
         node,

@@ -28,15 +28,17 @@ async fn paused_downloads_stay_within_the_budget_and_resume() {
         .register(&caller("web", free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": upstream }])))
         .await;
     let address = agent.address();
-    let flags = ["--sidecar-for=api", "--state-dir=", "--max-socket-memory=2", "--http-addr", &address];
-    let api = Sidecar::own(scratch.path(), "api", free_port(), &flags);
-    let _web = Sidecar::built_in_sidecar_for(&scratch, &agent, "web").await;
+    let [api, web] = ["api", "web"].map(|name| {
+        let flags = ["--sidecar-for", name, "--state-dir=", "--max-socket-memory=2", "--http-addr", &address];
+        Sidecar::own(scratch.path(), name, free_port(), &flags)
+    });
     until("a call succeeds", 10 * SECOND, async || {
         let Ok(mut stream) = TcpStream::connect(("127.0.0.1", upstream)).await else { return false };
         stream.read_u8().await.is_ok()
     })
     .await;
 
+    let before = web.memory();
     let mut part = vec![0; 4 << 20];
     let mut downloads = Vec::new();
     for _ in 0..DOWNLOADS {
@@ -51,12 +53,15 @@ async fn paused_downloads_stay_within_the_budget_and_resume() {
         sizes.len() >= DOWNLOADS && sizes.iter().sum::<usize>() < (4 << 20) + sizes.len() * (128 << 10),
         "{sizes:?}"
     );
-    assert!(api.stat(USAGE).await > 0);
+    assert!(api.stat(USAGE).await > 50);
+    // Between built-in sidecars, a connection is an HTTP/2 stream, whose window is memory of the process.
+    let grown = web.memory().saturating_sub(before);
+    assert!(grown < DOWNLOADS as u64 * 1024, "{grown} KiB");
 
     for mut stream in downloads {
         stream.read_exact(&mut part).await.unwrap();
     }
-    until("the budget is free again", 10 * SECOND, async || api.stat(USAGE).await == 0).await;
+    until("the budget is free again", 10 * SECOND, async || api.stat(USAGE).await < 50).await;
 }
 
 /// The kernel's sizes of the receive buffers of the connections to a port.

@@ -26,7 +26,6 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 
 pub(crate) use http2_connection::{Connection, Event, IDLE_MAX, is_preface};
-pub(crate) use receive_buffer::limit_receive_buffers;
 pub(crate) use tunnel::{HalfClose, Observer, Sender, tunnel};
 
 use crate::address::NetAddr;

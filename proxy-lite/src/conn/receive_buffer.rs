@@ -1,15 +1,10 @@
-//! Keeps the receive buffers of all TCP sockets within a budget.
+//! Keeps the receive buffer of a TCP socket within the budget. The kernel charges it to the proxy's control group.
 //!
-//! The kernel grows the buffer of a fast connection to megabytes, fills it once the proxy stops reading, and charges it to
-//! the proxy's control group. Queued bytes cannot be taken back, so a buffer counts with its size, even while it is empty.
-//!
-//! Setting a size turns the kernel's tuning off for good. That is only done once half of the budget is in use.
-
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+//! Setting a size turns the kernel's tuning off for good, so that is only done to a buffer that outgrows its allowance.
 
 use socket2::SockRef;
-use weft_metrics::limits::{Limit, Measure, Usage, watched};
+
+use crate::receive_budget::Claim;
 
 /// The size with which the kernel begins. Each socket may have it, and only the growth beyond it counts.
 pub(super) const INITIAL_SIZE: usize = 128 << 10;
@@ -17,30 +12,13 @@ pub(super) const INITIAL_SIZE: usize = 128 << 10;
 /// A buffer only grows while it is read, so its size is checked after this number of bytes.
 const CHECK_EVERY: usize = 128 << 10;
 
-/// A buffer with a fixed size gets this fraction of the unused budget, so that many more find room.
-const SHARES: usize = 32;
-
-/// The memory limit is that of the process, and so is the budget.
-static BUDGET: OnceLock<Arc<Budget>> = OnceLock::new();
-
-struct Budget {
-    max: usize,
-    used: AtomicUsize,
-}
-
-/// One socket's part of the budget.
 #[derive(Default)]
 pub(super) struct ReceiveBuffer {
     /// The number of bytes that were read since the last check.
     unchecked: usize,
-    growth: usize,
+    claim: Claim,
     /// The growth that was asked for, if the size is fixed. `net.core.rmem_max` may have allowed less.
     fixed: Option<usize>,
-}
-
-/// Sets the budget of this process, in bytes. Without a call, buffers are not limited.
-pub(crate) fn limit_receive_buffers(max: usize) {
-    BUDGET.get_or_init(|| watched(Budget { max, used: AtomicUsize::new(0) }));
 }
 
 impl ReceiveBuffer {
@@ -58,53 +36,35 @@ impl ReceiveBuffer {
     /// Counts the present size of the buffer, and fixes it if the budget runs low.
     pub(super) fn check(&mut self, socket: &SockRef<'_>) {
         self.unchecked = 0;
-        let Some(budget) = BUDGET.get() else { return };
-        let of_others = budget.used.load(Ordering::Relaxed).saturating_sub(self.growth);
-        let share = budget.max.saturating_sub(of_others) / SHARES;
+        let Some(allowance) = self.claim.allowance() else { return };
 
         let wanted = match self.fixed {
-            // Others have ended, so that this one can grow again.
-            Some(fixed) if share > 2 * fixed + INITIAL_SIZE => share,
-            Some(_) => return,
-            None => {
-                let growth = growth_of(socket);
-                if growth <= self.growth || of_others + growth <= budget.max / 2 {
-                    return self.count(budget, growth);
+            Some(fixed) => {
+                // Once others have ended, the buffer doubles again, unless the kernel has refused its last size.
+                let doubled = 2 * fixed + INITIAL_SIZE;
+                if doubled > allowance || self.claim.bytes() < fixed / 2 {
+                    return;
                 }
+                doubled
+            }
+            None => {
                 // The peer may already be sending what the former size has allowed.
-                share.max(self.growth)
+                let most = allowance.max(self.claim.bytes());
+                let growth = growth_of(socket);
+                if growth <= most {
+                    return self.claim.resize(growth);
+                }
+                most
             }
         };
 
         // The kernel doubles the value. If a sandbox refuses it, the real size still counts.
         let _ = socket.set_recv_buffer_size((INITIAL_SIZE + wanted) / 2);
         self.fixed = Some(wanted);
-        self.count(budget, growth_of(socket));
-    }
-
-    fn count(&mut self, budget: &Budget, growth: usize) {
-        if growth != self.growth {
-            budget.used.fetch_add(growth, Ordering::Relaxed);
-            budget.used.fetch_sub(self.growth, Ordering::Relaxed);
-            self.growth = growth;
-        }
+        self.claim.resize(growth_of(socket));
     }
 }
 
 fn growth_of(socket: &SockRef<'_>) -> usize {
     socket.recv_buffer_size().unwrap_or_default().saturating_sub(INITIAL_SIZE)
-}
-
-impl Drop for ReceiveBuffer {
-    fn drop(&mut self) {
-        if let Some(budget) = BUDGET.get() {
-            self.count(budget, 0);
-        }
-    }
-}
-
-impl Measure for Budget {
-    fn measure(&self) -> Vec<Usage> {
-        vec![Limit::SocketMemory.usage(self.used.load(Ordering::Relaxed), self.max)]
-    }
 }

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::Session;
 use crate::buffer::{self, MUCH, READ_MAX};
 use crate::http2::frame::{self, Kind};
+use crate::receive_budget::Claim;
 
 /// The window of a stream: at first, the size that each busy stream can reach, and at most.
 pub(super) const STREAM_WINDOW: u32 = 256 << 10;
@@ -32,6 +33,7 @@ pub(in crate::http2) struct Input {
     /// The length of the heads in the input, which do not count for flow control.
     pub(super) heads: usize,
     window: u32,
+    claim: Claim,
     /// The number of bytes that the peer may still send.
     pub(in crate::http2) left: i64,
     /// The number of bytes that the reader has taken since the last WINDOW_UPDATE for the stream.
@@ -69,7 +71,17 @@ impl Input {
     pub(super) const fn new() -> Self {
         let window = STREAM_WINDOW;
         let left = STREAM_WINDOW as i64;
-        Self { pieces: VecDeque::new(), last: Vec::new(), heads: 0, window, left, taken: 0, round: None, rate: 0.0 }
+        Self {
+            pieces: VecDeque::new(),
+            last: Vec::new(),
+            heads: 0,
+            window,
+            claim: Claim::new(),
+            left,
+            taken: 0,
+            round: None,
+            rate: 0.0,
+        }
     }
 
     pub(in crate::http2) fn is_empty(&self) -> bool {
@@ -113,8 +125,11 @@ impl Input {
         let took = now.saturating_duration_since(begun);
         let rate = f64::from(bytes) / took.as_secs_f64();
         let is_limiting = took < growth.round_trip * ROUND_TRIPS;
+        let doubled = self.claim.bytes() + self.window as usize;
+        let has_room = self.claim.allowance().is_none_or(|allowance| doubled <= allowance);
 
         let increase = match self.window {
+            _ if !has_room => 0,
             // The reader never emptied the input in this round, so a larger window would not help.
             _ if !keeps_up => 0,
             ..STREAM_WINDOW_FREE if is_limiting || took < BUSY => self.window,
@@ -129,6 +144,7 @@ impl Input {
             _ => 0,
         };
         self.window += increase;
+        self.claim.resize((self.window - STREAM_WINDOW) as usize);
         Some(increase)
     }
 }

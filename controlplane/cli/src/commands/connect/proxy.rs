@@ -74,7 +74,7 @@ pub(crate) struct Proxy {
     /// Number of threads that serve connections [default: one for each core]
     #[arg(long, value_name = "NUMBER")]
     concurrency: Option<NonZero<usize>>,
-    /// Most memory by which the kernel may grow the receive buffers of all sockets; 0 is no limit [default: a quarter of
+    /// Most memory by which all receive buffers and HTTP/2 windows may grow; 0 is no limit [default: a quarter of
     /// the container's or unit's limit]
     #[arg(long, value_name = "MIB")]
     max_socket_memory: Option<usize>,
