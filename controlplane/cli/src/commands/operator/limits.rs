@@ -43,7 +43,7 @@ pub(crate) async fn read(client: &Client) -> Result<LimitsAnswer, ClientError> {
             Err(error) => return Err(error),
         }
     }
-    answer.limits.sort_by_key(|row| Reverse(row.percent));
+    answer.limits.sort_by_key(|row| Reverse((row.percent, row.used)));
 
     let mut shown = Vec::<LimitRow>::new();
     for row in answer.limits {
