@@ -38,7 +38,7 @@ use weft_raft::peer::OtherAgents;
 use super::handler::{AgentError, AgentHandler};
 
 /// The HTTP path prefixes of the gRPC services for proxies.
-const GRPC: [&str; 3] = ["/envoy.", "/weft.certificate.", "/opentelemetry.proto.collector.metrics."];
+const GRPC: [&str; 4] = ["/envoy.", "/weft.certificate.", "/weft.probe.", "/opentelemetry.proto.collector.metrics."];
 
 /// The HTTP path prefix of client agents' own messages, such as heartbeats.
 const AGENT_MESSAGES: &str = "/weft/client/";
