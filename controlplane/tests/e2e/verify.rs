@@ -68,14 +68,15 @@ async fn probes_leave_no_trace_and_name_the_broken_hop(calling: ProxyKind, calle
 #[tokio::test]
 async fn a_missing_listener_is_a_failure() {
     let agent = Agent::standalone(&[]).await;
-    let upstream = json!({ "DestinationName": "db", "LocalBindAddress": "nowhere", "LocalBindPort": free_port() });
+    let upstream =
+        json!({ "DestinationName": "db", "DestinationType": "prepared_query", "LocalBindPort": free_port() });
     let mut registration = caller("api", free_port(), &json!([upstream]));
     registration["Connect"]["SidecarService"]["Proxy"]["Config"] = json!({ "bind_address": "nowhere" });
     registration["Connect"]["SidecarService"]["Checks"] = json!([{ "TTL": "1h" }]);
     agent.register(&registration).await;
 
     assert_eq!(until_found(&agent, 2, "accepts no connections").await["Hop"], "sidecar");
-    assert_eq!(until_found(&agent, 2, "no listener for its upstream db").await["Hop"], "caller");
+    assert_eq!(until_found(&agent, 2, "no listener for its upstream").await["Hop"], "caller");
 }
 
 #[tokio::test]

@@ -125,6 +125,21 @@ async fn until_printed(host: &Host, line: &str, text: &str) {
     .await;
 }
 
+/// Waits for a value of the gauge on which the alert rests.
+async fn until_gauge_is(host: &Host, count: u8) {
+    until_ok("the gauge counts the services outside the mesh", 10 * SECOND, async || {
+        let metrics = host.agent.get("/v1/agent/metrics").await;
+        let gauge = metrics["Gauges"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|gauge| gauge["Name"].as_str().unwrap().ends_with("mesh.not_in_mesh"));
+        let value = gauge.and_then(|gauge| gauge["Value"].as_f64());
+        if value == Some(f64::from(count)) { Ok(()) } else { Err(format!("{value:?}")) }
+    })
+    .await;
+}
+
 async fn all_is_verified_once_it_can_be_reached(host: &Host) {
     until_printed(host, "weft verify", "? closed     db at [fd79::1]:5000: no server or proxy").await;
     host.shell(&format!("{} ip route add fd79::/64 via fd78::1", host.client)).await.unwrap();
@@ -186,15 +201,14 @@ async fn a_loss_of_protection_shows_everywhere() {
     host.weft("transparent enable").await.unwrap();
     all_is_verified_once_it_can_be_reached(&host).await;
 
-    let gauge = "curl -s $WEFT_HTTP_ADDR/v1/agent/metrics?format=prometheus | grep mesh_not_in_mesh";
     let (cause, cure) = BREACHES[1].commands(5000);
     host.shell(&cause).await.unwrap();
     until_printed(&host, "weft transparent status", "a connection to 10.79.0.1:5000 bypasses its proxy").await;
     until_printed(&host, "weft status", "not in the mesh: db\n").await;
     until_printed(&host, "weft lint", "machine-fault").await;
-    until_printed(&host, gauge, "} 1\n").await;
+    until_gauge_is(&host, 1).await;
     host.shell(&cure).await.unwrap();
-    until_printed(&host, gauge, "} 0\n").await;
+    until_gauge_is(&host, 0).await;
     assert_eq!(host.agent.get("/v1/weft/plain-callers").await["Callers"], serde_json::json!([]));
 
     // The undo of a later service leaves the earlier ones in the mesh.
