@@ -145,7 +145,9 @@ fn judge(
     }
 
     let mut verdict = instance.verdict(vantage, decisive);
-    if let Some(problem) = unsurveyed.filter(|_| decisive.exposure == Exposure::Unreached) {
+    if let Some(problem) = unsurveyed
+        && decisive.exposure == Exposure::Unreached
+    {
         verdict = Err(problem.clone());
     }
     if verdict.is_ok() {

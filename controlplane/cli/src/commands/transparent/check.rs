@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use futures::{StreamExt as _, stream};
+use weft_api::wire::agent::XdsAnswer;
 use weft_client::Client;
 use weft_client::failure::{Context, Failure};
 use weft_launcher::transparent::State;
@@ -101,8 +102,8 @@ impl Reachability {
 
 async fn ask_servers(client: &Client, service: &ServiceName) -> Result<Verification, Failure> {
     let client = client.for_service(service.as_str())?.without_namespace().expecting_filtered();
-    let agent = client.get("/v1/agent/xds").fetch().await.context("cannot query the agent")?;
-    let request = verify::request(&client, service.as_str(), agent["Config"]["NodeName"].as_str());
+    let agent: XdsAnswer = client.get("/v1/agent/xds").read().await.context("cannot query the agent")?;
+    let request = verify::request(&client, service.as_str(), Some(agent.config.node_name.as_str()));
     request.param("calls", "none").read().await.context(format!("no other machine has probed {service}"))
 }
 

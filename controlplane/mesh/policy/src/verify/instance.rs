@@ -82,7 +82,12 @@ impl Instance {
             })
         };
         let named = sidecar.ports.iter().filter(|port| !port.default).map(|port| port.name.as_str());
-        let ports: Vec<_> = [""].into_iter().chain(named).filter(|_| !has_no_port(&sidecar)).filter_map(port).collect();
+        let mut ports: Vec<Port> = Vec::new();
+        let mut unserved = None;
+        if !has_no_port(&sidecar) {
+            ports.extend([""].into_iter().chain(named).filter_map(port));
+            unserved = plan.closed.as_ref().map(ToString::to_string);
+        }
 
         let mut sidecar_ports = BTreeSet::new();
         let mut neighbours = BTreeSet::new();
@@ -112,7 +117,7 @@ impl Instance {
             proxy: proxy.clone(),
             service: plan.service.clone(),
             ports,
-            unserved: plan.closed.as_ref().filter(|_| !has_no_port(&sidecar)).map(ToString::to_string),
+            unserved,
             addresses: addresses.filter(|ip| is_routable(*ip)).collect(),
             agent_addresses: agent_addresses(view, &proxy.node),
             sidecar_ports,
@@ -139,7 +144,7 @@ impl Instance {
                 let Some(application_port) = port.application.map(|address| address.port()) else { continue };
                 // At the address of a container's host, only the published port belongs to the instance.
                 let inside = (survey.has_address(ip) || port.registered.is_none()).then_some(application_port);
-                let published = port.registered.filter(|_| self.addresses.contains(&ip));
+                let published = if self.addresses.contains(&ip) { port.registered } else { None };
 
                 for number in BTreeSet::from_iter(inside.into_iter().chain(published)) {
                     let address = SocketAddr::new(ip, number);
@@ -231,8 +236,10 @@ pub(super) fn address(view: &StateView<'_>, node: &NodeName, service: &Service) 
 }
 
 pub(super) fn agent_addresses(view: &StateView<'_>, node: &NodeName) -> BTreeSet<IpAddr> {
-    let has_agent = view.check(node, &SERF_HEALTH.into()).is_some();
-    let Some(node) = view.node(node).filter(|_| has_agent) else { return BTreeSet::new() };
+    if view.check(node, &SERF_HEALTH.into()).is_none() {
+        return BTreeSet::new();
+    }
+    let Some(node) = view.node(node) else { return BTreeSet::new() };
     let addresses = [&node.value.address].into_iter().chain(node.value.tagged_addresses.get("lan_ipv6"));
     let further = node.value.reported_addresses().map(|reported| reported.address);
     addresses.filter_map(|address| address.parse().ok()).chain(further).collect()

@@ -338,9 +338,10 @@ impl<'a> Planner<'a> {
 }
 
 pub(super) fn has_no_port(sidecar: &Service) -> bool {
-    let Some(proxy) = sidecar.proxy.as_ref().filter(|_| sidecar.kind == ServiceKind::ConnectProxy) else {
+    if sidecar.kind != ServiceKind::ConnectProxy {
         return false;
-    };
+    }
+    let Some(proxy) = &sidecar.proxy else { return false };
     let is_outbound_only = sidecar.meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true");
     is_outbound_only || (proxy.local_service_port == 0 && proxy.local_service_socket_path.is_empty())
 }
