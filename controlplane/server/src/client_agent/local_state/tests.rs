@@ -94,3 +94,25 @@ async fn a_registration_during_a_sync_stays_pending() {
     local.confirm_tags(vec!["pg".into()], index).await;
     assert!(local.read().await.unwrap().pending_tags.contains("pg"));
 }
+
+#[tokio::test]
+async fn a_write_drops_the_names_that_were_deregistered_long_ago() {
+    let files = RegistrationFiles::open(None).unwrap();
+    let (local, mut writer) = LocalStateWriter::open(&node(), files, Tokens::default()).unwrap();
+    let services = vec![ServiceRegistration { service: tagged("old"), ..ServiceRegistration::default() }];
+    for command in [
+        Command::Register(Box::new(Registration { node: node(), services, ..Registration::default() })),
+        Command::Deregister { node: node().name, target: Target::Service("pg".into()) },
+        Command::Prune,
+    ] {
+        writer.sequence += 1;
+        let long_ago = Envelope { at: weft_model::Timestamp(0), ..envelope(writer.sequence, command) };
+        writer.state = Arc::new(apply(&writer.state, writer.sequence, &long_ago).state);
+    }
+    let topic = weft_model::Topic::Service("pg".into());
+    assert_ne!(writer.state.touched_at(&topic), 0);
+
+    weft_tasks::spawn(writer.run());
+    register(&local, Service { id: "web".into(), name: "web".into(), ..Service::default() }).await;
+    assert_eq!(local.store.current().touched_at(&topic), 0);
+}
