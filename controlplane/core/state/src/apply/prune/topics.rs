@@ -99,10 +99,10 @@ impl State {
         self.has_service(name) || is_recent(Topic::Service(name.clone())) || is_recent(Topic::Connect(name.clone()))
     }
 
-    /// Whether a service exists, or the rows of its deletion do.
+    /// Whether a service exists, or the rows of its deletion do. That of a departed mesh gateway only tells its age.
     pub(super) fn knows_service(&self, name: &ServiceName) -> bool {
         self.has_service(name)
-            || self.touched.contains_key(&Topic::Service(name.clone()))
+            || (self.touched.contains_key(&Topic::Service(name.clone())) && !self.departed_gateways.contains(name))
             || self.touched.contains_key(&Topic::Connect(name.clone()))
     }
 

@@ -113,8 +113,10 @@ pub(super) fn found(run: &mut Run) {
     }
 
     // Revocations share 256 topics, by a hash of their services.
+    let services = ('a'..='z').flat_map(|first| ('a'..='z').map(move |second| format!("{first}{second}")));
     let rows =
-        (60_000..63_000).map(Names::of).map(|names| revocation(run, &names, names.name(""), Closes::Nothing)).collect();
+        fillers.iter().zip(services).map(|(names, service)| revocation(run, names, service.into(), Closes::Nothing));
+    let rows = rows.collect();
     run.write(RevocationOp::Merge(rows));
     run.wait(super::YEAR);
 }
