@@ -4,12 +4,12 @@
 //! own connections, nor change what the prerouting hook and connection tracking see.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 use weft_names::caller_address::OF_PROXY;
 use weft_nftables::{Hook, IpVersion};
 
-use super::ruleset::{Action, Chain, Rule, Ruleset, Sender, Syn, Table, Trace};
+use super::ruleset::{Action, Chain, Condition, Rule, Ruleset, Sender, Syn, Table, Trace};
 use crate::nftables::DNS_PORT;
 use crate::transparent::rules::INTERNAL_PORT;
 
@@ -101,6 +101,10 @@ const fn syn(port: u16) -> Syn {
     Syn { port, tracked_port: port, sender: Sender::Unknown, is_on_loopback: false, destination: None }
 }
 
+const fn is_routable_v6(address: &IpAddr) -> bool {
+    matches!(address, IpAddr::V6(address) if !address.is_unicast_link_local())
+}
+
 const fn forwards(rule: &Rule) -> bool {
     matches!(rule.action, Action::Forward { .. })
 }
@@ -122,8 +126,6 @@ impl<'a> Check<'a> {
 
     /// Whether the chain's table sees packets at all. Some firewalls drop everything of IPv6.
     fn is_in_use(&self) -> bool {
-        let is_routable_v6 =
-            |address: &IpAddr| matches!(address, IpAddr::V6(address) if !address.is_unicast_link_local());
         self.chain.table.version() != Some(IpVersion::V6) || self.host.addresses.iter().any(is_routable_v6)
     }
 
@@ -138,16 +140,22 @@ impl<'a> Check<'a> {
 
     /// A sidecar's connection to its application still has the interface that leads to the caller.
     fn internal(&self) -> Found<'a> {
-        let address = if self.chain.table.version() == Some(IpVersion::V6) {
-            IpAddr::from(Ipv6Addr::LOCALHOST)
-        } else {
-            OF_PROXY.into()
+        let refuses_address = |rule: &&Rule| {
+            rule.action == Action::Refuse
+                && rule.conditions.iter().any(|condition| matches!(condition, Condition::Destination(_)))
         };
-        let to_application = Syn { destination: Some(address), ..self.of_proxy(INTERNAL_PORT) };
-        let resent = Syn { is_on_loopback: true, sender: Sender::Unknown, ..to_application };
 
-        let rule = self.trace(to_application).final_refusal().or_else(|| self.trace(resent).final_refusal())?;
-        Some((rule, Reason::RefusesProxies { proxy_user: self.host.proxy_user }))
+        for address in self.host.addresses.iter().copied().filter(is_routable_v6).chain([IpAddr::from(OF_PROXY)]) {
+            let to_application = Syn { destination: Some(address), ..self.of_proxy(INTERNAL_PORT) };
+            let resent = Syn { is_on_loopback: true, sender: Sender::Unknown, ..to_application };
+
+            let trace = self.trace(to_application);
+            let refusal = trace.final_refusal().or_else(|| trace.rules.iter().copied().find(refuses_address));
+            if let Some(rule) = refusal.or_else(|| self.trace(resent).final_refusal()) {
+                return Some((rule, Reason::RefusesProxies { proxy_user: self.host.proxy_user }));
+            }
+        }
+        None
     }
 
     /// A proxy repeats an owner's connection, to the same port or to that of a sidecar.
@@ -269,17 +277,10 @@ impl Conflict<'_> {
             );
         }
 
-        let mut commands = self.accepting(&format!("meta skuid {uid}"), &format!("-m owner --uid-owner {uid}"));
-        for version in IpVersion::BOTH {
-            if self.chain.table.version().is_none_or(|seen| seen == version) {
-                let loopback = version.loopback();
-                commands += &self.accepting(
-                    &format!("{version} daddr {loopback} tcp dport {INTERNAL_PORT}"),
-                    &format!("-d {loopback} -p tcp --dport {INTERNAL_PORT}"),
-                );
-            }
-        }
-        commands
+        let proxies = self.accepting(&format!("meta skuid {uid}"), &format!("-m owner --uid-owner {uid}"));
+        let resent = self
+            .accepting(&format!("oif lo tcp dport {INTERNAL_PORT}"), &format!("-o lo -p tcp --dport {INTERNAL_PORT}"));
+        proxies + &resent
     }
 }
 

@@ -9,7 +9,7 @@
 //! | [`INBOUND`] | to a sidecar's public listener | the application's port |
 //! | [`INTERNAL`] | from a sidecar to its application, already judged | a local connection to [`INTERNAL_PORT`] |
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 use weft_names::caller_address::{HOP_LIMIT, OF_PROXY};
 use weft_nftables::Operand::{Fixed, Original, Packet, Reply};
@@ -169,11 +169,10 @@ fn show_dialed_chain() -> Chain {
 }
 
 /// The output hook keeps the interface from before the translation, so only the address can show that a packet is local.
+/// IPv6 keeps the machine's own address, because firewalld rejects `::1` on other interfaces.
 fn hide_output_chain() -> Chain {
     let mut chain = Chain::regular(HIDE_OUTPUT);
-    for address in [IpAddr::from(OF_PROXY), Ipv6Addr::LOCALHOST.into()] {
-        chain.add(packets().then(SetAddress(IpVersion::of(address), Destination, Fixed(address))));
-    }
+    chain.add(packets().then(SetAddress(IpVersion::V4, Destination, Fixed(OF_PROXY.into()))));
     chain.add(packets().then(SetTcpPort(Destination, Fixed(INTERNAL_PORT))));
     chain
 }
