@@ -14,6 +14,20 @@ export function editors(agent) {
     await press(tab, 'Save');
   };
 
+  it('a source network is listed with the intentions, and leads to its entry', () =>
+    withTab(agent, async (tab) => {
+      const Sources = [{ Network: '192.0.2.0/24', Port: 443, Description: HOSTILE }];
+      await tab.goto('intentions');
+      await agent.put('/v1/config', JSON.stringify({ Kind: 'network-intentions', Name: 'lobby', Sources }));
+      await shows(tab, 'Allowed without mutual TLS', '443', HOSTILE);
+      await assertAccessible(tab);
+
+      await tab.getByRole('link', { name: '192.0.2.0/24' }).click();
+      await press(tab, 'Delete');
+      await press(tab, 'Delete');
+      await shows(tab, 'Deleted');
+    }));
+
   it('a key is written with its flags, and never over the write of somebody else', () =>
     withTab(
       agent,
