@@ -2209,6 +2209,10 @@ spec:
                       type: array
                       items:
                         type: string
+                    exceptNetworks:
+                      type: array
+                      items:
+                        type: string
                     to:
                       type: string
                     pathExact:
@@ -2273,6 +2277,10 @@ spec:
                     from:
                       type: string
                     except:
+                      type: array
+                      items:
+                        type: string
+                    exceptNetworks:
                       type: array
                       items:
                         type: string
@@ -2494,3 +2502,82 @@ spec:
                 type: string
               step:
                 type: string
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: networkintentions.weft.internal
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  group: weft.internal
+  scope: Namespaced
+  names:
+    kind: NetworkIntentions
+    plural: networkintentions
+    singular: networkintentions
+    categories:
+    - weft
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    subresources:
+      status: {}
+    additionalPrinterColumns:
+    - name: Synced
+      type: string
+      jsonPath: .status.conditions[0].status
+    - name: Reason
+      type: string
+      jsonPath: .status.conditions[0].reason
+    - name: Age
+      type: date
+      jsonPath: .metadata.creationTimestamp
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec:
+            type: object
+            properties:
+              name:
+                type: string
+              sources:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    network:
+                      type: string
+                    port:
+                      type: integer
+                      minimum: 0
+                      maximum: 65535
+                    description:
+                      type: string
+              meta:
+                type: object
+                additionalProperties:
+                  type: string
+            description: The fields of the config entry network-intentions.
+          status:
+            type: object
+            properties:
+              conditions:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    type:
+                      type: string
+                    status:
+                      type: string
+                    reason:
+                      type: string
+                    message:
+                      type: string
+                    lastTransitionTime:
+                      type: string
+                    observedGeneration:
+                      type: integer

@@ -65,3 +65,5 @@
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"invariants/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"canaries","verbs":["list","watch","patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"canaries/status","verbs":["patch"]}
+- {"when":"inject","scope":"cluster","group":"weft.internal","resource":"networkintentions","verbs":["list","watch","patch"]}
+- {"when":"inject","scope":"cluster","group":"weft.internal","resource":"networkintentions/status","verbs":["patch"]}
