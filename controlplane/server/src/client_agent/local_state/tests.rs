@@ -46,7 +46,15 @@ async fn a_refused_registration_leaves_no_token() {
         node: node().name,
         id: "alive".into(),
         service_id: "missing".into(),
-        ..Default::default()
+        name: "alive".into(),
+        status: weft_model::health::CheckStatus::Passing,
+        notes: String::new(),
+        output: String::new(),
+        service_name: "missing".into(),
+        service_tags: Vec::new(),
+        kind: "ttl".into(),
+        definition: Default::default(),
+        definition_public: false,
     };
     let registration = Registration { node: node(), checks: vec![check], ..Registration::default() };
     tokens.record(&registration, &"secret".into());
