@@ -1,7 +1,7 @@
-//! After the delete of a token is acknowledged, no server accepts the token (promise I11).
+//! After the delete of a token is acknowledged, no server accepts the token (promise I11). A new token works at once.
 
 use serde_json::json;
-use weft_testkit::{Cluster, Server, until_ok};
+use weft_testkit::{Cluster, Server, Setup, until_ok};
 
 /// Requests without a token are allowed, because the test harness sends none. Requests with an unknown token are
 /// rejected.
@@ -76,5 +76,28 @@ async fn a_server_that_was_suspended_during_the_delete_rejects_the_token() {
         let leader = cluster.leader(0).await;
         let passed = accepted_with_deleted_token(&cluster.servers[(leader + 1) % 3], &cluster.servers[leader]).await;
         assert!(passed.is_empty(), "round {round}: {passed:#?}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_agent_accepts_a_new_token_that_its_server_has_yet_to_apply() {
+    let cluster = Cluster::configured(3, &format!("{ACCESS}\nperformance {{ raft_multiplier = 3 }}"));
+    cluster.wait_formed().await;
+    let leader = cluster.leader(0).await;
+    let follower = &cluster.servers[(leader + 1) % 3];
+    let retry_join = vec![follower.setup.address.clone()];
+    let agent = Server::start(Setup { is_server: false, retry_join, ..cluster.setup(101) }, cluster.path());
+    agent.leader().await;
+
+    for _ in 0..ROUNDS {
+        follower.signal("STOP");
+        let (_, secret) = token(&cluster.servers[leader]).await;
+        let path = format!("/v1/agent/services?token={secret}");
+        let resume = async {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            follower.signal("CONT");
+        };
+        let (answer, ()) = tokio::join!(agent.ask(&path), resume);
+        answer.unwrap();
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use http::StatusCode;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use weft_access::{Acl, Known};
 use weft_agent_link::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
 use weft_checks::CheckResult;
@@ -30,6 +30,9 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// After a server has had no contact to the leader for this long, its client agents should connect to another server.
 const IN_TOUCH: Duration = Duration::from_secs(3);
+
+/// How long a server tries to catch up before it calls a token unknown. A client agent waits three seconds for the answer.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 /// Answers the messages of client agents. Cheap to clone.
 #[derive(Clone)]
@@ -217,9 +220,15 @@ impl AgentHandler {
     }
 
     /// The identity and rules of a token, if it exists.
-    pub(super) fn resolve_token(&self, token: &Secret) -> Option<Known> {
-        let grant = self.acl.grant(token, &self.store.current())?;
-        Some(Known { accessor: grant.accessor, rules: grant.rules, expires: grant.expires })
+    pub(super) async fn resolve_token(&self, token: &Secret) -> Option<Known> {
+        let mut grant = self.acl.grant(token, &self.store.current());
+        if grant.is_none() {
+            // The token may be new, and the agent caches the answer. Without a leader the token stays unknown, because an
+            // error would let `acl.down_policy` decide.
+            drop(timeout(CATCH_UP_MAX, self.raft.read_index()).await);
+            grant = self.acl.grant(token, &self.store.current());
+        }
+        grant.map(|grant| Known { accessor: grant.accessor, rules: grant.rules, expires: grant.expires })
     }
 
     fn require(&self, token: &Secret, state: &State, need: &Permission) -> Result<(), AgentError> {

@@ -321,7 +321,7 @@ impl Services {
                 MESH_GATEWAY.answer(&body, async |name| handler.is_mesh_gateway(&name).await).await
             }
             _ if path == RESOLVE_TOKEN.name => {
-                RESOLVE_TOKEN.answer(&body, async |()| Ok(handler.resolve_token(&token))).await
+                RESOLVE_TOKEN.answer(&body, async |()| Ok(handler.resolve_token(&token).await)).await
             }
             DNS => return self.answer_dns(&body, &head.headers, token).await,
             _ => Err(AgentError(
