@@ -2,11 +2,12 @@
 
 use std::num::NonZeroU16;
 
+use serde_json::json;
 use weft_api::wire::config_entry::EntryRow;
 use weft_client::failure::{Context, Failure};
 use weft_client::{Client, ClientError, Request, encode_segment, parse_value};
 use weft_model::ErrorCode;
-use weft_model::config_entry::{ConfigEntry, Kind, NetworkIntentions, NetworkRule, NetworkSource, source_network};
+use weft_model::config_entry::{Kind, NetworkIntentions, NetworkRule, NetworkSource, source_network};
 
 use crate::commands::grant::full_name;
 use crate::output::{self, printable};
@@ -107,8 +108,8 @@ impl Edit {
         let request = if self.entry.sources.is_empty() {
             self.client.delete(self.path)
         } else {
-            let mut document = ConfigEntry::from(self.entry).to_json();
-            document["Kind"] = Kind::NetworkIntentions.as_str().into();
+            let NetworkIntentions { name, sources, meta } = self.entry;
+            let document = json!({ "Kind": Kind::NetworkIntentions, "Name": name, "Sources": sources, "Meta": meta });
             self.client.put("/v1/config").json(document)
         };
 
