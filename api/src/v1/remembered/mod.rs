@@ -63,6 +63,11 @@ pub(crate) async fn raw(call: ApiCall) -> ApiResult {
     let filter = call.acl_filter(&state)?;
     let mut remembered = read(&state, &filter, OfOthers::new(), &|_, _, _| true);
     remembered.reporting.retain(|service, _| filter.shows(&access::service(service, AccessLevel::Read)));
+
+    // A token can have fewer permissions here than in the datacenter that asks.
+    if !filter.allows(&state.to_read_all_services()) {
+        remembered.period.not_known.push("the token may not read all its services".to_owned());
+    }
     Ok(Answer::json(remembered))
 }
 

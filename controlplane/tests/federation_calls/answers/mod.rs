@@ -65,6 +65,7 @@ async fn working_paths(world: &World) {
     dc1.shows("edges", &["\ngateway back - ", "(forwarded)", "(not known)", "!back.default", "!are not known"]).await;
     dc1.shows("stat back", &["Requests of peers to back are not known", "!need the protocol"]).await;
     dc2.shows("edges --to api", &["web in dc1 api", "edge in dc1 api", "web → api"]).await;
+    dc2.shows("edges --remembered --to api", &["web in dc1 api", "web → api", "!gateway", "!may be missing"]).await;
     dc2.shows("stat api ext", &["ms", "!need the protocol"]).await;
     let sent = dc1.until("/v1/weft/edges?to=api", |_| true).await["Total"]["Requests"].as_u64();
     dc2.until("/v1/weft/edges?to=api", |all| all["Services"][0]["Requests"].as_u64() >= sent.max(Some(3))).await;
@@ -101,6 +102,7 @@ async fn limited_tokens(World { dc1, dc2, .. }: &World) {
     dc2.put("/v1/acl/policy", json!({"Name": "db", "Rules": "service \"db\" { policy = \"read\" }"})).await;
     let token = dc2.token(json!({"Policies": [{"Name": "db"}]})).await;
     dc2.shows(&format!("edges --token {token}"), &["web in dc1 db", "!api"]).await;
+    dc2.shows(&format!("edges --remembered --token {token}"), &["web in dc1 db", "!api", "may be missing"]).await;
     let raw = dc1.server.get(&format!("/v1/weft/edges/outgoing?to-dc=dc2&token={token}")).await.to_string();
     assert!(raw.contains("\"db\"") && !raw.contains("api") && !raw.contains("door"), "{raw}");
 }
