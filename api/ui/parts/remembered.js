@@ -68,6 +68,7 @@ export function rememberedSection(service) {
   ];
   if (!rows.length) return nothing;
 
+  /** @type {import('./table.js').Column[]} */
   const columns = [
     { name: 'From', cell: (row) => row.from },
     { name: 'To', cell: (row) => row.to, look: 'wrap' },
