@@ -81,8 +81,8 @@ pub(super) async fn answer(call: &ApiCall, before: Arc<State>, after: State) -> 
 /// The remembered edges that a change would refuse; `None` if it restricts no call.
 async fn lost_edges(call: &ApiCall, states: [&State; 2], plan: &Plan) -> Result<Option<LossesRow>, ApiError> {
     let window = remembered::window(call)?;
-    let restricts_access =
-        plan.has_more_access || plan.access.iter().any(|row| row.newly_refused.is_some() || row.unknown.is_some());
+    let restricts_access = plan.has_more_access
+        || plan.access.iter().any(|row| row.newly_refused.is_some() || row.without_tls || row.unknown.is_some());
 
     // The changes of access tell nothing about egress, or about permissive services of other datacenters.
     let further_kinds = [Kind::Mesh, Kind::ProxyDefaults, Kind::ServiceDefaults];

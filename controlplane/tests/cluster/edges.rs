@@ -96,6 +96,8 @@ async fn servers_add_up_their_edges_for_those_who_may_read_them() {
     assert_eq!(requests(&of_db), ["api db 10"]);
     assert_eq!((of_db["Services"].as_array().unwrap().len(), &of_db["Total"]["Requests"]), (1, &json!(10)));
 
+    client.until("/v1/weft/edges/remembered", |all| all["Edges"][1]["From"] == "web").await;
+
     cluster.servers[0].kill();
     let (rest, _) = until_ok("the other servers answer", Duration::from_secs(20), async || {
         let rest = cluster.servers[1].ask("/v1/weft/edges").await?;
