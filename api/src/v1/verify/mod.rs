@@ -92,7 +92,7 @@ pub(crate) async fn verify(call: ApiCall) -> ApiResult {
     let tracer = Tracer::new(&call, &probers);
     let mut checks: Vec<BoxFuture<'_, Vec<CheckResult>>> = Vec::new();
     for instance in &instances {
-        checks.push(closed::check(&probers, call.own_node(), instance, &paths).boxed());
+        checks.push(closed::check(&probers, &call.host.agent.node.name, instance, &paths).boxed());
     }
     for path in &paths {
         checks.push(tracer.check(path).boxed());
