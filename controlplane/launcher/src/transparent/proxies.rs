@@ -28,13 +28,21 @@ impl Machine {
         }
     }
 
+    /// The transparent sidecars that `enable` keeps out of the mesh. They get no proxy either, because its port would lead
+    /// around the firewall's rules for the application.
+    fn withheld(&self) -> BTreeSet<String> {
+        let undone = withheld::read(&self.options.state_dir);
+        let is_paused = Pause::is_active(&self.options.state_dir);
+        let ids = self.state.registered.transparent_sidecars().map(|sidecar| &sidecar.id);
+        ids.filter(|id| undone.contains(*id) || (is_paused && !self.state.redirected.contains(*id))).cloned().collect()
+    }
+
     /// Marks the sidecars whose proxies have begun to listen as redirected. They stay so even if the proxy stops, which
     /// keeps their applications closed. Returns whether all proxies that were checked listen.
     pub(super) fn redirect_listening_sidecars(&mut self, running: &BTreeMap<String, i32>) -> bool {
-        let withheld = withheld::read(&self.options.state_dir);
+        let withheld = self.withheld();
         self.state.redirected.retain(|id| !withheld.contains(id));
         self.state.forget_removed_sidecars();
-        let is_paused = Pause::is_active(&self.options.state_dir);
 
         let mut are_all_listening = true;
         for sidecar in self.state.registered.transparent_sidecars() {
@@ -42,7 +50,7 @@ impl Machine {
             if self.namespace_of(sidecar).is_none() {
                 continue;
             }
-            if withheld.contains(&sidecar.id) || (is_paused && !self.state.redirected.contains(&sidecar.id)) {
+            if withheld.contains(&sidecar.id) {
                 continue;
             }
             // Only startup has to wait for the sidecars that are already redirected.
@@ -64,9 +72,10 @@ impl Machine {
     /// and then start in the namespace that has the path now.
     pub(super) fn wanted_proxies(&self, closed_namespaces: &[PathBuf]) -> BTreeSet<String> {
         let agent_ports = self.state.agent_ports(self.http_port);
+        let withheld = self.withheld();
 
         let mut wanted = BTreeSet::new();
-        for sidecar in self.state.proxies() {
+        for sidecar in self.state.proxies().filter(|sidecar| !withheld.contains(&sidecar.id)) {
             if let Some(path) = self.state.netns(sidecar) {
                 let reaches_agent = self.namespaces.get(path).is_some_and(|namespace| namespace.relays(&agent_ports));
                 if !reaches_agent || closed_namespaces.iter().any(|closed| closed == path) {

@@ -220,6 +220,7 @@ async fn a_loss_of_protection_shows_everywhere() {
     let refusal = host.weft("transparent enable").await.unwrap_err();
     assert!(refusal.contains("exporter at 10.78.0.1:9100 was closed"), "{refusal}");
     until_result(&host.stranger, ",10.79.0.1,9100", "exporter sees 10.79.0.2").await;
+    until_result(&host.stranger, ",10.79.0.1,21003", "refused").await;
     let status = host.weft("transparent status").await.unwrap_err();
     assert!(status.contains("has undone its move") && status.matches("in the mesh").count() == 3, "{status}");
 
