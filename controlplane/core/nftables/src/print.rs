@@ -255,7 +255,7 @@ impl Display for Protocol {
             Self::Tcp => "tcp",
             Self::Udp => "udp",
             Self::Icmp => "icmp",
-            Self::IcmpV6 => "ipv6-icmp",
+            Self::IcmpV6 => "icmpv6",
         })
     }
 }
