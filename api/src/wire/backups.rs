@@ -66,3 +66,25 @@ impl Backups {
         Self { jobs: jobs.collect(), missing: state.level() >= BACKUPS && is_late && !has_schedule }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use weft_model::Command;
+    use weft_model::backup::BackupOp;
+
+    use super::*;
+
+    #[test]
+    fn a_daily_backup_is_expected_unless_a_job_states_its_own_age() {
+        let hour = |count| Timestamp::default().plus(Duration::from_hours(count));
+        let saved = |max_age| {
+            let report = BackupOp::Report { job: "a".to_owned(), error: None, max_age };
+            let state = State::default().after(Command::Level(BACKUPS), hour(0)).state;
+            state.after(Command::Backup(Box::new(report)), hour(0)).state
+        };
+
+        assert!(!Backups::new(&saved(None), hour(24)).missing);
+        assert!(Backups::new(&saved(None), hour(26)).missing);
+        assert!(!Backups::new(&saved(Some(GoDuration(Duration::from_hours(200)))), hour(26)).missing);
+    }
+}

@@ -150,6 +150,27 @@ async fn the_proxies_of_a_machine_find_the_tokens_of_their_namespaces() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_sidecar_whose_token_the_supervisor_lacks_is_left_alone() {
+    let dc = Datacenter::start().await;
+    let token = read(dc.config.join("management.token"));
+    let db = json!({"name": "db", "port": 1, "connect": {"sidecar_service": {"port": free_port()}}});
+    let agent = dc.join(dc.machine(2, "m1", &dc.token("m1 --service web").await, json!([]))).await;
+    agent.put(&format!("/v1/agent/service/register?token={token}"), &db.to_string()).await;
+    let start = async |name: &str, flags: &[&str], line: &str| {
+        let mut command = Command::new(binary());
+        command.args(["connect", "proxy", "--admin-bind=127.0.0.1:0"]).args(flags);
+        command.env("WEFT_HTTP_ADDR", agent.setup.http_address()).env("XDG_STATE_HOME", dc.cluster.path());
+        let process = Process::start(name, &mut command, dc.cluster.path());
+        until(line, 10 * SECOND, async || process.log().contains(line)).await;
+        process
+    };
+
+    let by_hand = start("db", &["--proxy-id=db-sidecar-proxy", "--token", token.as_str()], "listening on").await;
+    let _all = start("all", &["--all"], "db-sidecar-proxy is left to the process that runs it").await;
+    assert!(!by_hand.log().contains("hot restart"), "{}", by_hand.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_machine_returns_after_a_restart_a_rebuild_and_a_new_join_secret() {
     let mut dc = Datacenter::start().await;
     let backend = Backend::tcp("db").await;

@@ -167,7 +167,8 @@ impl Machine {
         }
 
         let settings = "transparent_sidecars = true advertise_addr = \"10.78.0.1\" advertise_addr_ipv6 = \"fd78::1\"";
-        let agent = Agent::dev_with(&scratch, &["--hcl", settings]).await;
+        let agent =
+            Agent::dev_with(&scratch, &["--hcl", settings, "--hcl", "dns_config { enable_truncate = true }"]).await;
         agent.write_config(&json!({ "Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true })).await;
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http" })).await;
         set_defaults(&agent, "permissive", &json!({})).await;
@@ -382,6 +383,18 @@ impl Machine {
         set(json!({}));
     }
 
+    async fn a_truncated_answer_is_completed(&self) {
+        for host in 1..=8 {
+            self.agent
+                .register(
+                    &json!({ "Name": "many", "ID": format!("many-{host}"), "Address": format!("127.0.8.{host}") }),
+                )
+                .await;
+        }
+        let addresses = output(format!("{DB} dig +short +noedns many.service.consul")).await;
+        assert_eq!(addresses.lines().count(), 8, "{addresses}");
+    }
+
     async fn flushed_rules_come_back(&self) {
         sh("nft flush ruleset");
         self.until_printed("lint", &["missing-rules"]).await;
@@ -428,6 +441,7 @@ async fn all_steps(proxy: &str) -> Option<Machine> {
     machine.a_network_passes_strict_mode().await;
     machine.a_floating_address_joins_the_mesh().await;
     other_names_go_to_their_former_server().await;
+    machine.a_truncated_answer_is_completed().await;
     machine.a_sidecar_reaches_only_its_own_application().await;
     machine.each_owner_has_its_own_identity().await;
     machine.settings_close_further_ways().await;
