@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
-use weft_model::acl::{MachineGrant, MachineOp, MachineRequest, SecretHash};
+use weft_model::acl::{AclOp, AuthMethod, MachineGrant, MachineOp, MachineRequest, SecretHash, Token, TokenForm};
 use weft_model::ca::{CaRoot, CaState, Revocation};
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::feature::{LEVEL, REVOCABLE_LEAVES};
@@ -83,6 +83,25 @@ fn the_removal_of_a_machine_also_revokes_its_former_tokens() {
     let deletion = Deletion::Machine("n1".into());
     world.run(RevocationOp::Delete { deletion, closes: Closes::Nothing, elsewhere: None }.into()).unwrap();
     assert_eq!((world.view().machines().len(), revoked_of(&world, "web")), (0, 2));
+}
+
+#[test]
+fn the_deletion_of_an_auth_method_revokes_the_tokens_of_its_logins() {
+    let mut world = cluster(LEVEL);
+    for (number, name) in [(1_u8, "ci"), (2, "people")] {
+        let method = Box::new(AuthMethod { name: name.into(), kind: "jwt".into(), ..AuthMethod::default() });
+        let secret = SecretHash([number; 32]);
+        let token =
+            Box::new(Token { accessor: id(number.into()), secret, auth_method: name.into(), ..Token::default() });
+        for op in [AclOp::MethodSet(method), AclOp::TokenSet { token, form: TokenForm::Create }] {
+            world.run(Command::Acl(Box::new(op))).unwrap();
+        }
+        world.run(issue(number.into(), "web")).unwrap();
+    }
+
+    let deletion = Deletion::AuthMethod("ci".into());
+    world.run(RevocationOp::Delete { deletion, closes: Closes::Nothing, elsewhere: None }.into()).unwrap();
+    assert_eq!([1, 2].map(|number| world.state.is_revoked(holder(id(number)))), [true, false]);
 }
 
 #[test]

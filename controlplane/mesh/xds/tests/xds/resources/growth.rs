@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
+use weft_mesh::revoked::RevokedForm;
 use weft_model::Command;
 use weft_model::catalog::Node;
 use weft_model::config_entry::ConfigEntry;
@@ -90,8 +91,10 @@ impl Ring {
 
     fn connect(&self, cache: &Arc<SharedResources>, service: usize, instance: usize) -> ProxyCompiler {
         let id = ProxyId { node: format!("n{service}-{instance}").as_str().into(), id: "app-sidecar-proxy".into() };
-        let mut stream =
-            ProxyCompiler::new(cache.clone(), id).without_leaf().with_listeners(ListenerForm::BuiltInProxy);
+        let mut stream = ProxyCompiler::new(cache.clone(), id)
+            .without_leaf()
+            .with_listeners(ListenerForm::BuiltInProxy)
+            .with_revoked_form(RevokedForm::List);
         let view = StateView::new(&self.state);
         let address = |name: String| view.mesh_destination(&name.as_str().into()).virtual_ip.unwrap();
         stream.ask(self.callees(service).map(address).into_iter().collect());
@@ -169,7 +172,8 @@ fn a_change_for_all_proxies_plans_each_service_once_and_builds_only_what_differs
         ca.roots[0].root_cert.push_str("another root");
         let Cost { plans, builds, woken, .. } =
             ring.cost(Command::CaUpdate { expected_modify_index: 2, ca: Box::new(ca) });
-        assert_eq!((plans, builds, woken), (0, 1, services * INSTANCES), "roots");
+        // The plain roots, and for each service those with the revoked holders that concern it.
+        assert_eq!((plans, builds, woken), (0, 1 + services as u64, services * INSTANCES), "roots");
         ring.assert_current();
     }
 }
