@@ -4,7 +4,7 @@
 //! own connections, nor change what the prerouting hook and connection tracking see.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use weft_names::caller_address::OF_PROXY;
 use weft_nftables::{Hook, IpVersion};
@@ -105,6 +105,18 @@ const fn is_routable_v6(address: &IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if !address.is_unicast_link_local())
 }
 
+/// An address that a translation applies to.
+fn dialed_address(translation: &Rule) -> IpAddr {
+    for condition in &translation.conditions {
+        if let Condition::Destination(networks) = condition
+            && let [network] = &networks[..]
+        {
+            return network.address();
+        }
+    }
+    Ipv4Addr::UNSPECIFIED.into()
+}
+
 const fn forwards(rule: &Rule) -> bool {
     matches!(rule.action, Action::Forward { .. })
 }
@@ -193,7 +205,9 @@ impl<'a> Check<'a> {
                 for filter in self.ruleset.chains().filter(|chain| chain.hook == Some(Hook::Output)) {
                     let before = self.ruleset.trace(filter, Syn { destination, port, ..call });
                     let after = self.ruleset.trace(filter, Syn { destination, ..self.of_proxy(port) });
-                    if before.stricter_than(&after).is_some() {
+                    let untranslated =
+                        self.ruleset.trace(filter, Syn { destination: Some(dialed_address(rule)), ..call });
+                    if before.stricter_than(&after).is_some() && before.stricter_than(&untranslated).is_some() {
                         return Some((rule, Reason::HidesDestination));
                     }
                 }

@@ -27,6 +27,7 @@ fn rules_that_keep_their_effect_pass() {
         "OUTPUT -p tcp --dport 25 -j REJECT; OUTPUT -p udp -j DROP",
         "OUTPUT -m comment --comment \"not -j DROP\" -j LOG",
         "OUTPUT --uid-owner 900 -j ACCEPT; OUTPUT -o lo -j ACCEPT; OUTPUT -p tcp --dport 443 -j ACCEPT; OUTPUT -j DROP",
+        "OUTPUT -o eth0 --uid-owner 1001 -j DROP; OUTPUT -d 10.1.0.1/32 -j DNAT --to-destination 10.2.0.1",
         "PREROUTING -p tcp --dport 80 -j REDIRECT --to-ports 5000",
         "PREROUTING -d 10.96.0.1/32 -p tcp --dport 5000 -j DNAT --to-destination 10.244.0.2:5000",
         "PREROUTING -s 10.0.0.9/32 -p tcp --dports 5000,21000 -j DROP",
