@@ -82,6 +82,8 @@ impl Drawn {
 
         let input = input_rules(rng);
         let output = output_rules(rng);
+        let has = |rule: &str| input.iter().any(|drawn| drawn == rule);
+        let may_be_refused = may_be_refused || (has("ct status dnat accept") && !has("iif lo accept"));
         rules.extend(input.iter().map(|rule| ("input", rule.as_str())));
         rules.extend(output.iter().map(|rule| ("output", rule.as_str())));
 

@@ -43,6 +43,7 @@ pub(super) struct Conflict<'a> {
 enum Reason {
     RefusesProxies { proxy_user: u32 },
     RefusesLoopback,
+    AdmitsTranslated(u16),
     SteersByUser,
     HidesDestination,
     SeesListener(ServicePort),
@@ -82,7 +83,11 @@ pub(super) fn find<'a>(ruleset: &'a Ruleset, host: &'a Host) -> Vec<Conflict<'a>
                 found.push(check.loopback());
                 for &port in &host.ports {
                     let shown = Syn { tracked_port: port.listener_port, ..syn(port.port) };
-                    found.extend([check.listener(port, shown), check.running_sidecar(port)]);
+                    found.extend([
+                        check.listener(port, shown),
+                        check.running_sidecar(port),
+                        check.local_calls(port.port),
+                    ]);
                 }
             }
             Some(Hook::Output) => found.extend([
@@ -98,7 +103,14 @@ pub(super) fn find<'a>(ruleset: &'a Ruleset, host: &'a Host) -> Vec<Conflict<'a>
 }
 
 const fn syn(port: u16) -> Syn {
-    Syn { port, tracked_port: port, sender: Sender::Unknown, is_on_loopback: false, destination: None }
+    Syn {
+        port,
+        tracked_port: port,
+        sender: Sender::Unknown,
+        is_on_loopback: false,
+        is_translated: false,
+        destination: None,
+    }
 }
 
 const fn is_routable_v6(address: &IpAddr) -> bool {
@@ -224,6 +236,15 @@ impl<'a> Check<'a> {
         Some((before.without(&after).first().copied().unwrap_or(refusal), Reason::SeesListener(port)))
     }
 
+    /// A call between two services of the machine may arrive translated.
+    fn local_calls(&self, port: u16) -> Found<'a> {
+        let local = Syn { is_on_loopback: true, ..syn(port) };
+        let before = self.trace(local);
+        let after = self.trace(Syn { is_translated: true, ..local });
+        before.stricter_than(&after)?;
+        Some((*after.without(&before).first()?, Reason::AdmitsTranslated(port)))
+    }
+
     /// Finds a firewall that has a rule for a running sidecar, and none for its application.
     fn running_sidecar(&self, port: ServicePort) -> Found<'a> {
         let exception = |port| {
@@ -311,6 +332,9 @@ impl fmt::Display for Conflict<'_> {
                 self.admitting_proxies(proxy_user)
             ),
             Reason::RefusesLoopback => format!("would refuse connections between sidecars and applications. Admit loopback:{}", self.accepting("iif lo", "-i lo")),
+            Reason::AdmitsTranslated(port) => format!(
+                "would admit local services to port {port} despite later rules. Exclude loopback from it."
+            ),
             Reason::SteersByUser => "chooses a connection's way by its user, but the proxies make the connections. Match the destination instead.".to_owned(),
             Reason::HidesDestination => "would lead a service around the filters for its user. Let the application call the translated address instead.".to_owned(),
             Reason::SeesListener(ServicePort { port, listener_port, .. }) => format!(

@@ -79,6 +79,7 @@ fn condition(option: &str, value: &str) -> Option<Condition> {
         "-p" => Condition::Constant(value == "tcp"),
         "--state" | "--ctstate" if value.contains("NEW") => Condition::Constant(true),
         "--state" | "--ctstate" if !value.contains("NAT") => Condition::Constant(false),
+        "--ctstate" if value.contains("DNAT") => Condition::Translated,
         "--dport" | "--dports" | "--ports" => Condition::Port(ranges(value)?),
         "--ctorigdstport" => Condition::TrackedPort(ranges(value)?),
         "--uid-owner" => Condition::User(ranges(value)?),

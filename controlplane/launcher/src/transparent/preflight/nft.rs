@@ -174,6 +174,7 @@ fn membership(field: &Value, values: &[Value]) -> Option<Condition> {
     Some(match (details["protocol"].as_str().unwrap_or(kind), key) {
         ("tcp" | "th", "dport") => Condition::Port(ranges()?),
         ("ct", "proto-dst") => Condition::TrackedPort(ranges()?),
+        ("ct", "status") if has("dnat") => Condition::Translated,
         ("ct", "state") => Condition::Constant(has("new")),
         ("meta", "l4proto") | ("ip", "protocol") | ("ip6", "nexthdr") => {
             Condition::Constant(has("tcp") || values.iter().any(|value| value.as_u64() == Some(6)))

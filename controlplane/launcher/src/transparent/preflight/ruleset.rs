@@ -40,6 +40,8 @@ pub(super) enum Condition {
     /// The port that connection tracking has seen.
     TrackedPort(Vec<RangeInclusive<u32>>),
     User(Vec<RangeInclusive<u32>>),
+    /// The destination has been translated.
+    Translated,
     /// A group or a cgroup.
     Group,
     Interface(Vec<String>),
@@ -80,6 +82,7 @@ pub(super) struct Syn {
     pub(super) tracked_port: u16,
     pub(super) sender: Sender,
     pub(super) is_on_loopback: bool,
+    pub(super) is_translated: bool,
     /// `None` for any address except loopback.
     pub(super) destination: Option<IpAddr>,
 }
@@ -195,6 +198,7 @@ impl Condition {
                 Sender::Owner(uid) | Sender::Proxy(uid) => Some(contains(uids, uid)),
                 Sender::Unknown => None,
             },
+            Self::Translated if syn.is_on_loopback => Some(syn.is_translated),
             Self::Group if matches!(syn.sender, Sender::Proxy(_)) => Some(false),
             Self::Interface(names) if syn.is_on_loopback => Some(names.iter().any(|name| name == "lo")),
             Self::Interface(names) if names.iter().all(|name| name == "lo") => Some(false),
@@ -205,7 +209,7 @@ impl Condition {
             },
             Self::All(conditions) => Self::all_hold(conditions, syn),
             Self::Not(condition) => condition.holds(syn).map(|result| !result),
-            Self::Group | Self::Interface(_) | Self::Unknown => None,
+            Self::Translated | Self::Group | Self::Interface(_) | Self::Unknown => None,
         }
     }
 
@@ -227,6 +231,7 @@ impl Condition {
             Self::All(conditions) => conditions.iter().flat_map(Self::ports).collect(),
             Self::Not(condition) => condition.ports(),
             Self::Constant(_)
+            | Self::Translated
             | Self::User(_)
             | Self::Group
             | Self::Interface(_)

@@ -45,6 +45,7 @@ fn other_rules_are_named_with_their_fix() {
         ("OUTPUT -p tcp --dport 25 -m owner ! --uid-owner 1001 -j REJECT", ADMIT),
         ("OUTPUT -d 10.0.0.0/8 -j own; own -p tcp --dport 443 -j RETURN; own -j DROP", ADMIT),
         ("OUTPUT -o eth0 -d 127.0.0.0/8 -j DROP", ADMIT),
+        ("INPUT --ctstate DNAT -j ACCEPT; INPUT -s 10.0.0.0/8 --dport 5000 -j DROP", "Exclude loopback"),
         ("OUTPUT --uid-owner 1001 -j MARK --set-xmark 0x1", "by its user"),
         (
             "OUTPUT -d 10.1.0.1/32 -j DNAT --to-destination 10.2.0.1; OUTPUT -d 10.2.0.1/32 --uid-owner 1001 -j DROP",
