@@ -10,6 +10,9 @@ import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
+# Longer than the header of a TLS record, so that a strict sidecar refuses it without waiting for more.
+QUESTION = b"who is there?\n"
+
 
 def serve(name: str, port: int) -> None:
     """Answers calls forever."""
@@ -17,7 +20,7 @@ def serve(name: str, port: int) -> None:
         while True:
             connection, caller = listener.accept()
             with connection, contextlib.suppress(OSError):
-                connection.recv(1)
+                connection.recv(len(QUESTION))
                 connection.sendall(f"{name} sees {caller[0].removeprefix('::ffff:')}".encode())
 
 
@@ -32,7 +35,7 @@ def call(way: str, seconds: float) -> str:
         return "unreachable"
 
     with connection, contextlib.suppress(OSError):
-        connection.sendall(b"?")
+        connection.sendall(QUESTION)
         return connection.recv(100).decode(errors="replace") or "accepted"
     return "accepted"
 

@@ -162,6 +162,7 @@ async fn assert_undone(host: &Host, refusal: &str, reason: &str) {
 }
 
 #[tokio::test]
+#[ignore = "waits for the proxies to stop; the next two tests have both kinds of undo"]
 async fn enable_undoes_a_move_that_opens_or_breaks_a_port() {
     if !in_own_network() {
         return;
