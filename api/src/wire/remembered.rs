@@ -66,6 +66,9 @@ pub struct HostRow {
 pub struct PlainRow {
     /// `None`: further addresses, for which the service has no room.
     pub address: Option<IpAddr>,
+    /// For callers that an intention for their network has admitted: their CIDR block, which begins at `address`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub network: Option<String>,
     pub to: ServiceName,
     pub datacenter: Option<Datacenter>,
     pub called: Option<IpAddr>,

@@ -62,7 +62,7 @@ export function rememberedSection(service) {
     ...answer.Hosts.map((row) => ({ ...row, from: caller(row), to: row.Host ? socket(row) : 'further hosts' })),
     ...answer.PlainCallers.map((row) => ({
       ...row,
-      from: `${row.Address ?? 'further addresses'} without TLS`,
+      from: `${row.Network ?? row.Address ?? 'further addresses'} without TLS`,
       to: callee(row),
     })),
   ];

@@ -113,6 +113,14 @@ async fn only_the_allowed_networks_are_admitted(own: BuiltInProxy) {
         assert!(explained.starts_with(if is_allowed { "allowed" } else { "refused" }), "{host}: {explained}");
     }
 
+    // Admitted callers are remembered for plans, but are no obstacle to strict mode.
+    until_ok("the callers are remembered", 10 * SECOND, async || {
+        let listed = weft("edges --remembered --plain").await;
+        if ["127.0.0.19/32", "127.0.0.34/32"].iter().all(|block| listed.contains(block)) { Ok(()) } else { Err(listed) }
+    })
+    .await;
+    assert_eq!(mesh.agent.get("/v1/weft/plain-callers").await["Callers"], json!([]));
+
     // A removal closes the connections of that network, and no others.
     let mut kept = connect_from(16, public).await;
     let mut removed = connect_from(34, public).await;

@@ -35,6 +35,12 @@ impl SourceRanges {
         Ok(Self(networks))
     }
 
+    /// Whether one of the ranges has all addresses of the client's IP version.
+    pub(crate) fn contain_everybody_like(&self, client: IpAddr) -> bool {
+        let client = client.to_canonical();
+        self.0.iter().any(|network| network.prefix_len() == 0 && network.contains(&client))
+    }
+
     pub(crate) fn contain(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
         self.0.iter().any(|network| network.contains(&client))

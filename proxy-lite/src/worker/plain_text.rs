@@ -9,27 +9,28 @@ use crate::listener::{ActiveListener, ListenerHandle};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PlainAccess {
     Refused,
-    /// An intention allows the client's network.
-    ByNetwork,
-    /// Only permissive mode admits the client.
-    Permissive,
+    /// An intention allows everybody. The public must not cause work for the servers, so the client is not reported.
+    Public,
+    /// Permissive mode or a narrower network admits the client.
+    Reported,
 }
 
 impl PlainAccess {
     pub(super) fn of(live: &ActiveListener, client: IpAddr) -> Self {
         let (Some(_), Some(plain_text)) = (&live.secured, &live.plain_text) else { return Self::Refused };
 
-        if matches!(&plain_text.source, ConnectionSource::Sources(networks) if networks.contain(client)) {
-            Self::ByNetwork
-        } else if plain_text.admission.is_permissive {
-            Self::Permissive
+        let networks = if let ConnectionSource::Sources(networks) = &plain_text.source { Some(networks) } else { None };
+        if networks.is_some_and(|networks| networks.contain_everybody_like(client)) {
+            Self::Public
+        } else if plain_text.admission.is_permissive || networks.is_some_and(|networks| networks.contain(client)) {
+            Self::Reported
         } else {
             Self::Refused
         }
     }
 }
 
-/// Waits until the listener refuses a client. `reports` runs only while strict mode would refuse it.
+/// Waits until the listener refuses a client. `reports` pauses while the listener is open to the public.
 pub(super) async fn until_refused(current: &ListenerHandle, client: IpAddr, reports: impl Future<Output = ()>) {
     let mut reports = std::pin::pin!(reports);
     loop {
@@ -40,7 +41,7 @@ pub(super) async fn until_refused(current: &ListenerHandle, client: IpAddr, repo
 
         tokio::select! {
             biased;
-            () = &mut reports, if access == PlainAccess::Permissive => return,
+            () = &mut reports, if access == PlainAccess::Reported => return,
             () = current.changed() => {}
         }
     }

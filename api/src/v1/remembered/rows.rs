@@ -94,9 +94,10 @@ fn plain_row(edge: &RememberedEdge) -> PlainRow {
         first: rfc3339(edge.seen.span.first),
         last: rfc3339(edge.seen.span.last),
         joined: edge.has_joined,
+        network: matches!(edge.counterpart, Counterpart::Block { .. }).then(|| edge.counterpart.to_string()),
         ..PlainRow::default()
     };
-    if let Counterpart::Plain { address, port } = edge.counterpart {
+    if let Counterpart::Plain { address, port } | Counterpart::Block { address, port, .. } = edge.counterpart {
         row.address = Some(address);
         row.port = port;
     }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weft_names::Network;
 
 use crate::{Datacenter, GoDuration, ServiceName, Timestamp};
 
@@ -21,6 +22,9 @@ pub const GUARANTEED_EDGES: usize = 5;
 
 /// The length limit of the names in a [`Counterpart`], which proxies choose.
 const NAME_BYTES_MAX: usize = 512;
+
+/// An allowed network is remembered in 16 blocks, so that its callers cannot fill the table.
+const BLOCK_BITS: u32 = 4;
 
 /// Each kind of edge has its own limits, so that strangers who connect take no room from the calls between services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -43,6 +47,8 @@ pub enum Counterpart {
     Plain { address: IpAddr, port: Option<u16> },
     /// All edges of a kind for which the service has no room.
     Further(EdgeKind),
+    /// The callers without TLS in one block of a network that an intention allows.
+    Block { address: IpAddr, bits: u32, port: Option<u16> },
 }
 
 /// The time from a first event to a last one.
@@ -174,12 +180,19 @@ impl Counterpart {
         Self::Service { name, datacenter: Datacenter::default(), peer: String::new() }
     }
 
+    /// The block of an allowed network from which an address has called a port.
+    #[must_use]
+    pub fn block_of(allowed: Network, caller: IpAddr, port: Option<u16>) -> Self {
+        let block = Network::around(caller, allowed.bits() + BLOCK_BITS);
+        Self::Block { address: block.address(), bits: block.bits(), port }
+    }
+
     #[must_use]
     pub const fn kind(&self) -> EdgeKind {
         match self {
             Self::Service { .. } => EdgeKind::Service,
             Self::Host { .. } => EdgeKind::Host,
-            Self::Plain { .. } => EdgeKind::Plain,
+            Self::Plain { .. } | Self::Block { .. } => EdgeKind::Plain,
             Self::Further(kind) => *kind,
         }
     }
@@ -189,7 +202,9 @@ impl Counterpart {
     pub fn callee(&self) -> Option<&ServiceName> {
         match self {
             Self::Service { name, peer, .. } if peer.is_empty() => Some(name),
-            Self::Service { .. } | Self::Host { .. } | Self::Plain { .. } | Self::Further(_) => None,
+            Self::Service { .. } | Self::Host { .. } | Self::Plain { .. } | Self::Block { .. } | Self::Further(_) => {
+                None
+            }
         }
     }
 
@@ -200,7 +215,7 @@ impl Counterpart {
                 name.as_str().len() + datacenter.as_str().len() + peer.len() > NAME_BYTES_MAX
             }
             Self::Host { host, .. } => host.len() > NAME_BYTES_MAX,
-            Self::Plain { .. } | Self::Further(_) => false,
+            Self::Plain { .. } | Self::Block { .. } | Self::Further(_) => false,
         }
     }
 }
@@ -215,6 +230,7 @@ impl fmt::Display for Counterpart {
             Self::Host { host, port } if host.contains(':') => write!(f, "[{host}]:{port}"),
             Self::Host { host, port } => write!(f, "{host}:{port}"),
             Self::Plain { address, .. } => write!(f, "{address}"),
+            Self::Block { address, bits, .. } => write!(f, "{address}/{bits}"),
             Self::Further(EdgeKind::Service) => f.write_str("(further services)"),
             Self::Further(EdgeKind::Host) => f.write_str("(further hosts)"),
             Self::Further(EdgeKind::Plain) => f.write_str("(further addresses)"),
@@ -229,10 +245,10 @@ impl fmt::Display for RememberedEdge {
         let place = datacenter.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
 
         match counterpart {
-            Counterpart::Plain { port: Some(port), .. } => {
+            Counterpart::Plain { port: Some(port), .. } | Counterpart::Block { port: Some(port), .. } => {
                 write!(f, "{counterpart} -> {service}:{port}{place} without TLS")
             }
-            Counterpart::Plain { .. } | Counterpart::Further(EdgeKind::Plain) => {
+            Counterpart::Plain { .. } | Counterpart::Block { .. } | Counterpart::Further(EdgeKind::Plain) => {
                 write!(f, "{counterpart} -> {service}{place} without TLS")
             }
             Counterpart::Service { .. } | Counterpart::Host { .. } | Counterpart::Further(_) => {

@@ -42,7 +42,7 @@ pub struct TrialService {
     /// Whether the service has an HTTP port. Sidecars judge only there: a change of the rules for TCP would close all
     /// connections.
     pub is_http: bool,
-    /// Whether the service would stop accepting connections without TLS.
+    /// Whether the service would stop accepting connections without TLS: from anywhere, or from one of its networks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub becomes_strict: bool,
     /// The networks from which it would still accept them then.

@@ -47,6 +47,12 @@ impl Network {
         Self::around(address, self.bits) == *self
     }
 
+    /// Whether this is `0.0.0.0/0` or `::/0`.
+    #[must_use]
+    pub const fn is_everybody(&self) -> bool {
+        self.bits == 0
+    }
+
     /// Whether this network contains every address of another one.
     #[must_use]
     pub fn covers(&self, other: Self) -> bool {

@@ -59,6 +59,27 @@ pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> B
     exposed.chain(networks).chain(is_permissive.then_some(Opening::Permissive)).collect()
 }
 
+/// The networks of a service from which a change refuses some connections.
+pub(crate) fn closed_networks(
+    before: &StateView<'_>,
+    after: &StateView<'_>,
+    service: &ServiceName,
+) -> Vec<NetworkRule> {
+    let mut closed = before.network_rules(service);
+    if closed.is_empty() || plan::is_permissive(after, service) {
+        return Vec::new();
+    }
+
+    let kept = after.network_rules(service);
+    closed.retain(|old| !kept.iter().any(|new| new.covers(*old)));
+    closed
+}
+
+/// Whether a change closes a port for the public, whose connections no proxy reports.
+pub(crate) fn closes_for_everybody(before: &StateView<'_>, after: &StateView<'_>, service: &ServiceName) -> bool {
+    closed_networks(before, after, service).iter().any(|rule| rule.network.is_everybody())
+}
+
 /// The services whose config entries may give them other openings than `*` has.
 pub(crate) fn with_own_settings<'a>(view: &StateView<'a>) -> impl Iterator<Item = &'a str> + use<'a> {
     let is_set = |own: &&ServiceDefaults| !own.expose.paths.is_empty() || !own.mutual_tls_mode.is_empty();

@@ -142,13 +142,16 @@ impl Receiver {
             (Log::PlainCallers, Some(LogEntries::TcpLogs(logs))) => {
                 let trial = view.trial_of(&service);
                 for connection in logs.log_entry.iter().filter_map(|entry| reader.plain_connection(entry)) {
-                    self.logs.plain_callers.lock().add(&service, connection, weft_host::now());
                     let (called, port) = connection.called.map(|called| (called.ip(), called.port())).unzip();
-                    self.recorder.note_connection(
-                        &service,
-                        Counterpart::Plain { address: connection.from, port },
-                        called,
-                    );
+                    let caller = if let Some(rule) = view.admitting_network(&service, connection.from, port) {
+                        Counterpart::block_of(rule.network, connection.from, port)
+                    } else {
+                        // This table lists only the callers that strict mode would refuse.
+                        self.logs.plain_callers.lock().add(&service, connection, weft_host::now());
+                        Counterpart::Plain { address: connection.from, port }
+                    };
+                    self.recorder.note_connection(&service, caller, called);
+
                     if let Some(trial) = trial
                         && let Some(tried) = trial.value.services.get(&service)
                         && tried.refuses_plain(Some(connection.from), port)

@@ -25,7 +25,8 @@ pub(super) async fn list(connection: &Connection, calls: &CallFlags, kind: EdgeK
         EdgeKind::Host => ("Rule", answer.hosts.iter().map(host_row).collect()),
         EdgeKind::Plain => ("Called", answer.plain_callers.iter().map(plain_row).collect()),
     };
-    let has_fault = kind == EdgeKind::Plain && !(rows.is_empty() && answer.period.not_known.is_empty());
+    let are_all_allowed = answer.plain_callers.iter().all(|caller| caller.network.is_some());
+    let has_fault = kind == EdgeKind::Plain && !(are_all_allowed && answer.period.not_known.is_empty());
 
     let text = if rows.is_empty() {
         "No such edge is remembered.\n".to_owned()
@@ -62,7 +63,7 @@ fn host_row(HostRow { call, from_datacenter, first }: &HostRow) -> [String; 5] {
 
 fn plain_row(caller: &PlainRow) -> [String; 5] {
     let from = match caller.address {
-        Some(address) => address.to_string(),
+        Some(address) => caller.network.clone().unwrap_or_else(|| address.to_string()),
         None => Counterpart::Further(EdgeKind::Plain).to_string(),
     };
     let to = placed(caller.to.as_str(), caller.datacenter.as_ref(), None);

@@ -122,12 +122,13 @@ impl<'a> StateView<'a> {
         self.document::<NetworkIntentions>(service.as_str()).map(|entry| entry.rules().collect()).unwrap_or_default()
     }
 
-    /// The rule that lets an address connect to a port of a service without mutual TLS. If the port is not known, only a
-    /// rule for all ports counts.
+    /// The narrowest rule that lets an address connect to a port of a service without mutual TLS. If the port is not known,
+    /// only a rule for all ports counts.
     #[must_use]
     pub fn admitting_network(&self, service: &ServiceName, address: IpAddr, port: Option<u16>) -> Option<NetworkRule> {
         let connection = NetworkRule { network: address.to_canonical().into(), port };
-        self.network_rules(service).into_iter().find(|rule| rule.covers(connection))
+        let admitting = self.network_rules(service).into_iter().filter(|rule| rule.covers(connection));
+        admitting.max_by_key(|rule| rule.network.bits())
     }
 
     /// The default intention policy of the cluster; `None` until a leader has written it.

@@ -45,7 +45,7 @@ fn node_addresses(context: &Context<'_>) -> Vec<IpAddr> {
 /// One public port and one address are deliberate choices, and get no finding.
 fn too_wide(rule: NetworkRule, service: &ServiceName, nodes: &[IpAddr]) -> Option<String> {
     let NetworkRule { network, port } = rule;
-    if network.bits() == 0 {
+    if network.is_everybody() {
         return port.is_none().then(|| format!("{network} opens all ports of {service} to everybody"));
     }
     if network == Network::from(network.address()) {

@@ -9,16 +9,17 @@ use weft_mesh::outside::Destinations;
 use weft_mesh::plan::is_permissive;
 use weft_model::acl::AccessLevel::Read;
 use weft_model::acl::Permission;
-use weft_model::config_entry::{Protocol, ServiceDefaults};
+use weft_model::config_entry::{NetworkIntentions, NetworkRule, Protocol, ServiceDefaults};
 use weft_model::intention::Action;
 use weft_model::remembered::{Counterpart, EdgeKind, Loss, Losses, LostEdge, RememberedEdge};
 use weft_model::{ServiceName, Timestamp};
+use weft_names::Network;
 use weft_names::outside::{Called, Rules};
 use weft_state::{State, StateView};
 
 use super::Remembered;
 use crate::affected::Affected;
-use crate::topology;
+use crate::{openings, topology};
 
 /// The number of lost edges that are listed.
 const LISTED_MAX: usize = 1000;
@@ -79,6 +80,16 @@ pub fn losses(
     let reaches_any_service = change.affected.is_general || change.has_destinations;
     if reaches_any_service && !allows(&change.views[0].state().to_read_all_services()) {
         period.not_known.push("the token may not read all services".to_owned());
+    }
+
+    let [before, after] = &change.views;
+    for NetworkIntentions { name, .. } in before.documents::<NetworkIntentions>() {
+        if change.affected.services.contains(name)
+            && judge.reads_intentions(name)
+            && openings::closes_for_everybody(before, after, name)
+        {
+            period.not_known.push(format!("the calls to {name} from 0.0.0.0/0 and ::/0 are not reported"));
+        }
     }
 
     let mut lost = Vec::new();
@@ -230,14 +241,33 @@ impl Judge<'_> {
         (old.is_allowed && (!new.is_allowed || lacks_name)).then_some(Loss::All)
     }
 
+    /// Which addresses of a block have called is not known.
+    fn of_block(&self, service: &ServiceName, block: NetworkRule) -> Option<Loss> {
+        let [before, after] = self.sides.each_ref().map(|calls| calls.router.view);
+        let kept = after.network_rules(service);
+        if is_permissive(after, service) || kept.iter().any(|rule| rule.covers(block)) {
+            return None;
+        }
+
+        let closed = openings::closed_networks(before, after, service);
+        if !is_permissive(before, service) && !closed.iter().any(|rule| rule.overlaps(block)) {
+            return None;
+        }
+        Some(if kept.iter().any(|rule| rule.overlaps(block)) { Loss::Possible } else { Loss::All })
+    }
+
     fn of_plain_caller(&self, edge: &RememberedEdge) -> Option<Loss> {
+        if let Counterpart::Block { address, bits, port } = edge.counterpart {
+            return self.of_block(&edge.service, NetworkRule { network: Network::around(address, bits), port });
+        }
+
         let is_admitted = self.sides.each_ref().map(|calls| {
             let view = calls.router.view;
             let has_network = if let Counterpart::Plain { address, port } = edge.counterpart {
                 view.admitting_network(&edge.service, address, port).is_some()
             } else {
                 // The further addresses of a service that is open to the public are taken for its visitors.
-                view.network_rules(&edge.service).iter().any(|rule| rule.network.bits() == 0)
+                view.network_rules(&edge.service).iter().any(|rule| rule.network.is_everybody())
             };
             has_network || is_permissive(view, &edge.service)
         });

@@ -68,7 +68,7 @@ impl Remembered {
                 Counterpart::Plain { address, .. } => {
                     !view.sidecars_at(address).is_empty() || remembered.ended_with_rollout(view, service, seen)
                 }
-                Counterpart::Service { .. } | Counterpart::Further(_) => false,
+                Counterpart::Service { .. } | Counterpart::Block { .. } | Counterpart::Further(_) => false,
             };
             remembered.edges.push(RememberedEdge {
                 service: service.clone(),

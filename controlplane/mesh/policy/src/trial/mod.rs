@@ -19,6 +19,8 @@ use weft_model::trial::{Trial, TrialService};
 use weft_model::{ServiceName, Topic};
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
+use crate::openings::closed_networks;
+
 pub use budget::{Budget, Limit};
 pub use judge::{Judgement, PLAIN_REPORT_DELAY, Reports, judge};
 pub use outside::outside_callers;
@@ -35,7 +37,7 @@ pub enum UntriableChange {
 }
 
 /// Selects the services that a trial of the proposed state `after` has to watch: those with instances in the mesh whose
-/// enforced intentions change, that depend on a default policy that changes, or whose mTLS stops being permissive.
+/// enforced intentions change, that depend on a default policy that changes, or that admit fewer callers without TLS.
 ///
 /// # Errors
 /// The candidate changes something else that decides about calls, and that sidecars cannot try beside their rules.
@@ -52,7 +54,9 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
         let was = enforced(&before, name);
         let intentions = enforced(&after, name);
         let is_permissive = |view| plan::is_permissive(view, name);
-        let becomes_strict = is_permissive(&before) && !is_permissive(&after) && sidecars(&before, name) > 0;
+        let ends_permissive = is_permissive(&before) && !is_permissive(&after);
+        let loses_network = !closed_networks(&before, &after, name).is_empty();
+        let becomes_strict = (ends_permissive || loses_network) && sidecars(&before, name) > 0;
         let is_same = was.is_empty() && intentions.is_empty() && !has_other_default && !becomes_strict;
         if is_same || before.connect_instances(name).is_empty() {
             continue;

@@ -100,9 +100,9 @@ fn of_service(before: &StateView<'_>, after: &StateView<'_>, name: &ServiceName,
             .push(format!("a trial cannot judge the calls without TLS to a path that {shown} would no longer expose"));
     }
 
-    let mut old_networks = old_openings.iter().filter(|old| matches!(old, Opening::Network(_)));
-    if old_networks.any(|old| !new_openings.iter().any(|new| new.covers(old))) {
-        reasons.push(format!("a trial cannot judge the calls from a network that {shown} would no longer allow"));
+    if openings::closes_for_everybody(before, after, name) {
+        reasons
+            .push(format!("a trial cannot judge the calls from 0.0.0.0/0 or ::/0 that {shown} would no longer allow"));
     }
 
     let new_consumers = peers::consumers(after, name);

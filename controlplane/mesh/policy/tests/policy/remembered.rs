@@ -142,6 +142,32 @@ fn strict_mode_loses_callers_without_tls_and_only_strangers_stop_its_trial() {
 }
 
 #[test]
+fn a_narrower_network_loses_the_blocks_that_have_called() {
+    let allow =
+        |network: &str| entry(json!({"Kind": "network-intentions", "Name": "db", "Sources": [{"Network": network}]}));
+    let mode = |mode: &str| entry(json!({"Kind": "service-defaults", "Name": "db", "MutualTLSMode": mode}));
+    let allowed = weft_names::Network::parse("10.5.0.0/24").unwrap();
+    let block = Counterpart::block_of(allowed, [10, 5, 0, 21].into(), Some(5432));
+    let call = Command::Edges(EdgesOp::Seen(vec![Sighting::at("db".into(), Some(block), day(0))]));
+    let before = after(&mesh(), [mode("strict"), allow("10.5.0.0/24"), call]);
+
+    assert_eq!(lost(&before, vec![allow("10.5.0.0/27")]), "");
+    assert_eq!(lost(&before, vec![allow("10.5.0.0/28")]), "10.5.0.16/28 -> db:5432 without TLS: All");
+    assert_eq!(lost(&before, vec![allow("10.5.0.21")]), "10.5.0.16/28 -> db:5432 without TLS: Possible");
+    assert_eq!(lost(&before, vec![allow("10.5.0.0/28"), mode("permissive")]), "");
+
+    let narrow = after(&before, [allow("10.5.0.0/28")]);
+    let tried = weft_policy::trial::services(&before, &narrow).unwrap();
+    assert_eq!([5, 21].map(|host| tried["db"].refuses_plain(Some([10, 5, 0, host].into()), None)), [false, true]);
+    assert!(weft_policy::trial::services(&narrow, &before).unwrap().is_empty());
+
+    let public = after(&before, [allow("0.0.0.0/0")]);
+    let unjudged = |state: &State| weft_policy::trial::unjudged(state, &narrow, DefaultPolicy::Allow, &|_| true).len();
+    assert_eq!([&before, &public].map(unjudged), [0, 1]);
+    assert!(lost_on(21, &public, vec![allow("10.5.0.0/28")]).period.not_known.concat().contains("not reported"));
+}
+
+#[test]
 fn an_intention_is_unused_only_for_a_period_that_all_datacenters_have_observed() {
     let state = after(&mesh(), ["api", "idle"].map(|to| rule(to, json!({"Action": "allow"}))));
     let unused = |remembered: &Remembered, days: Option<u32>| {

@@ -13,27 +13,27 @@ use super::{filter, matcher};
 
 /// Adds the chains. Envoy's listener must already have the matcher that selects the connections of the mesh.
 pub(super) fn add(listener: &mut Listener, inbound: &Inbound, settings: &Settings) {
-    let chain = FilterChain { filters: filter::from_network(inbound, settings), ..FilterChain::default() };
     if inbound.form == ListenerForm::BuiltInProxy {
-        add_default_chain(listener, inbound, chain);
+        add_default_chain(listener, inbound, settings);
     } else {
-        add_chain_per_network(listener, inbound, &chain);
+        add_chain_per_network(listener, inbound, settings);
     }
 }
 
 /// Earlier versions of the built-in proxy ignore the default chain of a public listener, and so stay strict. With any other
 /// new chain, they would reject the listener.
-fn add_default_chain(listener: &mut Listener, inbound: &Inbound, chain: FilterChain) {
+fn add_default_chain(listener: &mut Listener, inbound: &Inbound, settings: &Settings) {
     let source_prefix_ranges = inbound.networks.iter().map(matcher::cidr_range).collect();
     listener.default_filter_chain = Some(FilterChain {
         name: NETWORKS_CHAIN.to_owned(),
         filter_chain_match: Some(FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() }),
-        ..chain
+        filters: filter::plain_text(inbound, settings),
+        ..FilterChain::default()
     });
 }
 
 /// Envoy closes the connections of a chain that is changed or removed, so networks do not share one.
-fn add_chain_per_network(listener: &mut Listener, inbound: &Inbound, chain: &FilterChain) {
+fn add_chain_per_network(listener: &mut Listener, inbound: &Inbound, settings: &Settings) {
     let selection = listener.filter_chain_matcher.as_mut().and_then(|selection| selection.matcher_type.as_mut());
     let Some(MatcherType::MatcherList(list)) = selection else { return };
 
@@ -44,6 +44,13 @@ fn add_chain_per_network(listener: &mut Listener, inbound: &Inbound, chain: &Fil
             predicate: Some(matcher::custom(&DirectSourceIpInput::default(), &range)),
             on_match: Some(matcher::select(&name)),
         });
-        listener.filter_chains.push(FilterChain { name, ..chain.clone() });
+
+        // The public must not cause work for the servers.
+        let filters = if network.is_everybody() {
+            filter::unreported_plain_text(inbound, settings)
+        } else {
+            filter::plain_text(inbound, settings)
+        };
+        listener.filter_chains.push(FilterChain { name, filters, ..FilterChain::default() });
     }
 }

@@ -16,7 +16,8 @@ pub(super) fn suggest(callers: &[PlainRow], stored: &[NetworkIntentions]) -> Sug
     let mut added = Vec::new();
     let mut left_out = Vec::new();
 
-    for caller in callers {
+    // Callers of a network have an intention, unless somebody has removed it on purpose.
+    for caller in callers.iter().filter(|caller| caller.network.is_none()) {
         let PlainRow { to, port, .. } = caller;
         let Some(address) = caller.address else {
             left_out.push([format!("(further addresses) => {to}"), "too many callers: allow their network".to_owned()]);
@@ -66,6 +67,7 @@ mod tests {
             caller("10.0.1.9", Some(5432)),
             caller("10.0.2.9", None),
             PlainRow { joined: true, ..caller("10.0.3.9", Some(5432)) },
+            PlainRow { network: Some("10.0.4.0/28".to_owned()), ..caller("10.0.4.0", Some(5432)) },
             caller("further", None),
         ];
         let sources = vec![NetworkSource { network: "10.0.0.0/24".to_owned(), ..NetworkSource::default() }];

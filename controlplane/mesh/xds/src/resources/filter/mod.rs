@@ -137,8 +137,8 @@ pub(super) fn plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
     spec.passes_caller.then(application::pass_caller).into_iter().chain([proxy]).collect()
 }
 
-/// The network filters for callers from an allowed network. They may be the public, so they cause no reports to the agent.
-pub(super) fn from_network(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
+/// Like [`plain_text`], without the reports to the agent.
+pub(super) fn unreported_plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
     let proxy = network(tcp_proxy::NAME, any(&tcp_proxy::inbound(spec, &[], settings)));
     spec.passes_caller.then(application::pass_caller).into_iter().chain([proxy]).collect()
 }
