@@ -81,5 +81,8 @@ pub fn qualified(service: &str) -> String {
 /// The entry in `client_features` of an xDS node of the built-in proxy that reports its callers without TLS.
 pub const PLAIN_CALLERS_FEATURE: &str = "weft.plain_callers";
 
+/// The entry in `client_features` of a built-in proxy that admits source networks.
+pub const SOURCE_NETWORKS_FEATURE: &str = "weft.source_networks";
+
 #[cfg(test)]
 mod tests;

@@ -10,6 +10,9 @@ use weft_state::StateView;
 use crate::Notice;
 use crate::address::Local;
 
+/// What is wrong with a built-in proxy of an earlier version whose service has source networks.
+pub const IGNORED: &str = "this version of the built-in proxy ignores network-intentions: upgrade it";
+
 /// The networks whose connections without mutual TLS a sidecar forwards to this address of its application.
 pub(crate) fn admitted(view: &StateView<'_>, service: &ServiceName, application: &Local) -> BTreeSet<Network> {
     let port = match application {

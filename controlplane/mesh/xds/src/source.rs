@@ -81,6 +81,11 @@ pub trait Subscription: Send + 'static {
         false
     }
 
+    /// Whether the proxy acknowledges source networks without admitting them.
+    fn ignores_networks(&self) -> bool {
+        false
+    }
+
     /// Whether the proxy tells the server of its callers without TLS.
     fn reports_plain_callers(&self) -> bool {
         false

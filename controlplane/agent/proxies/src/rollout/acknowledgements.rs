@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
 use weft_calls::Call;
 use weft_host::Change;
-use weft_model::ServiceName;
+use weft_mesh::source_networks;
+use weft_model::config_entry::{Kind, NetworkIntentions};
+use weft_model::{ServiceName, Topic};
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::{AckStatus, ChangeStatus, Ledger, PolicyChange, StreamAck};
@@ -78,7 +80,9 @@ pub(crate) async fn answer(
     drop(timeout_at(deadline, ledger.wait_policy_decided(change)).await);
 
     let view = StateView::new(&state);
-    let mut reports: Vec<_> = ledger.policy_acks(change).into_iter().map(|stream| report(&view, stream)).collect();
+    let mut streams = ledger.policy_acks(change);
+    refuse_ignored_networks(&view, ledger, change, &mut streams);
+    let mut reports: Vec<_> = streams.into_iter().map(|stream| report(&view, stream)).collect();
 
     // A proxy that runs without a registration gets no resources, so the change stays pending for it.
     for (proxy, service) in deregistered.concerned(&touches) {
@@ -87,6 +91,30 @@ pub(crate) async fn answer(
         reports.push(Reported { stream, deregistered: Some(service) });
     }
     Ok(reports)
+}
+
+/// Corrects the status of the proxies that have acknowledged the source networks of a change without admitting them.
+fn refuse_ignored_networks(view: &StateView<'_>, ledger: &Ledger, change: PolicyChange<'_>, streams: &mut [StreamAck]) {
+    if !(change.touches)(&Topic::ConfigKind(Kind::NetworkIntentions)) {
+        return;
+    }
+
+    let is_changed =
+        |name: &ServiceName| (change.touches)(&Topic::ConfigEntry(Kind::NetworkIntentions, name.to_string()));
+    let services: BTreeSet<ServiceName> =
+        view.documents::<NetworkIntentions>().map(|entry| entry.name.clone()).filter(is_changed).collect();
+    let ignoring: BTreeSet<_> = ledger.identities_of(&services, |proxy| {
+        proxy.ignores_networks.then(|| (proxy.node_name.clone(), proxy.node.clone()))
+    });
+
+    for stream in streams {
+        // The ledger also lists gateways, to which networks do not apply.
+        let registered = view.own_service(&stream.node.as_str().into(), &stream.proxy.as_str().into());
+        let is_sidecar = registered.is_some_and(|proxy| proxy.value.mesh_destination().is_some());
+        if is_sidecar && ignoring.contains(&Some((stream.node.clone(), stream.proxy.clone()))) {
+            stream.standing = Some(AckStatus::Refused(source_networks::IGNORED.into()));
+        }
+    }
 }
 
 /// Prepares the status of a stream for the answer.

@@ -376,7 +376,8 @@ fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
     };
     let revoked_form =
         if has_feature(weft_names::holder::REVOKED_LIST_FEATURE) { RevokedForm::List } else { RevokedForm::Lines };
-    ProxyFeatures { key_holder, listeners, reports_plain_callers, revoked_form }
+    let ignores_networks = listeners == ListenerForm::BuiltInProxy && !has_feature(weft_names::SOURCE_NETWORKS_FEATURE);
+    ProxyFeatures { key_holder, listeners, ignores_networks, reports_plain_callers, revoked_form }
 }
 
 /// The form of the listeners for which a proxy asks.

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
-use weft_mesh::ProxyId;
 use weft_mesh::plan::{Asked, ListenerForm};
 use weft_mesh::revoked::RevokedForm;
+use weft_mesh::{Notice, ProxyId, source_networks};
 use weft_model::secret::Secret;
 use weft_model::{ServiceName, Topic};
-use weft_state::{State, Subscription, secret_hash};
+use weft_state::{State, StateView, Subscription, secret_hash};
 use weft_xds::resources::{ProxyCompiler, Readiness};
 use weft_xds::session::Offer;
 use weft_xds::source::{self, StreamRefused};
@@ -45,6 +45,7 @@ pub(super) enum KeyHolder {
 pub(super) struct ProxyFeatures {
     pub(super) key_holder: KeyHolder,
     pub(super) listeners: ListenerForm,
+    pub(super) ignores_networks: bool,
     pub(super) reports_plain_callers: bool,
     pub(super) revoked_form: RevokedForm,
 }
@@ -85,6 +86,7 @@ pub struct ProxyStream {
     /// for the next set.
     last_offered: Option<u64>,
     reports_plain_callers: bool,
+    ignores_networks: bool,
     /// When the stream ends unless a leader confirms this server's state.
     pub(super) confirm_at: Option<Instant>,
 }
@@ -100,7 +102,7 @@ impl ProxyStream {
         features: ProxyFeatures,
         tap: Tap,
     ) -> Result<Self, StreamRefused> {
-        let ProxyFeatures { key_holder, listeners, reports_plain_callers, revoked_form } = features;
+        let ProxyFeatures { key_holder, listeners, ignores_networks, reports_plain_callers, revoked_form } = features;
         let has_revocable_leaves = shared.store.current().has_revocable_leaves();
 
         // A proxy with its own key gets its certificate from the certificate service, and not over xDS.
@@ -132,6 +134,7 @@ impl ProxyStream {
             notices: Notices::default(),
             last_offered: None,
             reports_plain_callers,
+            ignores_networks,
             confirm_at: None,
             shared,
             proxy,
@@ -246,6 +249,13 @@ impl ProxyStream {
     fn update_notices(&self, state: &State) {
         let mut notices = self.compiler.notices();
         notices.extend(self.gateway_leaves.notices(self.proxy.id.as_str()));
+        if self.ignores_networks
+            && let Some(service) = self.compiler.sidecar_of()
+            && !StateView::untracked(state).network_rules(service).is_empty()
+        {
+            notices.push(Notice::new(format!("public listener of {}", self.proxy.id), source_networks::IGNORED));
+        }
+
         if self.notices.replace(notices.clone()) {
             self.shared.log_notices(state, &self.proxy, notices);
         }
@@ -377,6 +387,10 @@ impl source::Subscription for ProxyStream {
 
     fn reports_plain_callers(&self) -> bool {
         self.reports_plain_callers
+    }
+
+    fn ignores_networks(&self) -> bool {
+        self.ignores_networks
     }
 
     fn certificate_fault(&self) -> Option<source::CertificateFault> {

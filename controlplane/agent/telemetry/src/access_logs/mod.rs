@@ -109,7 +109,10 @@ impl LocalAccessLogs {
         let now = weft_host::now();
         let state = self.store.current();
         let selects = |name: &ServiceName| is_permissive(&StateView::new(&state), name);
-        let reporting = self.reporting_plain(selects, now.minus(query.window.min(PLAIN_REPORT_DELAY)));
+        let mut reporting = self.reporting_plain(selects, now.minus(query.window.min(PLAIN_REPORT_DELAY)));
+        self.drop_ignoring_networks(&mut reporting, |name| {
+            !StateView::untracked(&state).network_rules(name).is_empty()
+        });
         PlainCallers {
             callers: self.plain_callers.lock().select(query, now),
             is_new: now.since(self.started) < query.window,
@@ -125,6 +128,17 @@ impl LocalAccessLogs {
         })
     }
 
+    /// Callers from an allowed network count as harmless for strict mode. With a proxy that ignores networks they are not,
+    /// so its reports prove nothing.
+    fn drop_ignoring_networks(
+        &self,
+        reporting: &mut BTreeSet<(String, String)>,
+        has_networks: impl Fn(&ServiceName) -> bool,
+    ) {
+        let ignoring = self.taps.proxies(has_networks, |record| record.identity.ignores_networks);
+        reporting.retain(|proxy| !ignoring.contains(proxy));
+    }
+
     /// A server that does not know the trial yet has no counts, and none of its proxies reports.
     fn trial_counts(&self, id: u64) -> TrialCounts {
         let trial = StateView::new(&self.store.current()).trials().find(|trial| trial.create_index == id).cloned();
@@ -135,7 +149,10 @@ impl LocalAccessLogs {
             |name: &ServiceName| trial.value.services.get(name).is_some_and(|service| service.becomes_strict);
         let now = weft_host::now();
         let since = trial.value.since;
-        let reporting_plain = self.reporting_plain(is_strict, since.max(now.minus(PLAIN_REPORT_DELAY)));
+        let mut reporting_plain = self.reporting_plain(is_strict, since.max(now.minus(PLAIN_REPORT_DELAY)));
+        self.drop_ignoring_networks(&mut reporting_plain, |name| {
+            trial.value.services.get(name).is_some_and(|service| service.networks.is_some())
+        });
         let mut counts = TrialCounts { reporting, reporting_plain, ..self.trial.lock().counts(id, since) };
 
         // This server may have learnt of the trial late.

@@ -79,7 +79,16 @@ async fn open<'a, S: ResourceSource, V: Variant>(
 
     let node_name = subscription.node_name();
     let reports_plain_callers = subscription.reports_plain_callers();
-    let identity = Identity { agent, node: id, node_name, cluster, peer, protocol: V::PROTOCOL, reports_plain_callers };
+    let identity = Identity {
+        agent,
+        node: id,
+        node_name,
+        cluster,
+        peer,
+        protocol: V::PROTOCOL,
+        reports_plain_callers,
+        ignores_networks: subscription.ignores_networks(),
+    };
     let mut opened = Box::new((Stream::new(shared, identity, asked, &subscription), subscription));
 
     // A reconnecting client sends one request for each resource type. Read until it pauses, before the first response.

@@ -438,6 +438,7 @@ mod tests {
             peer: String::new(),
             protocol: Protocol::Delta,
             reports_plain_callers: false,
+            ignores_networks: false,
         };
         let ledger = Ledger::default();
         let _entry = ledger.enter(1, identity, Some(freshness), None);

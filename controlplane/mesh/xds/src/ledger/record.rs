@@ -35,6 +35,9 @@ pub struct Identity<P = Protocol> {
     /// Whether the proxy tells the server of its callers without TLS.
     #[serde(skip)]
     pub reports_plain_callers: bool,
+    /// Whether the proxy acknowledges source networks without admitting them.
+    #[serde(skip)]
+    pub ignores_networks: bool,
 }
 
 /// The ledger's record of an open ADS stream. A client reads the xDS variant `P` as a text.

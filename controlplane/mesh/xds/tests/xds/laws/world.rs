@@ -248,6 +248,7 @@ impl World {
 fn identity(protocol: Protocol) -> Identity {
     Identity {
         reports_plain_callers: false,
+        ignores_networks: false,
         node: "web".to_owned(),
         node_name: "n1".to_owned(),
         cluster: String::new(),
