@@ -9,7 +9,8 @@ use weft_model::catalog::{AddressScope, ReportedAddress};
 use crate::resolve::{default_advertise_addr, only_private_ipv4};
 
 /// How the interfaces of container engines and hypervisors begin, whose addresses other machines may have too.
-const LOCAL_PREFIXES: [&str; 8] = ["docker", "podman", "cni", "nerdctl", "virbr", "lxcbr", "lxdbr", "kube-"];
+const LOCAL_PREFIXES: [&str; 11] =
+    ["docker", "podman", "cni", "nerdctl", "virbr", "lxcbr", "lxdbr", "incusbr", "vboxnet", "vmnet", "kube-"];
 
 /// All addresses of this machine.
 ///
@@ -17,7 +18,13 @@ const LOCAL_PREFIXES: [&str; 8] = ["docker", "podman", "cni", "nerdctl", "virbr"
 /// The interfaces cannot be listed.
 pub fn addresses() -> io::Result<BTreeSet<ReportedAddress>> {
     let interfaces = if_addrs::get_if_addrs()?.into_iter();
-    Ok(interfaces.map(|found| ReportedAddress { address: found.addr.ip(), scope: scope(&found.name) }).collect())
+    Ok(interfaces.map(|found| reported(&found)).collect())
+}
+
+fn reported(interface: &if_addrs::Interface) -> ReportedAddress {
+    // An interface that is down keeps its address, which another host may use meanwhile.
+    let scope = if interface.is_oper_up() { scope(&interface.name) } else { AddressScope::Node };
+    ReportedAddress { address: interface.addr.ip(), scope }
 }
 
 /// The address that an agent without `advertise_addr` would advertise if it started now.

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use weft_model::ServiceName;
+use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_state::{Claim, Sidecar, StateView};
 
 use super::Plan;
+use super::inbound::admits_plain_text;
 
 /// Removes the claims that do not hold for the proxy of `plan`, and puts registered addresses first. `destinations` are
 /// the addresses that config entries place outside the mesh.
@@ -21,7 +23,10 @@ pub(super) fn settle(
         if instance.claim == Claim::Registered {
             return true;
         }
-        if destinations.contains(&instance.address) || !holds_for_caller(plan, view, service, instance) {
+        if destinations.contains(&instance.address)
+            || has_lapsed(view, service, instance)
+            || !holds_for_caller(plan, view, service, instance)
+        {
             return false;
         }
 
@@ -31,6 +36,18 @@ pub(super) fn settle(
         !instance.ports.is_empty()
     });
     instances.sort_by_key(|(_, instance)| instance.claim);
+}
+
+/// The floating address of a failed machine may have moved to a host outside the mesh. Plain text reaches that host, and
+/// also a permissive instance of which only the agent is down. A strict one would refuse it, and so keeps its claim.
+fn has_lapsed(view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
+    admits_plain_text(view, service, &instance.registration, &mut Vec::new()) && is_agent_away(view, instance)
+}
+
+/// Whether the machine of an instance cannot correct what it has reported.
+pub(super) fn is_agent_away(view: &StateView<'_>, instance: &Sidecar) -> bool {
+    let checks = view.node_checks(&instance.node);
+    checks.iter().any(|check| check.value.id.as_str() == SERF_HEALTH && check.value.status == CheckStatus::Critical)
 }
 
 fn holds_for_caller(plan: &Plan, view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use weft_model::ServiceName;
-use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::registration::transparent::CLOSED_PORTS_META;
 use weft_state::{Claim, Sidecar, StateView};
 
+use super::claims::is_agent_away;
 use super::destinations;
 use super::instances::has_direct_calls;
 use crate::Mesh;
@@ -51,6 +51,5 @@ fn is_closed(view: &StateView<'_>, instance: &Sidecar, port: u16) -> bool {
     }
 
     // A machine whose agent is away cannot report that the application is back.
-    let checks = view.node_checks(&instance.node);
-    !checks.iter().any(|check| check.value.id.as_str() == SERF_HEALTH && check.value.status == CheckStatus::Critical)
+    !is_agent_away(view, instance)
 }

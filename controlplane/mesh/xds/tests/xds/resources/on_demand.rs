@@ -11,6 +11,7 @@ use weft_mesh::{Part, ProxyId};
 use weft_model::Command;
 use weft_model::catalog::Node;
 use weft_model::config_entry::ConfigEntry;
+use weft_model::health::{Check, CheckStatus, SERF_HEALTH};
 use weft_model::intention::DefaultPolicy::Allow;
 use weft_model::registration::ServiceDefinition;
 use weft_model::settings::Release;
@@ -143,7 +144,19 @@ fn a_reported_address_leads_only_to_itself_and_yields_to_stronger_claims() {
     let state = setup.into_iter().fold(mesh(1, true), run);
 
     let outside = json!({ "Destination": { "Addresses": [FLOATING], "Port": 80 } });
+    let mut failed = claim.clone();
+    if let Command::Register(registration) = &mut failed {
+        let node = registration.node.name.clone();
+        registration.checks.push(Check {
+            node,
+            id: SERF_HEALTH.into(),
+            name: "alive".into(),
+            status: CheckStatus::Critical,
+            ..Check::default()
+        });
+    }
     let cases = [
+        (failed.clone(), Some(21000)),
         (claim, Some(21000)),
         (on_third_node(reporting("db", "10.0.0.3", "weft_machine_0")), Some(80)),
         (on_third_node(register("other", FLOATING, &json!({ "Port": 81 }))), None),
@@ -171,6 +184,22 @@ fn a_reported_address_leads_only_to_itself_and_yields_to_stronger_claims() {
             "row {row}"
         );
     }
+
+    // The claim of a failed machine lapses if its service also accepts plain text.
+    let mut listening = reporting("db", "10.0.0.2", "weft_machine_0");
+    for command in [&mut listening, &mut failed] {
+        let Command::Register(registration) = command else { panic!() };
+        registration.checks.retain(|check| check.id.as_str() == SERF_HEALTH);
+    }
+    let permissive = [
+        entry("mesh", "mesh", json!({ "AllowEnablingPermissiveMutualTLS": true })),
+        entry("service-defaults", "db", json!({ "MutualTLSMode": "permissive" })),
+        listening,
+    ];
+    let alive = permissive.into_iter().fold(mesh(1, true), run);
+    let is_claimed = |state: &State| chains(state, ListenerForm::LATEST, Some(&asked)).contains_key(&(address, 80));
+    assert!(is_claimed(&alive));
+    assert!(!is_claimed(&run(alive, failed)));
 }
 
 #[test]
