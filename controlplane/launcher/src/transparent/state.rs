@@ -12,7 +12,7 @@ use weft_model::names::WILDCARD;
 
 use super::registered::{Registered, Sidecar};
 use super::rules::{Agent, Processes, ROOT, Rules, Workload};
-use super::settings::{FirewallView, Owner, Settings, Users};
+use super::settings::{FirewallView, Owner, ProxyProgram, Settings, Users};
 
 /// Everything that the rules and the proxies depend on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -80,7 +80,19 @@ impl State {
                            has enabled this machine: set firewall_sees = \"applications\"";
             warnings.push(warning.to_owned());
         }
+        if self.settings.proxy == ProxyProgram::Envoy && self.has_choice_of_source() {
+            let warning = "this machine has several addresses, and Envoy does not keep the source address that a program \
+                           binds: if a called host depends on it, add that host to excluded_networks, or set proxy = \"weft\"";
+            warnings.push(warning.to_owned());
+        }
         warnings
+    }
+
+    /// Whether the machine has several addresses of one IP version.
+    fn has_choice_of_source(&self) -> bool {
+        let addresses = || self.registered.agent.addresses.iter().filter(|address| !address.is_loopback());
+        addresses().filter(|address| address.is_ipv4()).count() > 1
+            || addresses().filter(|address| address.is_ipv6()).count() > 1
     }
 
     /// Makes the next rules reset all connections that bypass a proxy. For when the rules have been missing.

@@ -107,3 +107,14 @@ fn a_machine_of_version_0_3_keeps_its_view_until_root_changes_it() {
     assert_eq!(script(&upgraded, None), script(&new, None));
     assert!(upgraded.warnings().is_empty());
 }
+
+#[test]
+fn envoy_gets_a_warning_once_a_program_can_choose_its_source_address() {
+    for (proxy, is_lost) in [("envoy", true), ("weft", false)] {
+        let mut state = machine(&format!("proxy = {proxy:?}"), Vec::new());
+        assert!(state.warnings().is_empty());
+
+        state.registered.agent.addresses.push([10, 0, 0, 50].into());
+        assert_eq!(state.warnings().concat().contains("source address"), is_lost);
+    }
+}
