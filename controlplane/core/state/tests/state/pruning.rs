@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use uuid::Uuid;
 use weft_model::command::Target;
-use weft_model::config_entry::{Kind, ServiceIntentions, Source};
+use weft_model::config_entry::{Kind, ProxyDefaults, ServiceIntentions, Source};
 use weft_model::feature::PRUNING;
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::trial::Trial;
@@ -123,6 +123,21 @@ fn trials_revisions_and_transparent_proxies_still_see_a_deletion() {
     let callable = Topic::Transparent(TransparentTopic::Callable("web".into(), None));
     assert_eq!((world.state.touched_at(&callable), world.state.changed_at(&callable)), (0, deleted));
     assert!(world.state.sources_changed_since(deleted).is_none());
+}
+
+#[test]
+fn a_raft_snapshot_shows_that_the_defaults_of_listeners_were_deleted() {
+    // Without a history, no revision keeps the row.
+    let mut world = World { state: State::default() };
+    let entry = ProxyDefaults { name: "global".into(), ..ProxyDefaults::default() };
+    world.run(Command::ConfigUpsert { entry: Box::new(entry.into()), cas: None }).unwrap();
+    world.run(Command::ConfigDelete { kind: Kind::ProxyDefaults, name: "global".into(), cas: None }).unwrap();
+    let deleted = world.index();
+
+    world.run(Command::Level(PRUNING)).unwrap();
+    prune(&mut world);
+    let installed = State::decode(&world.state.encode()).unwrap();
+    assert_eq!(installed.changed_at(&Topic::ListenerDefaults), deleted);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Drops the indexes of deleted objects. An object that exists keeps its index, so its readers notice nothing.
 
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
 use weft_model::names::WILDCARD;
 use weft_model::replication::Listing;
 use weft_model::{ServiceName, Topic};
@@ -39,6 +39,8 @@ impl State {
             Topic::Intentions(name) => {
                 *name == WILDCARD || self.has_rules(name) || self.is_recent_service(name) || self.is_in_trial(index)
             }
+            // A decoded state takes the index of `ListenerDefaults` from this row.
+            Topic::ConfigEntry(Kind::ProxyDefaults, name) if name == PROXY_DEFAULTS_NAME => true,
             Topic::ConfigEntry(kind, name) => {
                 // Other datacenters find their copy of a revision by these rows.
                 let subject = Subject::Entry(*kind, name.clone());
