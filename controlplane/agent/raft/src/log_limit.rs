@@ -30,9 +30,10 @@ enum Step {
     Snapshot,
     /// Write a raft snapshot in any case.
     UrgentSnapshot,
-    Purge {
-        upto: u64,
-    },
+    /// Purge entries as soon as each connected follower has them.
+    Purge { upto: u64 },
+    /// Purge entries even if a slow follower then needs a raft snapshot. If that frees too little, also write one.
+    UrgentPurge { upto: u64 },
 }
 
 /// Requests raft snapshots and purges as the log grows. Runs until the server stops.
@@ -70,17 +71,38 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// A purge leaves twice the distance between raft snapshots, so that the older one can replace a damaged newer one.
 fn next_step(sizes: &Sizes, snapshot_index: u64, limit: u64) -> Option<Step> {
     let distance = limit / 8;
-    if sizes.bytes_after(0) > 3 * distance {
-        let upto = sizes.index_leaving(2 * distance);
-        return Some(if upto <= snapshot_index { Step::Purge { upto } } else { Step::UrgentSnapshot });
+    let bytes = sizes.bytes_after(0);
+    if bytes <= 3 * distance {
+        return (sizes.bytes_after(snapshot_index) > distance).then_some(Step::Snapshot);
     }
-    (sizes.bytes_after(snapshot_index) > distance).then_some(Step::Snapshot)
+
+    // Writes can outrun each raft snapshot, so an urgent purge does not wait for a newer one.
+    let upto = sizes.index_leaving(2 * distance);
+    let covered_bytes = bytes - sizes.bytes_after(snapshot_index);
+    if bytes > 4 * distance && covered_bytes > 0 {
+        Some(Step::UrgentPurge { upto: upto.min(snapshot_index) })
+    } else if upto > snapshot_index {
+        Some(Step::UrgentSnapshot)
+    } else {
+        Some(Step::Purge { upto })
+    }
 }
 
 /// A trigger fails only when Raft has ended.
 async fn perform(core: &Core, step: Step, snapshot_index: u64) {
-    if let Step::Purge { upto } = step {
-        drop(core.raft.trigger().purge_log(upto).await);
+    let needs_snapshot = match step {
+        Step::Snapshot | Step::UrgentSnapshot => true,
+        Step::Purge { upto } => {
+            drop(core.raft.trigger().purge_log(upto).await);
+            false
+        }
+        Step::UrgentPurge { upto } => {
+            drop(core.raft.trigger().purge_log(upto).await);
+            core.progress.set_urgent_purge(upto);
+            upto == snapshot_index
+        }
+    };
+    if !needs_snapshot {
         return;
     }
 
@@ -88,7 +110,7 @@ async fn perform(core: &Core, step: Step, snapshot_index: u64) {
     if core.progress.space.state() != DiskState::Ok || core.progress.applied_from_log() <= snapshot_index {
         return;
     }
-    core.progress.set_snapshot_urgent(step == Step::UrgentSnapshot);
+    core.progress.set_snapshot_urgent(step != Step::Snapshot);
     core.progress.request_snapshot();
     drop(core.raft.trigger().snapshot().await);
 }
@@ -107,6 +129,9 @@ mod tests {
             (30, 22, None),
             (31, 22, Some(Step::Purge { upto: 11 })),
             (31, 10, Some(Step::UrgentSnapshot)),
+            (41, 22, Some(Step::UrgentPurge { upto: 21 })),
+            (90, 40, Some(Step::UrgentPurge { upto: 40 })),
+            (90, 0, Some(Step::UrgentSnapshot)),
         ] {
             let mut sizes = Sizes::default();
             for index in 1..=entries {

@@ -26,6 +26,7 @@ pub(crate) struct Progress {
     snapshot_transfers: AtomicUsize,
     snapshot_requested: AtomicBool,
     snapshot_urgent: AtomicBool,
+    urgent_purge: AtomicU64,
     /// The end that the log had before it was cut at a gap, until the log has reached that end again.
     former_log_end: Mutex<Option<LogId>>,
 }
@@ -107,6 +108,16 @@ impl Progress {
 
     pub(crate) fn take_snapshot_urgency(&self) -> bool {
         self.snapshot_urgent.swap(false, Ordering::Relaxed)
+    }
+
+    /// Stops slow followers from delaying a purge that openraft has been asked for.
+    pub(crate) fn set_urgent_purge(&self, upto: u64) {
+        self.urgent_purge.fetch_max(upto, Ordering::Relaxed);
+    }
+
+    /// Whether a follower whose log ends at `matched` needs entries that the log has no room for.
+    pub(crate) fn delays_urgent_purge(&self, matched: LogId) -> bool {
+        matched.index < self.urgent_purge.load(Ordering::Relaxed)
     }
 
     pub(crate) fn former_log_end(&self) -> Option<LogId> {

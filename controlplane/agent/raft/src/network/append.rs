@@ -45,6 +45,7 @@ pub(super) struct AppendStream {
 struct SentFrame {
     vote: Vote,
     last: Option<LogId>,
+    has_entries: bool,
     bytes: usize,
 }
 
@@ -156,8 +157,9 @@ where
     fn send(&mut self, request: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
         let frame = wire::encode_append(&request).map_err(codec_error)?;
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let has_entries = !request.entries.is_empty();
         self.bytes += frame.len();
-        self.sent.push_back(SentFrame { vote: request.vote, last, bytes: frame.len() });
+        self.sent.push_back(SentFrame { vote: request.vote, last, has_entries, bytes: frame.len() });
         let sent = self.append_stream.frames.try_send(frame);
         sent.map_err(|_| ended())
     }
@@ -170,6 +172,12 @@ where
         self.bytes -= sent.bytes;
 
         match answer {
+            // openraft purges nothing while a stream still has to send it. After an error, it sends a raft snapshot.
+            Ok(Ok(Some(matched))) if sent.has_entries && self.peer.progress.delays_urgent_purge(matched) => {
+                let why = "a follower lags by more than the Raft log can keep, so it needs a raft snapshot";
+                tracing::warn!(server = self.peer.id, index = matched.index, "{why}");
+                Err(RPCError::Network(NetworkError::from_string(why)))
+            }
             Ok(Ok(matched)) => {
                 if let Some(matched) = matched {
                     self.peer.peers.record_matched(self.peer.id, sent.vote, matched);

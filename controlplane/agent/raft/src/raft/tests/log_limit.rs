@@ -9,7 +9,7 @@ use weft_model::{Command, KvOp};
 use weft_state::Store;
 
 use crate::Config;
-use crate::testing::{Cluster, PATIENCE, Server, kept};
+use crate::testing::{Cluster, LinkState, PATIENCE, Server, kept};
 
 const LIMIT: u64 = 48 << 20;
 
@@ -28,6 +28,36 @@ async fn large_writes_stay_below_the_limit_while_a_follower_is_down() {
     }
 
     cluster.run(away).await.unwrap();
+    cluster.settle().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_follower_does_not_prevent_purges() {
+    let config = Config {
+        log_bytes_max: 2 << 20,
+        election_timeout: Duration::from_secs(2),
+        leader_timeout: PATIENCE,
+        propose_timeout: PATIENCE,
+        ..Config::default()
+    };
+    let cluster = Cluster::with(3, config).await;
+    cluster.settle().await;
+    let leader = cluster.leader().await;
+    // The answers are late, but not so late that the stream times out.
+    cluster.net.set(cluster.others(leader)[0], leader, LinkState::Open(Duration::from_secs(1)));
+
+    let node = cluster.node(leader);
+    let log = node.raft.core.storage().unwrap().log;
+    let value = Bytes::from(vec![1; 128 << 10]);
+    let mut flags = 0;
+    while log.ends().1.is_none() {
+        flags += 1;
+        assert!(flags < 1000, "the leader has purged nothing");
+        node.store.propose(Command::Kv(KvOp { flags, ..KvOp::set("large", value.clone()) })).await.unwrap();
+        sleep(Duration::from_millis(10)).await;
+    }
+
+    cluster.net.heal();
     cluster.settle().await;
 }
 
