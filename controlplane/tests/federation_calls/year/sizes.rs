@@ -10,6 +10,8 @@ use super::mesh::{Mesh, send};
 
 const COLUMNS: [&str; 4] = ["memory KiB", "disk KiB", "snapshot KiB", "series"];
 const GROWTH_MAX: f64 = 0.1;
+/// The number of highest samples that a peak leaves out, because one can fall into the writing of a snapshot.
+const OUTLIERS: usize = 2;
 
 /// One value for each of the `COLUMNS`.
 type Sample = [f64; 4];
@@ -18,8 +20,8 @@ type Sample = [f64; 4];
 #[derive(Default)]
 pub(super) struct Sizes(BTreeMap<String, Vec<Sample>>);
 
-/// The means of the third and of the last fifth of the run. Single days differ too much, because logs are compacted and
-/// memory is returned in steps.
+/// The peaks of the second and of the last third of the run. Sizes rise and fall in cycles of about 25 days, as logs are
+/// compacted and roots are replaced, so single days and means would depend on the phase.
 struct Trend {
     middle: f64,
     end: f64,
@@ -76,10 +78,13 @@ impl fmt::Display for Sizes {
 
 impl Trend {
     fn of(samples: &[Sample], column: usize) -> Self {
-        let fifth = samples.len().div_ceil(5);
-        let mean =
-            |first: usize| samples[first..][..fifth].iter().map(|sample| sample[column]).sum::<f64>() / fifth as f64;
-        Self { middle: mean((samples.len() - fifth) / 2), end: mean(samples.len() - fifth) }
+        let third = samples.len().div_ceil(3);
+        let peak = |first: usize| {
+            let mut values: Vec<f64> = samples[first..][..third].iter().map(|sample| sample[column]).collect();
+            values.sort_by(f64::total_cmp);
+            values[third.saturating_sub(1 + OUTLIERS)]
+        };
+        Self { middle: peak((samples.len() - third) / 2), end: peak(samples.len() - third) }
     }
 }
 
