@@ -52,7 +52,7 @@ fn call_row(call: &ApiCall, calls: &CallView<'_>, filter: &AclFilter<'_>, edge: 
     let Counterpart::Service { name: to, datacenter, peer } = &edge.counterpart else { return row };
 
     // In the edge, the empty name is the caller's datacenter, and in the row this one.
-    let datacenter = edge.datacenter.as_ref().filter(|_| datacenter.is_empty()).unwrap_or(datacenter);
+    let datacenter = if datacenter.is_empty() { edge.datacenter.as_ref().unwrap_or(datacenter) } else { datacenter };
     row.datacenter =
         if *datacenter == call.host.agent.node.datacenter { Datacenter::default() } else { datacenter.clone() };
     row.to = Some(to.clone());

@@ -46,7 +46,7 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/operator/defaults/adopt.rs", &["Settings"]),
     ("commands/apply/transaction.rs", &["ModifyIndex"]),
     // `--format json` prints a part of the answer as it was sent, or adds one.
-    ("commands/edges.rs", &["Unused", "UnusedNotKnown"]),
+    ("commands/edges/mod.rs", &["Period", "Since", "Unused", "UnusedNotKnown", "Window"]),
     ("commands/proxies/mod.rs", &["Federation"]),
     ("commands/proxies/registered.rs", &["Proxies"]),
     ("commands/proxy/config.rs", &["Resources"]),
