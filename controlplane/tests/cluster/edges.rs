@@ -143,6 +143,11 @@ async fn a_caller_of_three_weeks_ago_outlasts_its_server_and_a_restore_and_stops
     let server = &cluster.servers[1];
     server.until(REMEMBERED, |answer| answer["Edges"][0]["To"] == "api").await;
 
+    let raw = server.until(&format!("{REMEMBERED}/raw?token={other}"), |answer| answer["edges"].is_array()).await;
+    let reason = "the token may read no service that has reported calls";
+    let period = json!({ "since": null, "gaps": [], "not_known": [reason] });
+    assert_eq!(raw, json!({ "period": period, "edges": [], "reporting": {} }));
+
     let deny = "operator policy set-default deny";
     let trial = format!("{deny} --trial 1s --min-requests 0 --dry-run");
     let warning = "cron -> api  last call 21 days ago  refused\nObserved period: 21 days";

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use weft_model::acl::AccessLevel;
-use weft_model::remembered::{EdgeKind, EdgesOp, RememberedEdge, parse_window};
+use weft_model::remembered::{EdgeKind, EdgesOp, Period, RememberedEdge, parse_window};
 use weft_model::settings::USE_REMEMBERED_EDGES;
 use weft_model::{Command, Datacenter, ServiceName};
 use weft_policy::remembered::{Remembered, Selection, is_readable};
@@ -35,14 +35,16 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
     let filter = call.acl_filter(&state)?;
     let mut remembered = read(&state, &filter, others, &|_, _, _| true);
 
-    // This marks the answer as filtered if edges may be missing.
-    filter.shows(&state.to_read_all_services());
-
     let unused = if is_local && !state.other_members().is_empty() {
         Err(IncompleteSummary::OtherDatacenters)
     } else {
         unused::by_memory(&view, &remembered, window, weft_host::now(), &|need| filter.allows(need))
     };
+
+    // This marks the answer as filtered if edges may be missing.
+    if !filter.shows_all_services() {
+        hide_unreadable(&mut remembered, &filter);
+    }
 
     if let Some(window) = window {
         remembered.begin_at(weft_host::now().minus(window));
@@ -62,13 +64,23 @@ pub(crate) async fn raw(call: ApiCall) -> ApiResult {
     let state = call.caught_up().await?;
     let filter = call.acl_filter(&state)?;
     let mut remembered = read(&state, &filter, OfOthers::new(), &|_, _, _| true);
-    remembered.reporting.retain(|service, _| filter.shows(&access::service(service, AccessLevel::Read)));
 
     // A token can have fewer permissions here than in the datacenter that asks.
-    if !filter.allows(&state.to_read_all_services()) {
+    if !filter.shows_all_services() {
         remembered.period.not_known.push("the token may not read all its services".to_owned());
+        hide_unreadable(&mut remembered, &filter);
     }
     Ok(Answer::json(remembered))
+}
+
+/// Keeps the times of reports only for the services that the token may read. If it sees nothing, it does not learn when the
+/// mesh was running either.
+fn hide_unreadable(remembered: &mut Remembered, filter: &AclFilter<'_>) {
+    remembered.reporting.retain(|service, _| filter.allows(&access::service(service, AccessLevel::Read)));
+    if remembered.reporting.is_empty() && remembered.edges.is_empty() {
+        let reason = "the token may read no service that has reported calls".to_owned();
+        remembered.period = Period { not_known: vec![reason], ..Period::default() };
+    }
 }
 
 /// Forgets edges of one service in this datacenter.

@@ -92,13 +92,15 @@ pub fn losses(
         }
     }
 
+    // A trial stores this text and shows it to other tokens, so it names no service.
+    if edges.iter().any(|edge| matches!(edge.counterpart, Counterpart::Further(_))) {
+        period.not_known.push("a service has more edges than are remembered".to_owned());
+    }
+
     let mut lost = Vec::new();
     // The edges of a service are next to each other.
     for of_service in edges.chunk_by(|one, next| one.service == next.service) {
         for edge in of_service {
-            if matches!(edge.counterpart, Counterpart::Further(_)) {
-                period.not_known.push(format!("there was no room for {edge}"));
-            }
             lost.extend(judge.loss(edge, of_service).map(|loss| LostEdge { edge: edge.clone(), loss }));
         }
     }
