@@ -55,6 +55,8 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Delete, "/v1/weft/edges/remembered", OperatorWrite, FullNames, task!(remembered::forget))
         .params(&[
             param("kind", Form::Text, "`service` (the default), `host`, or `plain` for callers without TLS."),
+            param("address", Form::Text, "Only the calls without TLS from this IP address."),
+            param("joined", Form::Bool, "Only the calls without TLS from addresses that have a sidecar now."),
             FROM,
             TO,
         ])

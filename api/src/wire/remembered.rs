@@ -115,7 +115,7 @@ impl From<Losses> for LossesRow {
             first: rfc3339(edge.seen.span.first),
             last: rfc3339(edge.seen.span.last),
             certain: loss == Loss::All,
-            joined: edge.has_joined,
+            joined: edge.has_joined || edge.has_sidecar,
         };
         Self { period: period.into(), refused: lost.into_iter().map(row).collect(), omitted, binding: is_binding }
     }

@@ -82,7 +82,7 @@ pub(crate) fn losses(losses: Option<&LossesRow>) -> String {
         let verdict = if lost.certain {
             "refused"
         } else if lost.joined {
-            "refused unless it has joined the mesh, as it seems"
+            "refused unless the caller uses a proxy by now"
         } else {
             "some calls may be refused"
         };

@@ -3,7 +3,8 @@
 pub(crate) mod losses;
 mod rows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use weft_model::acl::AccessLevel;
@@ -83,12 +84,19 @@ fn hide_unreadable(remembered: &mut Remembered, filter: &AclFilter<'_>) {
     }
 }
 
-/// Forgets edges of one service in this datacenter.
+/// Forgets edges of one service, or of callers without TLS, in this datacenter.
 pub(crate) async fn forget(call: ApiCall) -> ApiResult {
     let text = call.query.get("kind").unwrap_or(EdgeKind::Service.as_str());
     let kind = EdgeKind::ALL.into_iter().find(|kind| kind.as_str() == text);
     let kind = kind
         .ok_or_else(|| ApiError::bad_request(format!("kind {text:?} is invalid: expected service, host or plain")))?;
+
+    if call.query.has("address") || call.flag("joined")? {
+        if kind != EdgeKind::Plain || name(&call, "from").is_some() {
+            return Err(ApiError::bad_request("address or joined is invalid: expected the kind plain, and no from"));
+        }
+        return forget_callers(&call).await;
+    }
 
     let (service, to) = match (kind, name(&call, "from"), name(&call, "to")) {
         (EdgeKind::Service, Some(from), to) => (from, to),
@@ -100,7 +108,9 @@ pub(crate) async fn forget(call: ApiCall) -> ApiResult {
             return Err(ApiError::bad_request("to is invalid: all hosts of a service are forgotten together"));
         }
         (EdgeKind::Plain, ..) => {
-            return Err(ApiError::bad_request("from or to is invalid: expected only to for callers without TLS"));
+            return Err(ApiError::bad_request(
+                "from or to is invalid: expected to, address or joined for callers without TLS",
+            ));
         }
     };
 
@@ -110,6 +120,30 @@ pub(crate) async fn forget(call: ApiCall) -> ApiResult {
     let before = count(&*call.caught_up().await?);
     call.propose(Command::Edges(EdgesOp::Forget { service: service.clone(), kind, to })).await?;
     Ok(Answer::json(count(&call.host.store.current()) < before))
+}
+
+/// Forgets the calls without TLS from one address, or from those that have a sidecar now.
+async fn forget_callers(call: &ApiCall) -> ApiResult {
+    let invalid = |text: &str| ApiError::bad_request(format!("address {text:?} is invalid: expected an IP address"));
+    let wanted = call.query.get("address").map(|text| text.parse::<IpAddr>().map_err(|_| invalid(text))).transpose()?;
+    let only_joined = call.flag("joined")?;
+    let to = name(call, "to");
+
+    let state = call.caught_up().await?;
+    let addresses: BTreeSet<_> = state
+        .edge_memory()
+        .edges()
+        .filter(|(service, ..)| to.as_ref().is_none_or(|to| to == *service))
+        .filter_map(|(_, other, _)| other.caller())
+        .filter(|address| wanted.is_none_or(|wanted| wanted.to_canonical() == *address))
+        .filter(|address| !only_joined || !StateView::untracked(&state).sidecars_at(*address).is_empty())
+        .collect();
+    if addresses.is_empty() {
+        return Ok(Answer::json(false));
+    }
+
+    call.propose(Command::Edges(EdgesOp::ForgetCallers { addresses, to })).await?;
+    Ok(Answer::json(true))
 }
 
 /// Whether reports without a window use the remembered edges instead of the last hour.

@@ -93,7 +93,7 @@ fn plain_row(edge: &RememberedEdge) -> PlainRow {
         called: edge.seen.called,
         first: rfc3339(edge.seen.span.first),
         last: rfc3339(edge.seen.span.last),
-        joined: edge.has_joined,
+        joined: edge.has_joined || edge.has_sidecar,
         network: matches!(edge.counterpart, Counterpart::Block { .. }).then(|| edge.counterpart.to_string()),
         ..PlainRow::default()
     };

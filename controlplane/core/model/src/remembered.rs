@@ -1,5 +1,6 @@
 //! Remembered edges: who has called whom, with the first and the last call, for months after the metrics have gone.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -90,6 +91,11 @@ pub enum EdgesOp {
         kind: EdgeKind,
         to: Option<ServiceName>,
     },
+    /// Removes the calls without TLS from these addresses to all services, or only to the service `to`.
+    ForgetCallers {
+        addresses: BTreeSet<IpAddr>,
+        to: Option<ServiceName>,
+    },
 }
 
 /// An edge, with what only the catalog of its datacenter can tell.
@@ -100,8 +106,11 @@ pub struct RememberedEdge {
     pub datacenter: Option<Datacenter>,
     pub counterpart: Counterpart,
     pub seen: Seen,
-    /// Whether the host, or the caller without TLS, seems to be in the mesh by now.
+    /// Whether the host, or the pod that has called without TLS, seems to be in the mesh by now.
     pub has_joined: bool,
+    /// Whether the address of a caller without TLS has a sidecar now. Processes without an owner still bypass that.
+    #[serde(default)]
+    pub has_sidecar: bool,
 }
 
 /// The time that remembered edges cover, until now.
@@ -206,6 +215,12 @@ impl Counterpart {
                 None
             }
         }
+    }
+
+    /// The address of a single caller without TLS.
+    #[must_use]
+    pub const fn caller(&self) -> Option<IpAddr> {
+        if let Self::Plain { address, .. } = self { Some(*address) } else { None }
     }
 
     #[must_use]

@@ -4,6 +4,7 @@
 //! The table has no topic, so that its changes wake no reader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -186,6 +187,18 @@ impl EdgeMemory {
                 let is_kept = |counterpart: &Counterpart| to.is_some() && counterpart.callee() != to.as_ref();
                 record.edges[*kind as usize].retain(|counterpart, _| is_kept(counterpart));
             }),
+            EdgesOp::ForgetCallers { addresses, to } => self.forget_callers(addresses, to.as_ref()),
+        }
+    }
+
+    fn forget_callers(&mut self, addresses: &BTreeSet<IpAddr>, to: Option<&ServiceName>) {
+        const PLAIN: usize = EdgeKind::Plain as usize;
+        let is_named = |other: &Counterpart| other.caller().is_some_and(|address| addresses.contains(&address));
+
+        for (service, record) in self.services.clone() {
+            if to.is_none_or(|to| *to == service) && record.edges[PLAIN].keys().any(is_named) {
+                self.shrink(&service, |record| record.edges[PLAIN].retain(|other, _| !is_named(other)));
+            }
         }
     }
 

@@ -154,7 +154,7 @@ prints 'postgres .* without TLS' admin "$(step strict | sed s/70s/6s/)" 2>/dev/n
 until_ok admin 'weft edges --plain --window 10s'
 for pair in 'postgres postgres' 'redis redis' 'nats nats'; do admin "weft intention create $pair" >/dev/null; done
 for callee in postgres mariadb redis nats rabbitmq mail blog; do until_ok prints "shop +$callee" admin 'weft edges'; done
-admin "$(step strict; step deny)" >/dev/null
+admin "$(step forget; step strict; step deny)" >/dev/null
 rounds() { [ "$(grep -c ^blog "$work/results")" -ge "$1" ]; }
 until_ok rounds $(($(grep -c ^blog "$work/results") + 3))
 on app-1 touch /srv/enough

@@ -1,6 +1,6 @@
 //! `weft edges --remembered` and `weft edges --forget`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use weft_api::wire::remembered::{CallRow, HostRow, PlainRow, RememberedAnswer};
 use weft_client::failure::{CommandResult, Context, Failure};
@@ -14,6 +14,17 @@ use crate::output;
 use crate::remembered::{self, PATH};
 use crate::traffic_stats::CallFlags;
 use crate::view::View;
+
+/// The flags that choose which callers without TLS are forgotten.
+#[derive(Debug, clap::Args)]
+pub(super) struct CallerFlags {
+    /// With --forget and --plain: only the calls from this address
+    #[arg(long, value_name = "IP", requires_all = ["forget", "plain"])]
+    address: Option<IpAddr>,
+    /// With --forget and --plain: only the calls from addresses that have a sidecar now
+    #[arg(long, requires_all = ["forget", "plain"])]
+    joined: bool,
+}
 
 pub(super) async fn list(connection: &Connection, calls: &CallFlags, kind: EdgeKind) -> Result<View, Failure> {
     let request = calls.request(&connection.client, PATH);
@@ -36,11 +47,16 @@ pub(super) async fn list(connection: &Connection, calls: &CallFlags, kind: EdgeK
     Ok(View { json, text: text + &remembered::period(&answer.period), has_fault })
 }
 
-pub(super) async fn forget(client: &Client, calls: &CallFlags, kind: EdgeKind) -> CommandResult {
+pub(super) async fn forget(client: &Client, calls: &CallFlags, callers: &CallerFlags, kind: EdgeKind) -> CommandResult {
     let request = client.delete(PATH).param("kind", kind.as_str());
     let request = request.service("from", calls.from.as_ref()).service("to", calls.to.as_ref());
+    let request = request.param_if("address", callers.address.map(|address| address.to_string()).as_deref());
+    let request = request.param_if("joined", callers.joined.then_some("true"));
 
     if !request.send().await.context("Error forgetting the edges")?.is_true() {
+        if callers.joined {
+            return output::finish("No remembered caller without TLS has joined.");
+        }
         return Err(Failure::new("This datacenter remembers no such edge: see \"weft edges --remembered\""));
     }
     output::finish("The edges are forgotten until their next call.")

@@ -56,6 +56,8 @@ pub(crate) struct Edges {
     #[arg(long, conflicts_with_all = ["unused", "refused", "window", "watch"])]
     forget: bool,
     #[command(flatten)]
+    callers: memory::CallerFlags,
+    #[command(flatten)]
     calls: CallFlags,
     #[command(flatten)]
     view: ViewFlags,
@@ -69,7 +71,7 @@ impl Edges {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let connection = self.mesh.connect(env, self.calls.from.iter().chain(&self.calls.to)).await?;
         if self.forget {
-            return memory::forget(&connection.client, &self.calls, self.kind()).await;
+            return memory::forget(&connection.client, &self.calls, &self.callers, self.kind()).await;
         }
         let is_long = matches!(Window::of(self.calls.window.as_deref()), Window::Remembered(_));
         if self.remembered || (is_long && (self.plain || self.outside)) {

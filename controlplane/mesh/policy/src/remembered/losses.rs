@@ -276,6 +276,6 @@ impl Judge<'_> {
         if is_admitted != [true, false] {
             return None;
         }
-        Some(if edge.has_joined { Loss::Possible } else { Loss::All })
+        Some(if edge.has_joined || edge.has_sidecar { Loss::Possible } else { Loss::All })
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use weft_mesh::plan::is_called_by_address;
 use weft_model::acl::AccessLevel::Read;
 use weft_model::acl::{Permission, permission};
-use weft_model::catalog::REDIRECTED_PORTS_META;
+use weft_model::catalog::{REDIRECTED_PORTS_META, Service};
 use weft_model::remembered::{Counterpart, LAG_MAX, Period, RememberedEdge, Seen};
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_state::StateView;
@@ -63,10 +63,13 @@ impl Remembered {
             if seen.span.last < start || !selects(service, counterpart, seen) {
                 continue;
             }
+
+            let sidecars = counterpart.caller().map(|address| view.sidecars_at(address)).unwrap_or_default();
             let has_joined = match *counterpart {
                 Counterpart::Host { port, .. } => has_joined(view, seen.called, port),
-                Counterpart::Plain { address, .. } => {
-                    !view.sidecars_at(address).is_empty() || remembered.ended_with_rollout(view, service, seen)
+                Counterpart::Plain { .. } => {
+                    let is_machine = sidecars.iter().any(|(_, sidecar)| !is_of_pod(&sidecar.registration));
+                    !is_machine && remembered.ended_with_rollout(view, service, seen)
                 }
                 Counterpart::Service { .. } | Counterpart::Block { .. } | Counterpart::Further(_) => false,
             };
@@ -76,6 +79,7 @@ impl Remembered {
                 counterpart: counterpart.clone(),
                 seen,
                 has_joined,
+                has_sidecar: !sidecars.is_empty(),
             });
         }
         remembered
@@ -85,7 +89,7 @@ impl Remembered {
     /// together with its proxy, so only the time suggests that it has joined too.
     fn ended_with_rollout(&self, view: &StateView<'_>, service: &ServiceName, seen: Seen) -> bool {
         self.reporting.get(service).is_some_and(|joined| seen.span.last.since(*joined) < ROLLOUT_MAX)
-            && view.mesh_registrations(service).any(|(_, sidecar)| sidecar.meta.contains_key(REDIRECTED_PORTS_META))
+            && view.mesh_registrations(service).any(|(_, sidecar)| is_of_pod(sidecar))
     }
 
     /// Shortens the period.
@@ -113,6 +117,10 @@ impl Remembered {
             *latest = since.max(*latest);
         }
     }
+}
+
+fn is_of_pod(sidecar: &Service) -> bool {
+    sidecar.meta.contains_key(REDIRECTED_PORTS_META)
 }
 
 /// As for metrics, a token sees an edge if it may read the service at either end.

@@ -34,14 +34,20 @@ pub(super) fn idle(losses: &Losses, pairs: &[(TrialPair, JudgedRequests, &str)])
 /// Why a trial cannot pass with these idle edges, if that is so.
 #[must_use]
 pub fn objection(idle: &Losses) -> Option<String> {
-    // No trial could dispel a doubt about a caller that has joined, or about requests in another datacenter.
-    let objects =
-        |LostEdge { edge, loss }: &&LostEdge| *loss == Loss::All || (!edge.has_joined && edge.datacenter.is_none());
+    // No trial could dispel a doubt about a replaced pod, or about requests in another datacenter.
+    let objects = |LostEdge { edge, loss }: &&LostEdge| {
+        *loss == Loss::All || (!edge.has_joined && (edge.has_sidecar || edge.datacenter.is_none()))
+    };
     let count = idle.lost.iter().filter(objects).count() + idle.omitted;
     if count == 0 || !idle.is_binding {
         return None;
     }
 
     let callers = if count == 1 { "a remembered caller".to_owned() } else { format!("{count} remembered callers") };
-    Some(format!("the change may lock out {callers}: allow the calls, or disregard older ones with --window"))
+    let advice = if idle.lost.iter().filter(objects).any(|lost| lost.edge.has_sidecar) {
+        "give each job on a joined machine an owner, and run \"weft edges --forget --plain --joined\""
+    } else {
+        "allow the calls, or disregard older ones with --window"
+    };
+    Some(format!("the change may lock out {callers}: {advice}"))
 }

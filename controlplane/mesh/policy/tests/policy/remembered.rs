@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use weft_mesh::{Mesh, Scope};
+use weft_model::catalog::REDIRECTED_PORTS_META;
 use weft_model::feature::LEVEL;
 use weft_model::intention::DefaultPolicy;
 use weft_model::remembered::{Counterpart, DAY, EdgesOp, Losses, Sighting};
@@ -116,11 +117,11 @@ fn a_deny_of_egress_loses_the_hosts_without_a_destination_that_have_not_joined()
 }
 
 #[test]
-fn strict_mode_loses_callers_without_tls_and_only_strangers_stop_its_trial() {
+fn strict_mode_loses_callers_without_tls_that_no_network_admits() {
     let strict = entry(json!({"Kind": "service-defaults", "Name": "db", "MutualTLSMode": "strict"}));
     assert_eq!(
         lost(&mesh(), vec![strict.clone()]),
-        "10.0.0.9 -> db:5432 without TLS: All, 10.0.0.1 -> db:5432 without TLS: Possible"
+        "10.0.0.1 -> db:5432 without TLS: Possible, 10.0.0.9 -> db:5432 without TLS: All"
     );
 
     let network = |port: u16| {
@@ -138,7 +139,43 @@ fn strict_mode_loses_callers_without_tls_and_only_strangers_stop_its_trial() {
 
     let listed = lost_on(21, &mesh(), vec![strict]);
     assert_eq!(objection(&listed), None);
-    assert!(objection(&Losses { is_binding: true, ..listed }).unwrap().contains("a remembered caller"));
+    assert!(objection(&Losses { is_binding: true, ..listed }).unwrap().contains("2 remembered callers"));
+}
+
+fn stops_strict_mode(state: &State, today: u32) -> bool {
+    let strict = entry(json!({"Kind": "service-defaults", "Name": "db", "MutualTLSMode": "strict"}));
+    objection(&Losses { is_binding: true, ..lost_on(today, state, vec![strict]) }).is_some()
+}
+
+fn forget(host: u8, to: Option<&str>) -> Command {
+    Command::Edges(EdgesOp::ForgetCallers { addresses: [[10, 0, 0, host].into()].into(), to: to.map(Into::into) })
+}
+
+/// A report of `db` with a call without TLS.
+fn plain_call(host: u8, today: u32) -> Command {
+    let caller = Counterpart::Plain { address: [10, 0, 0, host].into(), port: Some(5432) };
+    Command::Edges(EdgesOp::Seen([None, Some(caller)].map(|other| Sighting::at("db".into(), other, day(today))).into()))
+}
+
+#[test]
+fn a_job_on_a_joined_machine_stops_a_trial_until_it_is_forgotten() {
+    let joined = after(&mesh(), [forget(9, Some("db")), forget(1, Some("api"))]);
+    assert!(stops_strict_mode(&joined, 21));
+
+    let forgotten = after(&joined, [forget(1, None)]);
+    assert!(!stops_strict_mode(&forgotten, 21));
+    assert!(stops_strict_mode(&after(&forgotten, [plain_call(1, 20)]), 21));
+}
+
+#[test]
+fn only_the_calls_during_the_rollout_of_pods_stop_no_trial() {
+    let Command::Register(mut pod) = sidecars([("db".into(), "api".into())]) else { panic!() };
+    pod.services[0].service.meta.insert(REDIRECTED_PORTS_META.into(), "5432".into());
+    let rolled_out = after(&mesh(), [Command::Register(pod), plain_call(9, 0)]);
+    assert!(!stops_strict_mode(&rolled_out, 0));
+
+    // The address of last night's job may belong to a pod with a proxy by now.
+    assert!(stops_strict_mode(&after(&rolled_out, [plain_call(1, 1)]), 1));
 }
 
 #[test]
