@@ -40,6 +40,7 @@ impl ApiCall {
         if before.is_some() {
             // Reject a write that moves the calls of a service with a canary to a version that cannot serve them.
             Box::pin(crate::v1::canary::check_returns(self, &command, &topics)).await?;
+            Box::pin(crate::v1::keep_callers::check(self, &command)).await?;
         }
         let before_query = side_effects::changes_query(&command).then(|| self.host.store.current());
         let config_operations = side_effects::config_operations(&command);

@@ -90,6 +90,7 @@ fn responses(route: &Route) -> Value {
         let description = "With `enforced`: the write is committed, and not all concerned proxies enforce it.";
         let content = json!({"application/json": {"schema": reference("ChangeReport")}});
         responses.insert("202".into(), json!({"description": description, "content": content}));
+        responses.insert("412".into(), text("With `keep-callers`: the notices name the callers; nothing was written."));
         responses.insert("429".into(), text("With `enforced`: too many requests are waiting; nothing was written."));
     }
 

@@ -27,6 +27,12 @@ const ENFORCED: Param = param(
 const CUT: Param = param("cut", Form::Flag, "Then close the open connections to the destinations of the intentions.");
 const OVERRIDE: Param =
     param("override", Form::Texts, "An invariant that the write may break; needs `operator:write`.");
+const KEEP_CALLERS: Param = param(
+    "keep-callers",
+    Form::OneOf(&["all", "idle"]),
+    "Answer 412 instead of locking out a remembered caller. `idle`: only one without a call for an hour, and only if the \
+     cluster uses remembered edges by default.",
+);
 const CACHED: Param =
     param("cached", Form::Flag, "Allow a response from the agent's cache. Cannot be combined with `consistent`.");
 
@@ -66,7 +72,7 @@ fn options(route: &Route) -> Vec<Param> {
         options.push(NS);
     }
     if route.policy {
-        options.extend([ENFORCED, CUT, OVERRIDE]);
+        options.extend([ENFORCED, CUT, OVERRIDE, KEEP_CALLERS]);
     }
     if route.cacheable {
         options.push(CACHED);

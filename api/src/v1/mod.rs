@@ -26,6 +26,7 @@ pub(crate) mod federation;
 pub(crate) mod health;
 pub(crate) mod impact;
 pub(crate) mod internal_ui;
+pub(crate) mod keep_callers;
 pub(crate) mod kv;
 pub(crate) mod limits;
 pub(crate) mod links;

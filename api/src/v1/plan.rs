@@ -81,17 +81,24 @@ pub(super) async fn answer(call: &ApiCall, before: Arc<State>, after: State) -> 
 /// The remembered edges that a change would refuse; `None` if it restricts no call.
 async fn lost_edges(call: &ApiCall, states: [&State; 2], plan: &Plan) -> Result<Option<LossesRow>, ApiError> {
     let window = remembered::window(call)?;
-    let restricts_access = plan.has_more_access
-        || plan.access.iter().any(|row| row.newly_refused.is_some() || row.without_tls || row.unknown.is_some());
-
-    // The changes of access tell nothing about egress, or about permissive services of other datacenters.
-    let further_kinds = [Kind::Mesh, Kind::ProxyDefaults, Kind::ServiceDefaults];
-    let has_further_kind =
-        plan.changes.iter().any(|row| further_kinds.iter().any(|kind| row.change.subject.kind == kind.as_str()));
-    let others = if restricts_access || has_further_kind { remembered::of_others(call).await } else { OfOthers::new() };
+    let others = if plan.may_refuse_calls() { remembered::of_others(call).await } else { OfOthers::new() };
 
     let losses = prove_for_read(|| losses::of_candidate(call, states, others, window)).await??;
-    Ok(losses.filter(|losses| restricts_access || !losses.lost.is_empty()).map(LossesRow::from))
+    Ok(losses.filter(|losses| plan.restricts_access() || !losses.lost.is_empty()).map(LossesRow::from))
+}
+
+impl Plan {
+    fn restricts_access(&self) -> bool {
+        self.has_more_access
+            || self.access.iter().any(|row| row.newly_refused.is_some() || row.without_tls || row.unknown.is_some())
+    }
+
+    /// The changes of access tell nothing about egress, or about permissive services of other datacenters.
+    pub(super) fn may_refuse_calls(&self) -> bool {
+        let further_kinds = [Kind::Mesh, Kind::ProxyDefaults, Kind::ServiceDefaults];
+        self.restricts_access()
+            || self.changes.iter().any(|row| further_kinds.iter().any(|kind| row.change.subject.kind == kind.as_str()))
+    }
 }
 
 /// Adds the notices that the write would get about its own entries.

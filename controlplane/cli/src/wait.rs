@@ -32,6 +32,12 @@ pub(crate) struct WaitFlags {
 pub(crate) struct WriteFlags {
     #[command(flatten)]
     note: NoteFlag,
+    /// Write nothing if that would lock out a remembered caller
+    #[arg(long)]
+    keep_callers: bool,
+    /// Do not ask on a terminal before locking out an idle caller
+    #[arg(long, conflicts_with = "keep_callers")]
+    yes: bool,
     #[command(flatten)]
     pub(crate) wait: WaitFlags,
     #[command(flatten)]
@@ -50,7 +56,14 @@ pub(crate) struct CutFlags {
 
 impl WriteFlags {
     pub(crate) fn client(&self, env: &Env) -> Result<Client, Failure> {
-        Ok(self.note.add_to(self.http.client(env)?))
+        let client = self.unattended_client(env)?;
+        Ok(if self.yes || self.keep_callers { client } else { client.asking(env) })
+    }
+
+    /// The client that asks no question, for a write about which a trial decides.
+    pub(crate) fn unattended_client(&self, env: &Env) -> Result<Client, Failure> {
+        let client = self.note.add_to(self.http.client(env)?);
+        Ok(client.writing_with("keep-callers", self.keep_callers.then(|| "all".to_owned()).as_slice()))
     }
 }
 

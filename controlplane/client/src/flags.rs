@@ -74,6 +74,7 @@ impl HttpFlags {
             namespace: self.namespace(env).to_owned(),
             tells_filtered: true,
             is_terminal: env.is_terminal,
+            asks: false,
             stale: self.stale,
         })
     }

@@ -19,6 +19,7 @@ mod json;
 mod notice;
 mod probe;
 pub mod process;
+mod question;
 mod relay;
 mod send;
 mod service_arg;
@@ -95,6 +96,8 @@ pub struct Client {
     namespace: String,
     tells_filtered: bool,
     is_terminal: bool,
+    /// Whether a write that locks out idle callers needs a confirmation.
+    asks: bool,
     stale: bool,
 }
 
@@ -317,6 +320,9 @@ impl Request<'_> {
     /// # Errors
     /// The agent cannot be reached, or the status is not 200.
     pub async fn send(self) -> Result<Answer, ClientError> {
+        if self.client.asks && self.method != http::Method::GET {
+            return Box::pin(question::write(&self)).await;
+        }
         send::exchange(&self).await
     }
 

@@ -11,7 +11,7 @@ use weft_proto::otlp::metrics::v1::{
     AggregationTemporality, Metric, NumberDataPoint, ResourceMetrics, ScopeMetrics, Sum, metric, number_data_point,
 };
 use weft_proto::otlp::resource::v1::Resource;
-use weft_testkit::{Clock, Cluster, Server, free_port, run, until_ok};
+use weft_testkit::{Clock, Cluster, Server, binary, free_port, run, until_ok};
 
 /// Requests without a token may do everything.
 const ACL: &str = r#"acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" agent = "root" } }"#;
@@ -108,6 +108,13 @@ async fn servers_add_up_their_edges_for_those_who_may_read_them() {
     assert!(["web api 20", "web api 30"].contains(&requests(&rest).concat().as_str()), "{rest}");
 }
 
+/// Runs a command on a terminal at which `answer` is typed, and returns its output.
+fn on_terminal(agent: &Server, command: &str, answer: &str) -> String {
+    let command = format!("{} {command} --http-addr {}", binary().display(), agent.setup.http_address());
+    let script = format!("echo {answer} | script -qc '{command}' /dev/null");
+    String::from_utf8(std::process::Command::new("sh").args(["-c", &script]).output().unwrap().stdout).unwrap()
+}
+
 /// Runs a command, and checks its exit code and a part of its output.
 async fn expect(agent: &Server, command: &str, code: i32, text: &str) {
     let address = agent.setup.http_address();
@@ -119,6 +126,7 @@ async fn expect(agent: &Server, command: &str, code: i32, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_of_three_weeks_ago_outlasts_its_server_and_a_restore_and_stops_a_deny() {
     const REMEMBERED: &str = "/v1/weft/edges/remembered";
+    const NOTICE: &str = "cron -> api: this change refuses these calls";
     const DAY: i64 = 24 * 3600;
     let Some(clock) = Clock::in_own_process() else { return };
     let mut cluster = Cluster::configured(3, ACL);
@@ -166,9 +174,29 @@ async fn a_caller_of_three_weeks_ago_outlasts_its_server_and_a_restore_and_stops
         ("edges --forget --from cron", 0, "forgotten"),
         (&trial, 0, "nothing was written"),
         (&format!("snapshot restore {snapshot}"), 0, ""),
-        (deny, 0, "cron -> api: this change refuses these calls"),
+        ("intention create -deny --keep-callers cron api", 1, NOTICE),
+        ("intention create --keep-callers cron api", 0, "Created"),
+        (&format!("{deny} --keep-callers"), 0, "set to deny"),
+        ("intention delete --keep-callers cron api", 1, NOTICE),
+        ("intention delete cron api", 0, NOTICE),
     ] {
         expect(server, command, code, text).await;
+    }
+
+    for (setting, flag, answer, asks, policy) in [
+        (true, "", "", true, "allow"),
+        (true, "", "y", true, "deny"),
+        (true, "--yes", "n", false, "deny"),
+        (false, "", "n", false, "deny"),
+    ] {
+        let defaults =
+            json!({ "Kind": "cluster-defaults", "Name": "global", "Settings": { "use_remembered_edges": setting } });
+        server.put("/v1/config", &defaults.to_string()).await;
+        expect(server, "operator policy set-default allow", 0, "").await;
+
+        let shown = on_terminal(server, &format!("{deny} {flag}"), answer);
+        assert!(shown.contains(NOTICE) && shown.contains("anyway? [y/N]") == asks, "{shown}");
+        expect(server, "operator policy get-default", 0, policy).await;
     }
 
     clock.set_offset(92 * DAY);

@@ -53,7 +53,11 @@ pub(crate) fn of_write(call: &ApiCall, [before, after]: [&State; 2], filter: &Ac
     let idle = read(before, filter, OfOthers::new(), &|service, other, seen| {
         now.since(seen.span.last) > LAG_MAX && change.reaches(service, other)
     });
-    let Losses { mut lost, omitted, .. } = losses(&call.host.mesh, &change, idle, now, &|need| filter.allows(need));
+    notices(losses(&call.host.mesh, &change, idle, now, &|need| filter.allows(need)))
+}
+
+/// Names the first lost edges, and counts the others.
+pub(crate) fn notices(Losses { mut lost, omitted, .. }: Losses) -> Vec<Notice> {
     lost.retain(|lost| !lost.edge.has_joined);
 
     let mut notices = Vec::new();
@@ -66,7 +70,7 @@ pub(crate) fn of_write(call: &ApiCall, [before, after]: [&State; 2], filter: &Ac
     let more = lost.len().saturating_sub(NOTICES_MAX) + omitted;
     if more > 0 {
         let reason = "this change may refuse their calls too: see \"weft edges --remembered\"";
-        notices.push(Notice::new(format!("{more} more idle callers"), reason));
+        notices.push(Notice::new(format!("{more} more callers"), reason));
     }
     notices
 }

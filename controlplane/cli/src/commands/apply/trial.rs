@@ -49,7 +49,7 @@ pub(crate) struct TrialFlags {
 }
 
 impl TrialFlags {
-    pub(super) const fn is_given(&self) -> bool {
+    pub(crate) const fn is_given(&self) -> bool {
         self.trial.is_some()
     }
 

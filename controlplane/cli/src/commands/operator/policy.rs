@@ -71,7 +71,7 @@ impl Policy {
                 output::finish(&document.context("Error querying the default intention policy")?.default_policy)
             }
             Self::SetDefault { policy, trial, dry_run, write } => {
-                let client = write.client(env)?;
+                let client = if trial.is_given() { write.unattended_client(env)? } else { write.client(env)? };
                 let document = json!(DefaultPolicyDocument { default_policy: policy });
 
                 let kind = policy_document::DEFAULT_POLICY;
@@ -87,7 +87,7 @@ impl Policy {
                 write.wait.finish(&client).await
             }
             Self::SetOutside { policy, service, trial, dry_run, write } => {
-                let client = write.client(env)?;
+                let client = if trial.is_given() { write.unattended_client(env)? } else { write.client(env)? };
                 let (kind, name) = match service {
                     Some(service) => ("service-defaults", service.full(&client)),
                     None => ("mesh", "mesh".to_owned()),

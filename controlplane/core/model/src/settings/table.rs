@@ -219,7 +219,8 @@ table! {
             summary: "Without a window, suggestions, trials and the search for unused intentions use all remembered \
                 edges, instead of the last hour.",
             page: "remembered-edges.md",
-            adoption: Adoption::Caution("A trial then fails if its change would refuse a remembered caller."),
+            adoption: Adoption::Caution("If a change would refuse a remembered caller, its trial then fails, and a command on a terminal \
+                asks before it writes."),
         },
         first_default: false,
         later_defaults: &[(Release::V0_4, true)],

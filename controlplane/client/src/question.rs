@@ -1,0 +1,32 @@
+//! Asks the person at the terminal before a write locks out idle callers.
+
+use std::io::{self, IsTerminal as _};
+
+use http::StatusCode;
+
+use crate::env::Env;
+use crate::{Answer, Client, ClientError, Request, send};
+
+impl Client {
+    /// The client that asks before such a write, if somebody can answer. Consul's commands never ask.
+    pub fn asking(self, env: &Env) -> Self {
+        Self { asks: env.is_terminal && !env.is_consul && io::stdin().is_terminal(), ..self }
+    }
+}
+
+/// Sends a write on the condition that it keeps the idle callers. The notices of a refusal name them.
+pub(super) async fn write(request: &Request<'_>) -> Result<Answer, ClientError> {
+    let outcome = send::exchange(&request.clone().param("keep-callers", "idle")).await;
+    let locks_out = matches!(outcome, Err(ClientError::Status { status: StatusCode::PRECONDITION_FAILED, .. }));
+
+    if locks_out && tokio::task::spawn_blocking(is_confirmed).await.unwrap_or(false) {
+        return send::exchange(request).await;
+    }
+    outcome
+}
+
+fn is_confirmed() -> bool {
+    eprint!("Write the change anyway? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}
