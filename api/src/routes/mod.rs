@@ -137,8 +137,14 @@ mod tests {
 
     #[test]
     fn each_parameter_that_may_name_a_service_says_whether_it_does() {
-        let others =
-            ["/v1/event/fire/{event} service", "/v1/event/list name", "/v1/weft/diff from", "/v1/weft/diff to"];
+        let others = [
+            "/v1/event/fire/{event} service",
+            "/v1/event/list name",
+            "/v1/weft/diff from",
+            "/v1/weft/diff to",
+            "/v1/weft/verify gateways",
+            "/v1/weft/explain/network from",
+        ];
         let words = ["service", "from", "to", "except", "source", "destination", "caller", "gateway", "name"];
         let open = routes().flat_map(|route| {
             let may_name = |it: &&Param| words.iter().any(|word| it.name.trim_end_matches('s') == *word);

@@ -19,7 +19,11 @@ impl Cache {
     /// The cached permissions of an ACL token, if the ACL tables last changed at this Raft index and the token has not
     /// expired.
     pub(super) fn get(&self, hash: &SecretHash, changed_at: u64, now: Timestamp) -> Option<Bearer> {
-        let (bearer, expires) = self.entries.get(hash).filter(|_| self.changed_at == changed_at)?;
+        if self.changed_at != changed_at {
+            return None;
+        }
+
+        let (bearer, expires) = self.entries.get(hash)?;
         expires.is_none_or(|expires| expires > now).then(|| bearer.clone())
     }
 

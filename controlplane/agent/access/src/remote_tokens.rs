@@ -108,7 +108,7 @@ impl RemoteTokens {
             Ok(known) => (Some(known), self.ttl),
             Err(why) => {
                 tracing::warn!("cannot resolve an ACL token on the servers: {why}");
-                let extended = former.filter(|_| self.down == DownPolicy::ExtendCache);
+                let extended = if self.down == DownPolicy::ExtendCache { former } else { None };
                 (extended.and_then(|entry| entry.answer), RETRY_PAUSE)
             }
         };

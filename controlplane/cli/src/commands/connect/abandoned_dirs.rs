@@ -16,7 +16,11 @@ const SIGNATURES: [[&str; 2]; 2] = [["lock", super::saved_config::FILE], ["lock"
 /// Deletes the abandoned directories beside `own`, if that is about to be created. A known proxy deletes nothing, because
 /// after a reboot the others have not started yet.
 pub(super) fn delete_beside(own: &Path) {
-    let Some(parent) = own.parent().filter(|_| !own.exists()) else { return };
+    if own.exists() {
+        return;
+    }
+
+    let Some(parent) = own.parent() else { return };
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let path = entry.path();
         if let Err(error) = delete_if_abandoned(&path) {
