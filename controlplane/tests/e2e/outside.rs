@@ -67,7 +67,7 @@ sys.argv[2:] and own.recv(1)
 "#;
 
 const HOSTS: &str = "127.0.0.1 localhost own.files.test
-10.79.0.2 pay.test
+10.79.0.2 pay.test provider.test
 10.79.0.3 a.files.test
 10.79.0.4 mail.test
 10.79.0.5 other.test
@@ -170,11 +170,6 @@ impl Machine {
         assert_eq!(call(WEB, "http://[fd79::2]").await, "fd79::2");
         until_answered(WEB, "http://other.test", "").await;
         assert_eq!(call(WEB, "https://[fd79::2]").await, "");
-        if host == "pay.test" {
-            for (hello, wanted) in [("pay.test fe0d", "answered"), ("pay.test 0015", ""), ("other.test fe0d", "")] {
-                assert_eq!(output(self.client(WEB, &format!("hello {hello}"))).await, wanted, "ECH is fe0d: {hello}");
-            }
-        }
         assert_eq!([call(JOB, "http://other.test").await, call(JOB, "https://pay.test").await], ["10.79.0.5", ""]);
         until_ok("UDP is refused", 10 * SECOND, async || {
             Some(output(self.client(WEB, "udp")).await).filter(|echo| !echo.is_empty()).map_or(Ok(()), Err)
@@ -260,6 +255,11 @@ async fn wefts_proxy_reaches_only_allowed_hosts() {
     for (caller, host, greeting) in [(WEB, "mail.test", "10.79.0.4"), (WEB, "other.test", ""), (JOB, "mail.test", "")] {
         assert_eq!(output(machine.client(caller, host)).await, greeting, "{host}");
     }
+    // ECH, which is the extension fe0d, opens no other host at the address of an allowed one.
+    assert_eq!(output(machine.client(WEB, "hello pay.test fe0d")).await, "");
+    machine.destination("provider", &["provider.test"], &[443]).await;
+    assert_eq!(output(machine.client(WEB, "hello pay.test fe0d")).await, "answered");
+    machine.weft("config delete --kind service-defaults --name provider", 0).await;
     machine.until_listed("web", "mail.test", "web => mail").await;
     machine.weft("intention create --for 1h job files --wait", 0).await;
     assert_eq!(call(JOB, "https://a.files.test").await, "10.79.0.3");
@@ -272,6 +272,9 @@ async fn wefts_proxy_reaches_only_allowed_hosts() {
     assert_eq!(output(machine.client(WEB, "mail.test")).await, "");
     assert_eq!(call(JOB, "https://other.test").await, "10.79.0.5");
     assert_eq!(call(JOB, "https://other.test --resolve other.test:443:10.79.0.2").await, "");
+    for (hello, wanted) in [("pay.test fe0d", ""), ("pay.test 0015", "answered"), ("other.test fe0d", "answered")] {
+        assert_eq!(output(machine.client(JOB, &format!("hello {hello}"))).await, wanted, "{hello}");
+    }
 
     machine.weft("intention create --for 4s job mail --wait", 0).await;
     machine.agent.kill();

@@ -338,11 +338,14 @@ async fn host_name(
         }
     };
 
-    // With ECH, the claim is the public name of the host's provider, so the connection counts as one without a name.
-    let needs_host = !(has_connected_early && is_allowed) && is_unlisted(rules, called, &claim);
-    if needs_host
+    // With ECH, the claim may hide a denied host. The address must never allow such a connection, because any other host
+    // can share it, and browsers send the extension to all hosts.
+    let may_be_denied = is_allowed && !has_connected_early && rules.denies_name(called.port());
+    if may_be_denied
+        && is_unlisted(rules, called, &claim)
         && client_hello::may_hide_name(&down.input)
         && let Some(host) = host_at(rules, called).await
+        && !rules.allows(destination(called, Some(&host)))
     {
         return Some(host);
     }
