@@ -17,6 +17,8 @@ pub struct Flags {
     pub bootstrap_expect: Option<i64>,
     pub data_dir: Option<PathBuf>,
     pub node: Option<String>,
+    /// A file whose content overrides the running host name.
+    pub hostname_file: Option<PathBuf>,
     pub datacenter: Option<String>,
     pub bind: Option<String>,
     pub advertise: Option<String>,

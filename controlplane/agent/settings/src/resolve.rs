@@ -84,7 +84,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
 
     draft.retry_join = join::servers(join::LAN, std::mem::take(&mut draft.retry_join), &mut draft.notes, faults);
     let cluster = cluster(&draft, dev, faults);
-    let name = node_name(&draft, faults);
+    let name = node_name(&draft, source, faults);
     let datacenter = datacenter(&draft, faults);
     let federation = super::federation::settings(&mut draft, &datacenter, faults);
     let http = http::settings(std::mem::take(&mut draft.http), dev, faults);
@@ -128,7 +128,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         log,
         pid_file: draft.pid_file,
         telemetry: Telemetry {
-            host: hostname().filter(|name| !name.is_empty() && !draft.disable_hostname),
+            host: hostname(source).filter(|name| !name.is_empty() && !draft.disable_hostname),
             has_host_in_json: draft.is_consul,
             sinks: sinks(draft.statsd, draft.statsite, draft.dogstatsd, draft.dogstatsd_tags),
             ..draft.telemetry
@@ -322,18 +322,19 @@ fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
     }
 }
 
-fn node_name(draft: &Draft, faults: &mut Faults) -> NodeName {
-    let name = draft.node_name.clone().or_else(hostname).unwrap_or_default();
+fn node_name(draft: &Draft, flags: &Flags, faults: &mut Faults) -> NodeName {
+    let name = draft.node_name.clone().or_else(|| hostname(flags)).unwrap_or_default();
     if name.is_empty() {
         faults.say("node_name is missing, and this machine has no host name: set --node");
     }
     name.into()
 }
 
-fn hostname() -> Option<String> {
-    let name =
-        std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::fs::read_to_string("/etc/hostname"));
-    name.ok().map(|name| name.trim().to_owned())
+fn hostname(flags: &Flags) -> Option<String> {
+    let of_system = ["/proc/sys/kernel/hostname", "/etc/hostname"].map(std::path::Path::new);
+    let files = flags.hostname_file.as_deref().into_iter().chain(of_system);
+    let names = files.filter_map(|file| std::fs::read_to_string(file).ok());
+    names.map(|name| name.trim().to_owned()).find(|name| !name.is_empty())
 }
 
 fn datacenter(draft: &Draft, faults: &mut Faults) -> Datacenter {

@@ -210,6 +210,14 @@ fn a_missing_file_and_a_bad_ca_are_faults() {
 }
 
 #[test]
+fn a_file_overrides_the_running_host_name() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(file.path(), "static\n").unwrap();
+    let flags = Flags { dev: true, hostname_file: Some(file.path().to_owned()), ..Flags::default() };
+    assert_eq!(load_files(&[], flags).unwrap().node.name, "static");
+}
+
+#[test]
 fn settings_in_a_variable_win_over_files_and_name_the_variable_in_faults() {
     let load = |text: &str| {
         let flags = Flags { variables: vec![("WEFT_LOCAL_CONFIG".to_owned(), text.to_owned())], ..dev() };

@@ -163,6 +163,7 @@ impl Agent {
             default_intention_policy: self.default_intention_policy.clone(),
             config: self.config_file.iter().chain(&self.config_dir).cloned().collect(),
             config_format: self.more.config_format.map(Into::into),
+            hostname_file: env.get("HOSTNAME_FILE").map(Into::into),
             variables: self.more.variables(env),
             hcl: self.more.hcl.clone(),
             values: self.more.values(),
