@@ -66,6 +66,21 @@ async fn a_limit_is_named_before_it_refuses() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_url_is_refused_for_a_socket_and_a_module() {
+    let cluster = federation(1, "").await;
+    let service = json!({ "Name": "web", "SocketPath": "unix:///run/web", "Connect": { "SidecarService": {} } });
+    let plugin = json!({ "VmConfig": { "Code": { "Local": { "Filename": "oci://filter" } } } });
+    let arguments = json!({ "Protocol": "http", "ListenerType": "inbound", "PluginConfig": plugin });
+    let extension = json!({ "Name": "builtin/wasm", "Arguments": arguments });
+    let entry = json!({ "Kind": "service-defaults", "Name": "web", "EnvoyExtensions": [extension] });
+
+    for (path, body) in [("/v1/agent/service/register", service), ("/v1/config", entry)] {
+        let (status, text) = send(&cluster.servers[0], "PUT", path, &body).await;
+        assert!(status != 200 && text.contains("found a URL"), "{text}");
+    }
+}
+
 async fn command(server: &Server, words: &[&str]) -> Output {
     let address = format!("{}:8500", server.setup.address);
     run(&[words, &["--http-addr", address.as_str(), "--token", ROOT][..]].concat()).await

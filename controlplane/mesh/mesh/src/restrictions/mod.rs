@@ -134,6 +134,7 @@ pub fn check_proxy(service: &Service) -> Result<(), Faults> {
         check_extensions(&proxy.envoy_extensions, &mut nested);
         faults.extend_from("Proxy", nested);
     }
+    files::check_proxy(service, &mut faults);
     faults.into_result()
 }
 
