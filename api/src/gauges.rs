@@ -37,7 +37,7 @@ pub async fn gauges(host: &Host) -> Vec<Gauge> {
     gauges.extend(limit_usage::of_cluster(host).await.iter().flat_map(Usage::gauges));
 
     let state = host.store.current();
-    gauges.extend(backups(&state));
+    gauges.extend(backups(&state, host.metrics.started));
     gauges.extend(federation(server, &state));
     gauges.extend(peerings(server, &state).await);
     gauges
@@ -70,8 +70,8 @@ fn raft(stats: &RaftStats) -> Vec<Gauge> {
     gauges
 }
 
-fn backups(state: &State) -> Vec<Gauge> {
-    let backups = Backups::new(state, weft_host::now());
+fn backups(state: &State, started: Timestamp) -> Vec<Gauge> {
+    let backups = Backups::new(state, started, weft_host::now());
     let mut gauges = vec![Gauge::new("backup.missing", vec![], backups.missing.into())];
     for job in backups.jobs {
         // The label `job` belongs to Prometheus.

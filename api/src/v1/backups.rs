@@ -1,5 +1,9 @@
 //! `/v1/weft/backups`: the outcomes that backup jobs report.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use weft_host::Host;
 use weft_model::Command;
 use weft_model::backup::BackupOp;
 use weft_model::feature::BACKUPS;
@@ -7,11 +11,15 @@ use weft_model::feature::BACKUPS;
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
-use crate::wire::backups::{BackupReport, Backups, ERROR_BYTES_MAX, NAME_BYTES_MAX};
+use crate::wire::backups::{BackupReport, Backups, ERROR_BYTES_MAX, NAME_BYTES_MAX, unscheduled_gap};
+
+/// The job of the tools that report nothing, and the shortest time between two of its records.
+const DOWNLOAD_JOB: &str = "download";
+const DOWNLOAD_PAUSE: Duration = Duration::from_mins(30);
 
 pub(crate) async fn list(call: ApiCall) -> ApiResult {
     let state = call.caught_up().await?;
-    Ok(Answer::json(Backups::new(&state, weft_host::now())))
+    Ok(Answer::json(Backups::new(&state, call.host.metrics.started, weft_host::now())))
 }
 
 pub(crate) async fn report(call: ApiCall) -> ApiResult {
@@ -40,4 +48,16 @@ pub(crate) async fn forget(call: ApiCall) -> ApiResult {
 
     call.propose(Command::Backup(Box::new(BackupOp::Forget { job }))).await?;
     Ok(Answer::json(true))
+}
+
+/// Records that a whole snapshot was sent, unless the cluster knows of its backups from their own reports.
+pub(super) async fn note_download(host: Arc<Host>) {
+    if unscheduled_gap(&host.store.current(), host.metrics.started, weft_host::now()) < DOWNLOAD_PAUSE {
+        return;
+    }
+
+    let report = BackupOp::Report { job: DOWNLOAD_JOB.to_owned(), error: None, max_age: None };
+    if let Err(error) = host.store.propose(Command::Backup(Box::new(report))).await {
+        tracing::debug!("cannot record the download of a snapshot: {error}");
+    }
 }

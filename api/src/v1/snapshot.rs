@@ -39,7 +39,7 @@ use crate::answer::{Answer, ApiResult, INDEX};
 use crate::call::ApiCall;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
-use crate::v1::impact;
+use crate::v1::{backups, impact};
 use crate::wire::impact::{KnownCalls, RestoreDryRun};
 use crate::{body, options};
 
@@ -63,6 +63,7 @@ pub(crate) async fn save(call: ApiCall) -> ApiResult {
     let index = state.index();
     let keys = call.host.server()?.cluster.seal_keys();
 
+    let host = Arc::clone(&call.host);
     let (pieces, receiver) = mpsc::channel(QUEUE);
     // Encoding and compression are slow, so they run on a blocking thread, which ends when the client disconnects.
     tokio::task::spawn_blocking(move || {
@@ -71,6 +72,8 @@ pub(crate) async fn save(call: ApiCall) -> ApiResult {
             // Break the response off after an error, so that the client notices that the snapshot archive is
             // incomplete.
             drop(pieces.blocking_send(Err(error)));
+        } else {
+            weft_tasks::spawn(backups::note_download(host));
         }
     });
 

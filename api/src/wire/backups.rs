@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weft_model::feature::BACKUPS;
 use weft_model::{GoDuration, Timestamp, rfc3339};
-use weft_state::{State, StateView};
+use weft_state::State;
 
 /// The longest name of a job and the longest error of a report, in bytes.
 pub const NAME_BYTES_MAX: usize = 128;
@@ -46,7 +46,7 @@ pub struct JobRow {
 }
 
 impl Backups {
-    pub(crate) fn new(state: &State, now: Timestamp) -> Self {
+    pub(crate) fn new(state: &State, started: Timestamp, now: Timestamp) -> Self {
         let jobs = state.backups().map(|(name, job)| JobRow {
             name: name.clone(),
             last_success: job.last_success.map(rfc3339),
@@ -56,15 +56,20 @@ impl Backups {
             error: job.error.clone(),
         });
 
-        // A new cluster, which is as old as its first root, has a day for its first backup.
-        let ca = StateView::untracked(state).ca();
-        let created = ca.and_then(|ca| ca.value.roots.iter().map(|root| root.not_before).min());
-        let newest = state.backups().filter_map(|(_, job)| job.last_success).max();
-        let is_late = newest.or(created).is_some_and(|at| now.since(at) > EXPECTED_EVERY);
-        let has_schedule = state.backups().any(|(_, job)| job.max_age.is_some());
-
-        Self { jobs: jobs.collect(), missing: state.level() >= BACKUPS && is_late && !has_schedule }
+        Self { jobs: jobs.collect(), missing: unscheduled_gap(state, started, now) > EXPECTED_EVERY }
     }
+}
+
+/// The time without a backup; zero if a job has its own maximum age, or the cluster keeps no records yet.
+///
+/// Without a record it counts from the start of this server, so that a new or upgraded cluster has time for its first one.
+pub(crate) fn unscheduled_gap(state: &State, started: Timestamp, now: Timestamp) -> Duration {
+    if state.level() < BACKUPS || state.backups().any(|(_, job)| job.max_age.is_some()) {
+        return Duration::ZERO;
+    }
+
+    let newest = state.backups().filter_map(|(_, job)| job.last_success).max();
+    now.since(newest.unwrap_or(started))
 }
 
 #[cfg(test)]
@@ -83,8 +88,12 @@ mod tests {
             state.after(Command::Backup(Box::new(report)), hour(0)).state
         };
 
-        assert!(!Backups::new(&saved(None), hour(24)).missing);
-        assert!(Backups::new(&saved(None), hour(26)).missing);
-        assert!(!Backups::new(&saved(Some(GoDuration(Duration::from_hours(200)))), hour(26)).missing);
+        assert!(!Backups::new(&saved(None), hour(0), hour(24)).missing);
+        assert!(Backups::new(&saved(None), hour(25), hour(26)).missing);
+        assert!(!Backups::new(&saved(Some(GoDuration(Duration::from_hours(200)))), hour(0), hour(26)).missing);
+
+        let upgraded = State::default().after(Command::Level(BACKUPS), hour(100)).state;
+        assert!(!Backups::new(&upgraded, hour(100), hour(124)).missing);
+        assert!(Backups::new(&upgraded, hour(100), hour(126)).missing);
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weft_metrics::{Counter, Metrics, Timer};
-use weft_model::Command;
+use weft_model::{Command, Timestamp};
 
 use crate::limits::UsageCache;
 use crate::spans::Spans;
@@ -26,6 +26,8 @@ const WRITES: [&str; 9] = [
 pub struct ApiMetrics {
     pub all: Arc<Metrics>,
     pub spans: Spans,
+    /// When this agent has started.
+    pub started: Timestamp,
     /// The usage of the limits of the replicated state.
     pub state_usage: UsageCache,
     /// As [`WRITES`].
@@ -43,6 +45,7 @@ impl ApiMetrics {
             applied: all.counter("raft.apply", vec![]),
             commits: all.timer("raft.commitTime", vec![]),
             spans: Spans::default(),
+            started: crate::now(),
             state_usage: UsageCache::default(),
             all,
         }
