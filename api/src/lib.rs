@@ -57,6 +57,7 @@ mod written_policy;
 pub use forward::client_router;
 pub use gauges::gauges;
 pub use http_config::with_http_config;
+pub use limit_usage::agent_limits;
 pub use router::router;
 pub use routes::openapi_document;
 pub use serve::{

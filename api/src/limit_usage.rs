@@ -12,6 +12,7 @@ use weft_mesh::plan::PEER_SERVICES_MAX;
 use weft_mesh::restrictions::{ALL_PERMISSIONS_MAX, COMPILED_BYTES_MAX, UPSTREAMS_MAX};
 use weft_mesh::{authz, exposed_checks};
 use weft_metrics::limits::{self, Limit, Usage};
+use weft_model::NodeName;
 use weft_model::backup::JOBS_MAX;
 use weft_model::ca::Revocation;
 use weft_model::catalog::TransparentProxy;
@@ -25,6 +26,7 @@ use weft_model::registration::transparent;
 use weft_model::remembered::{self, EdgeKind};
 use weft_model::replication::{Feed, Origin};
 use weft_model::revocation::PEER_ROWS_MAX;
+use weft_policy::controller_limits::{self, CLAIMS_MAX, ENDPOINTS_MAX};
 use weft_policy::invariants::{INVARIANTS_MAX, OF_NAMESPACE_MAX};
 use weft_snapshot::archive::STATE_MAX_BYTES;
 use weft_state::{State, StateView, change_size, row_size};
@@ -34,20 +36,20 @@ use crate::v1::machines::SERVICES_MAX;
 
 /// The limits of this agent's process and node.
 pub(crate) async fn of_agent(host: &Host) -> Vec<Usage> {
-    Queue::Duties.run(|| measure_agent(host)).await
+    Queue::Duties.run(|| agent_limits(&host.store.current(), &host.agent.node.name, host.agent.sidecar_ports)).await
 }
 
-fn measure_agent(host: &Host) -> Vec<Usage> {
-    let state = host.store.current();
-    let view = StateView::untracked(&state);
-    let node = &host.agent.node.name;
+/// Measures the limits of this process and of its node.
+#[must_use]
+pub fn agent_limits(state: &State, node: &NodeName, sidecar_ports: (u16, u16)) -> Vec<Usage> {
+    let view = StateView::untracked(state);
     let of_ports = |limit: Limit, ports: RangeInclusive<u16>| {
         let used = ports.clone().filter(|port| view.users_of_port(node, *port).next().is_some());
         limit.usage(used.count(), ports.len())
     };
 
     let mut all = limits::of_process();
-    let (first, last) = host.agent.sidecar_ports;
+    let (first, last) = sidecar_ports;
     if first > 0 {
         all.push(of_ports(Limit::SidecarPorts, first..=last));
     }
@@ -87,6 +89,13 @@ fn of_state(state: &State) -> Vec<Usage> {
         all.push(Limit::RevocationsBeforeUpgrade.usage(view.revoked().len(), Revocation::COUNT_MAX));
     }
 
+    for (namespace, count) in controller_limits::claims(&view) {
+        all.push(Limit::ClaimsOfNamespace.usage(count, CLAIMS_MAX).of(namespace));
+    }
+    for (service, count) in controller_limits::endpoints(&view) {
+        all.push(Limit::EndpointsOfService.usage(count, ENDPOINTS_MAX).of(service));
+    }
+
     all.extend(of_remembered_edges(state));
     all.extend(of_config_entries(&view));
     all.extend(of_datacenters(state, &view));
@@ -94,15 +103,24 @@ fn of_state(state: &State) -> Vec<Usage> {
     limits::fullest(all)
 }
 
-fn of_remembered_edges(state: &State) -> [Usage; 4] {
+fn of_remembered_edges(state: &State) -> Vec<Usage> {
     let memory = state.edge_memory();
     let of_kind = |limit: Limit, kind: EdgeKind| limit.usage(memory.len(kind), kind.total_max());
-    [
+    let mut all = vec![
         of_kind(Limit::RememberedEdges, EdgeKind::Service),
         of_kind(Limit::RememberedHosts, EdgeKind::Host),
         of_kind(Limit::RememberedPlainCallers, EdgeKind::Plain),
         Limit::RememberedServices.usage(memory.services(), remembered::SERVICES_MAX),
-    ]
+    ];
+
+    let mut counts = BTreeMap::<_, usize>::new();
+    for (service, counterpart, _) in memory.edges() {
+        *counts.entry((service, counterpart.kind())).or_default() += 1;
+    }
+    for ((service, kind), count) in counts {
+        all.push(Limit::RememberedOfService.usage(count, kind.of_service_max()).of(service));
+    }
+    all
 }
 
 fn of_config_entries(view: &StateView<'_>) -> Vec<Usage> {

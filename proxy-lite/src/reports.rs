@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
+use weft_metrics::limits::{self, reports};
 use weft_names::stats::REPORT_INTERVAL_HEADER;
 use weft_proto::envoy::core::Node;
 use weft_proto::otlp::collector::metrics::v1::ExportMetricsServiceRequest;
@@ -69,7 +70,7 @@ pub(crate) async fn send(
     }
 }
 
-/// The attributes that identify the proxy.
+/// The attributes that identify the proxy, and its limits that are nearly reached.
 fn resource(node: &Node) -> Resource {
     let attribute = |(key, text): (&str, &str)| KeyValue {
         key: key.to_owned(),
@@ -77,5 +78,11 @@ fn resource(node: &Node) -> Resource {
         ..KeyValue::default()
     };
     let names = [("service.name", &*node.cluster), ("service.instance.id", &node.id), ("weft.node", node_name(node))];
-    Resource { attributes: names.map(attribute).into(), ..Resource::default() }
+    let mut attributes = Vec::from(names.map(attribute));
+
+    let near = reports::write(&limits::of_process());
+    if !near.is_empty() {
+        attributes.push(attribute((reports::ATTRIBUTE, near.as_str())));
+    }
+    Resource { attributes, ..Resource::default() }
 }

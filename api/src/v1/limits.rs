@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weft_host::limits::{LIMITS, LimitRow};
-use weft_model::acl::{AccessLevel, GlobalResource, Permission};
+use weft_model::acl::{AccessLevel, GlobalResource, Permission, permission};
 
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
@@ -12,13 +12,22 @@ use crate::wire::limits::LimitsAnswer;
 
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// The limits of the replicated state and of each server.
+/// The limits of the replicated state and of each server, and those that client agents and proxies have nearly reached.
 pub(crate) async fn of_cluster(call: ApiCall) -> ApiResult {
     let answers = call.host.server()?.all.ask(LIMITS, &(), ANSWER_MAX).await;
 
     let mut limits = Vec::from_iter(limit_usage::of_cluster(&call.host).await.into_iter().map(LimitRow::from));
-    for (node, rows) in answers.by_server {
-        limits.extend(rows.into_iter().map(|row| LimitRow { node: node.clone(), ..row }));
+    let state = call.host.store.current();
+    let filter = call.acl_filter(&state)?;
+    for (server, rows) in answers.by_server {
+        for mut row in rows {
+            if row.node.is_empty() {
+                row.node.clone_from(&server);
+            } else if !filter.allows(&permission::node(&row.node, AccessLevel::Read)) {
+                "(hidden)".clone_into(&mut row.node);
+            }
+            limits.push(row);
+        }
     }
     respond(&call, LimitsAnswer { limits, unreported: answers.servers.unreported })
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use weft_base::cloud_metadata;
 use weft_model::config_entry::BackendEndpoint;
+use weft_policy::controller_limits::ENDPOINTS_MAX;
 
 use crate::cluster::Cluster;
 use crate::kubernetes::api::{Service, SliceEndpoint};
@@ -17,9 +18,6 @@ use crate::names;
 use crate::pod::registration::Group;
 use crate::pod::{Place, Pod};
 use crate::settings::Settings;
-
-/// The most endpoints of a Service that its config entry lists, counted for each port.
-const ENDPOINTS_MAX: usize = 2000;
 
 /// What the controller keeps of an EndpointSlice.
 #[derive(Debug, PartialEq)]

@@ -23,6 +23,7 @@ mod dns;
 mod duties;
 mod grpc;
 mod joining;
+mod limit_reports;
 mod listener_tls;
 mod listeners;
 mod log;

@@ -43,6 +43,8 @@ struct Usage {
     /// The signals that close the connections, by their memory and ID.
     connections: BTreeMap<(usize, u64), Arc<Notify>>,
     memory: usize,
+    /// The limit under which the last connection was admitted; 0: none.
+    connections_max: usize,
 }
 
 /// Something of which all addresses together may use a limited amount.
@@ -73,7 +75,12 @@ impl Resource {
 
 impl Table {
     pub(super) fn usage(&self) -> Vec<LimitUsage> {
+        let by_count = self.connections.by_amount.iter().rev().filter_map(|(_, address)| self.addresses.get(address));
+        let mut of_clients = by_count.map(|usage| (usage.connections.len(), usage.connections_max));
+        let (count, most) = of_clients.find(|(_, most)| *most > 0).unwrap_or_default();
+
         vec![
+            Limit::GatewayConnectionsOfClient.usage(count, most),
             Limit::GatewayConnections.usage(self.connections.total, self.connections.limit),
             Limit::GatewayMemory.usage(self.memory.total, self.memory.limit),
         ]
@@ -109,6 +116,9 @@ impl Table {
         self.last_id += 1;
         let slot = Slot { address, id: self.last_id, memory };
         self.insert(slot, close);
+        if let Some(usage) = self.addresses.get_mut(&address) {
+            usage.connections_max = most;
+        }
         Ok(slot)
     }
 

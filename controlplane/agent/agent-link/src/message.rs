@@ -53,6 +53,8 @@ pub const MESH_GATEWAY: Call<ServiceName, bool> = Call::new("/weft/client/mesh-g
 pub const ALIAS_HEALTH: Call<AskAliased, Aliased> = Call::new("/weft/client/aliased");
 /// Asks for the address at which a sidecar takes the requests of a check.
 pub const EXPOSED_CHECK: Call<(NodeName, CheckId), Option<String>> = Call::new("/weft/client/exposed-check");
+/// Reports the limits that the agent of a node has nearly reached.
+pub const NEAR_LIMITS: Call<(NodeName, String), ()> = Call::new("/weft/client/limits");
 /// Presents a join token, on a connection without a certificate.
 pub const JOIN: Call<JoinRequest, ()> = Call::new("/weft/client/join");
 /// Asks for the current credentials of the machine that the connection's certificate names.
@@ -214,6 +216,7 @@ mod tests {
         LEAVE.assert_wire_format();
         COORDINATES.assert_wire_format();
         MESH_GATEWAY.assert_wire_format();
+        NEAR_LIMITS.assert_wire_format();
         EXPOSED_CHECK.assert_wire_format();
         ALIAS_HEALTH.assert_wire_format();
     }

@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use weft_calls::{Call, Handlers};
-use weft_metrics::limits::{self, Effect, Usage};
+use weft_calls::Call;
+use weft_metrics::limits::{Effect, Usage};
 
 /// The largest number of services whose instances one datacenter copies from another one.
 pub const COPIED_SERVICES_MAX: usize = 10_000;
@@ -19,7 +19,7 @@ pub const PEER_ROUTES_BYTES_MAX: usize = 2 << 20;
 /// The largest number of root certificates of a peer.
 pub const PEER_ROOTS_MAX: usize = 64;
 
-/// Asks a server for the limits of its process.
+/// Asks a server for its own limits, which have no node, and for those that were reported to it.
 pub const LIMITS: Call<(), Vec<LimitRow>> = Call::new("limits");
 
 /// The usage of a limit with its description, so that a reader of another version needs no table.
@@ -56,11 +56,6 @@ impl From<Usage> for LimitRow {
             object: usage.object,
         }
     }
-}
-
-/// Tells other servers about the limits of this one.
-pub fn serve(member: &mut Handlers) {
-    member.add(LIMITS, &(), async |(), ()| Ok(Vec::from_iter(limits::of_process().into_iter().map(LimitRow::from))));
 }
 
 /// The last measurement, and when the next one is due. Measuring reads the whole state, so it gets a hundredth of a core.

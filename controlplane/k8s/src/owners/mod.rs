@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use weft_model::names::namespace::{DEFAULT, split};
+use weft_policy::controller_limits::CLAIMS_MAX;
 
 use crate::cluster::Cluster;
 use crate::kubernetes::Object;
@@ -23,9 +24,6 @@ use crate::names::SERVICES_ANNOTATION;
 use crate::settings::{Settings, listed_names, pattern_fits};
 use mirroring::{Mirroring, is_in_default, mirror};
 use uses::{Subject, Use};
-
-/// The most names that one namespace can claim.
-const CLAIMS_MAX: usize = 5000;
 
 /// The record that a namespace has used a name. It stays until the namespace is deleted, because intentions may still allow
 /// the name when its pods are gone.

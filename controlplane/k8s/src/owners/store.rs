@@ -33,7 +33,7 @@ const AUDIT_PAUSE: Duration = Duration::from_secs(15);
 const OPERATIONS_MAX: usize = 60;
 
 fn prefix(settings: &Settings) -> String {
-    format!("weft-k8s/{}/names/", settings.cluster)
+    weft_policy::controller_limits::claims_prefix(&settings.cluster)
 }
 
 /// The key of a name. The name of a config entry may be any text, which a key cannot.

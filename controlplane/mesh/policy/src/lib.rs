@@ -12,6 +12,7 @@ pub mod affected;
 pub mod bypasses;
 pub mod canary;
 pub mod conflicts;
+pub mod controller_limits;
 pub mod defaults;
 pub mod diagnosis;
 pub mod explain;

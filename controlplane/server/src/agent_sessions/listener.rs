@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::response::IntoResponse as _;
@@ -22,7 +22,7 @@ use tonic::service::Routes;
 use tower::ServiceExt as _;
 use weft_agent_link::message::{
     ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, EXPOSED_CHECK, HEADERS_MAX,
-    HEARTBEAT, HELLO, JOIN, LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RENEW, RESOLVE_TOKEN, TOKEN,
+    HEARTBEAT, HELLO, JOIN, LEAVE, MESH_GATEWAY, NEAR_LIMITS, NODE, NODE_ENTRIES, RENEW, RESOLVE_TOKEN, TOKEN,
 };
 use weft_calls::Message;
 use weft_dns::{Handler, Transport};
@@ -31,6 +31,7 @@ use weft_federation::peering::{self, Peerings};
 use weft_host::forwarded::OnBehalf;
 use weft_http::Router;
 use weft_membership::agent_tls::MachineIdentity;
+use weft_metrics::limits::{Limit, Measure, Usage, reports, watched};
 use weft_model::NodeName;
 use weft_model::secret::Secret;
 use weft_raft::peer::OtherAgents;
@@ -196,7 +197,12 @@ async fn converse<A>(
 ) where
     A: Future<Output = Response<Body>> + Send + 'static,
 {
-    let handler = weft_http::Handler::new(move |request| answer(request).map(Ok));
+    let streams = watched(OpenStreams { remote, counter: Arc::default() });
+    let handler = weft_http::Handler::new(move |request| {
+        let open = Arc::clone(&streams.counter);
+        answer(request).map(move |response| Ok(response.map(|body| holding(body, open))))
+    });
+
     let mut builder = weft_http::builder().http2_only();
     builder
         .http2()
@@ -211,6 +217,27 @@ async fn converse<A>(
     if let Some(Err(error)) = cut.run_until_cancelled(serving).await {
         tracing::debug!(%remote, %error, "connection of another agent ended");
     }
+}
+
+/// Counts the requests of a connection. Each holds the counter until its response has ended.
+struct OpenStreams {
+    remote: IpAddr,
+    counter: Arc<()>,
+}
+
+impl Measure for OpenStreams {
+    fn measure(&self) -> Vec<Usage> {
+        // The lower limit of callers without a certificate is not used here, or a stranger could raise an alert.
+        vec![Limit::AgentStreams.usage(Arc::strong_count(&self.counter) - 1, STREAMS_MAX as usize).of(self.remote)]
+    }
+}
+
+/// Makes a body own a counter. Unlike `map_frame`, `map_err` keeps the body's length.
+fn holding(body: Body, counter: Arc<()>) -> Body {
+    Body::new(body.map_err(move |error| {
+        let _held = &counter;
+        error
+    }))
 }
 
 impl Services {
@@ -298,6 +325,12 @@ impl Services {
             }
             _ if path == HEARTBEAT.name => {
                 HEARTBEAT.answer(&body, async |beat| Ok(handler_for(&beat.node)?.heartbeat(&beat))).await
+            }
+            _ if path == NEAR_LIMITS.name => {
+                let record = async |(node, text): (NodeName, String)| {
+                    handler_for(&node).map(|_| reports::RECEIVED.record(node.as_str(), "", &text, Instant::now()))
+                };
+                NEAR_LIMITS.answer(&body, record).await
             }
             _ if path == NODE_ENTRIES.name => {
                 NODE_ENTRIES.answer(&body, async |ask| handler_for(&ask.node)?.node(&ask, &token).await).await

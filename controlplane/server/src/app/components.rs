@@ -114,7 +114,7 @@ impl Components {
         access_logs.serve(&mut proxy_handlers);
         let mut handlers = runtime.answering(proxy_handlers);
         peerings.serve(&mut handlers);
-        weft_host::limits::serve(&mut handlers);
+        crate::limit_reports::serve(&mut handlers, Arc::clone(&store), node.name.clone(), config.listen.sidecar_ports);
         raft.serve_as_member(handlers);
 
         // The gRPC services that proxies call.

@@ -30,6 +30,7 @@ use super::{data_dir, heartbeat, xds};
 use crate::common::{self, Common, Serving};
 use crate::definitions;
 use crate::departure::Departure;
+use crate::limit_reports;
 use crate::listener_tls::Https;
 use crate::listeners::{self, Listeners, ServeGrpc};
 use crate::log::Logging;
@@ -99,6 +100,7 @@ impl ClientAgent {
             always("addresses", crate::own_addresses::follow(common.clone())),
             always("heartbeats", while_staying(departure.clone(), heartbeat::run(servers.clone()))),
             when(config.tells_coordinates, "coordinates", while_staying(departure.clone(), coordinates)),
+            always("limits", while_staying(departure.clone(), limit_reports::send(host.clone(), servers.clone()))),
             always("anti-entropy", while_staying(departure, sync.run())),
             always("metrics", common::push_metrics(host.clone())),
             optional("span export", weft_telemetry::span_export::start(&host)),

@@ -18,6 +18,7 @@ use tracing_subscriber::fmt::{self, FmtContext, FormatEvent, FormatFields as _, 
 use tracing_subscriber::layer::Layer;
 use tracing_subscriber::{Registry, reload};
 use weft_host::{Logs, TooManyLogStreams};
+use weft_metrics::limits::{Limit, Measure, Usage, watched};
 
 use super::{Filter, disabled, filter};
 
@@ -39,7 +40,7 @@ pub(crate) struct Monitors {
 }
 
 /// The clients of `/v1/agent/monitor` that get the log in one format, text or JSON.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct FormatMonitors(Arc<Shared>);
 
 #[derive(Default)]
@@ -88,6 +89,18 @@ impl Logs for Monitors {
     fn follow(&self, level: Level, json: bool) -> Result<BoxStream<'static, Bytes>, TooManyLogStreams> {
         let monitors = if json { &self.json } else { &self.text };
         monitors.follow(level, json)
+    }
+}
+
+impl Default for FormatMonitors {
+    fn default() -> Self {
+        Self(watched(Shared::default()))
+    }
+}
+
+impl Measure for Shared {
+    fn measure(&self) -> Vec<Usage> {
+        vec![Limit::LogFollowers.usage(self.followers.lock().len(), FOLLOWERS_MAX)]
     }
 }
 

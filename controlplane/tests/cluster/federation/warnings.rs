@@ -1,7 +1,9 @@
 //! Metrics and `weft status` warn of a lost link, a failing backup and a limit that fills up.
 
 use serde_json::{Value, json};
-use weft_testkit::{Output, Server, run};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use weft_testkit::{Cluster, Output, SECOND, Server, Sidecar, free_port, run, until_ok};
 
 use super::{ACLS, ROOT, federation, ok, send, until, weft};
 
@@ -79,6 +81,44 @@ async fn a_url_is_refused_for_a_socket_and_a_module() {
         let (status, text) = send(&cluster.servers[0], "PUT", path, &body).await;
         assert!(status != 200 && text.contains("found a URL"), "{text}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_knows_the_limits_of_client_agents_gateways_and_the_controller() {
+    let cluster = Cluster::formed(1).await;
+    let server = &cluster.servers[0];
+    let client = cluster.agent(1).await;
+    let agent = client.setup.http_address();
+    server.put("/v1/kv/weft-k8s/east/names/web", r#"{"name":"web","claims":[{"namespace":"shop"}]}"#).await;
+
+    let address = format!("127.0.0.1:{}", free_port());
+    let flags = format!(
+        "--gateway=mesh --register --state-dir= --max-connections-per-address=5 --address={address} --http-addr={agent}"
+    );
+    let _gateway = Sidecar::own(
+        cluster.path(),
+        "gateway",
+        free_port(),
+        &Vec::from_iter(flags.split(' ').chain(["--handshake-timeout=1m"])),
+    );
+    let mut held = Vec::new();
+    for _ in 0..4 {
+        let connect = async || TcpStream::connect(&address).await.map_err(|error| error.to_string());
+        held.push(until_ok("the gateway listens", 20 * SECOND, connect).await.0);
+    }
+    for path in ["agent/monitor", "kv/none?index=999999"].repeat(30) {
+        let mut stream = TcpStream::connect(&agent).await.unwrap();
+        stream.write_all(format!("GET /v1/{path} HTTP/1.1\r\nhost: {agent}\r\n\r\n").as_bytes()).await.unwrap();
+        held.push(stream);
+    }
+
+    for (name, least) in
+        [("claims_of_namespace", 1), ("agent_streams", 30), ("log_followers", 30), ("gateway_connections_of_client", 4)]
+    {
+        let fits = |row: &Value| row["Name"] == name && row["Used"].as_u64() >= Some(least);
+        server.until("/v1/weft/limits", |answer| answer["Limits"].as_array().unwrap().iter().any(fits)).await;
+    }
+    assert_status(server, "30 of 32 clients that follow the log on c1").await;
 }
 
 async fn command(server: &Server, words: &[&str]) -> Output {

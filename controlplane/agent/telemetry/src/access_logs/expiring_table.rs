@@ -63,9 +63,13 @@ impl<K: Ord, V: Default> ExpiringTable<K, V> {
         self.size
     }
 
-    pub(super) fn usage(&mut self, now: Timestamp) -> Usage {
+    pub(super) fn usage(&mut self, now: Timestamp) -> Vec<Usage> {
         self.sweep_if_due(now);
-        Limit::ObservedAddresses.usage(self.size, ALL_MAX)
+        let mut all = vec![Limit::ObservedAddresses.usage(self.size, ALL_MAX)];
+        if let Some((service, rows)) = self.services.iter().max_by_key(|(_, rows)| rows.len()) {
+            all.push(Limit::ObservedAddresses.usage(rows.len().min(OF_SERVICE_MAX), OF_SERVICE_MAX).of(service));
+        }
+        all
     }
 
     fn sweep_if_due(&mut self, now: Timestamp) {

@@ -43,7 +43,7 @@ use refusals::RefusalTable;
 pub use service::{ProxyAccessLogs, service};
 pub use tap_session::TapSessions;
 use taps::{POLL_TAP, Taps};
-use trial::TrialTable;
+use trial::{RunningTrials, TrialTable};
 
 /// What this server has received from proxies. Cheap to clone.
 #[derive(Clone)]
@@ -53,6 +53,7 @@ pub struct LocalAccessLogs {
     outside: Arc<Mutex<outside::OutsideTable>>,
     taps: Arc<Taps>,
     trial: Arc<Mutex<TrialTable>>,
+    _measured: Arc<RunningTrials>,
     store: Arc<Store>,
     started: Timestamp,
 }
@@ -67,6 +68,7 @@ impl LocalAccessLogs {
             plain_callers: watched(Mutex::default()),
             outside: watched(Mutex::default()),
             taps: Taps::new(Arc::clone(&store), ledger),
+            _measured: watched(RunningTrials { table: Arc::clone(&trial), store: Arc::clone(&store) }),
             trial,
             store,
             started,

@@ -143,7 +143,7 @@ impl OutsideTable {
 
 impl MeasureTable for OutsideTable {
     fn measure(&mut self) -> Vec<Usage> {
-        vec![self.rows.usage(weft_host::now())]
+        self.rows.usage(weft_host::now())
     }
 }
 

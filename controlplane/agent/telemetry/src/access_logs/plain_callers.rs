@@ -71,7 +71,7 @@ impl PlainCallerTable {
 
 impl MeasureTable for PlainCallerTable {
     fn measure(&mut self) -> Vec<Usage> {
-        vec![self.rows.usage(weft_host::now())]
+        self.rows.usage(weft_host::now())
     }
 }
 

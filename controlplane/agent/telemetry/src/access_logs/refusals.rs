@@ -249,7 +249,10 @@ fn selects(query: &RefusalQuery, pair: &RefusedPair) -> bool {
 impl MeasureTable for RefusalTable {
     fn measure(&mut self) -> Vec<Usage> {
         self.expire(weft_host::now());
+        let of_callees = self.services.values().map(|service| service.pairs.len());
+        let of_one = of_callees.chain(self.of_callers.values().copied()).max().unwrap_or_default();
         vec![
+            Limit::RefusedPairs.usage(of_one, PAIRS_MAX),
             Limit::RefusedPairs.usage(self.pairs, ALL_PAIRS_MAX),
             Limit::RefusalSeries.usage(self.series.len(), SERIES_MAX),
         ]

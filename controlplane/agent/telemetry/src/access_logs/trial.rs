@@ -1,9 +1,13 @@
 //! The requests that proxies have judged for trials, as one server has received them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
+use weft_metrics::limits::{Limit, Measure, Usage};
 use weft_model::{ServiceName, Timestamp};
 use weft_policy::observed::{JudgedRequests, TappedRequest, TrialCounts, TrialPair};
+use weft_state::{StateView, Store};
 
 /// The largest number of pairs. The counts are incomplete if there are more.
 const PAIRS_MAX: usize = 5000;
@@ -29,6 +33,22 @@ struct Counts {
     is_incomplete: bool,
     /// The value of `TrialTable::counted` at the last use.
     used_at: u64,
+}
+
+/// Measures the trials that still run. The table also has the counts of earlier ones.
+pub(super) struct RunningTrials {
+    pub(super) table: Arc<Mutex<TrialTable>>,
+    pub(super) store: Arc<Store>,
+}
+
+impl Measure for RunningTrials {
+    fn measure(&self) -> Vec<Usage> {
+        let state = self.store.current();
+        let view = StateView::untracked(&state);
+        let table = self.table.lock();
+        let running = view.trials().filter_map(|trial| table.trials.get(&trial.create_index));
+        running.map(|counts| Limit::TrialPairs.usage(counts.pairs.len(), PAIRS_MAX)).collect()
+    }
 }
 
 impl TrialTable {

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use sha2::{Digest as _, Sha256};
 use tonic::body::Body;
@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 use weft_mesh::call::CallView;
 use weft_mesh::{Mesh, ProxyId, report_interval};
+use weft_metrics::limits::reports;
 use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::canary::Version;
@@ -126,6 +127,8 @@ impl Receiver {
                 continue;
             };
             let (proxy, caller) = self.proxies.authenticate(request, id, node)?;
+            let near = resource.attribute(reports::ATTRIBUTE).unwrap_or_default();
+            reports::RECEIVED.record(proxy.node.as_str(), proxy.id.as_str(), near, Instant::now());
 
             let mut outcomes = outcomes::Reported::default();
             let metrics = resource

@@ -8,6 +8,7 @@
 //! Usage is measured when somebody asks, so the code that enforces a limit does no further work. Like its open files, the
 //! watched values belong to the whole process.
 
+pub mod reports;
 mod table;
 
 use std::sync::{Arc, Weak};
@@ -107,7 +108,12 @@ pub fn watched<T: Measure + 'static>(value: T) -> Arc<T> {
     let value = Arc::new(value);
     let weak: Weak<T> = Arc::downgrade(&value);
     let mut all = WATCHED.lock();
-    all.retain(|known| known.strong_count() > 0);
+    // Thousands of connections are watched, so the list is not searched for each new one.
+    if all.len() == all.capacity() {
+        all.retain(|known| known.strong_count() > 0);
+        let alive = all.len();
+        all.reserve(alive);
+    }
     all.push(weak);
     value
 }

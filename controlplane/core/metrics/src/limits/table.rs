@@ -38,6 +38,8 @@ macro_rules! limits {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Limit { $($limit,)* }
 
+        const ALL: &[Limit] = &[$(Limit::$limit,)*];
+
         /// The rows, in the order of the variants.
         const ROWS: &[Row] =
             &[$(Row { name: $name, effect: Effect::$effect, counts: $counts, when_full: $when_full },)*];
@@ -102,6 +104,12 @@ limits! {
         "its registration is refused. Use a transparent proxy",
     ServicesOfMachine "services_of_machine" Refusal "services in the join token of one machine"
         "a token with more is refused",
+    RememberedOfService "remembered_of_service" Degradation "remembered edges of one service and kind"
+        "new ones may not be remembered. Lower edge_retention_days",
+    ClaimsOfNamespace "claims_of_namespace" Refusal "service names claimed by one Kubernetes namespace"
+        "it can use no further name. Delete unused claims",
+    EndpointsOfService "endpoints_of_service" Degradation "endpoints without a sidecar of one Kubernetes Service"
+        "further ones get no calls. Add its pods to the mesh",
 
     // Each server.
     ServerConnections "server_connections" Refusal "connections of servers to the server port"
@@ -110,6 +118,8 @@ limits! {
         "further ones are closed. Add servers",
     DatacenterConnections "datacenter_connections" Refusal "connections of datacenters, peers and joining machines"
         "further ones are closed",
+    AgentStreams "agent_streams" Refusal "open requests of one client agent or remote server"
+        "further ones wait, and the agent reconnects. Spread its clients over more agents",
     ForwardedRequests "forwarded_requests" Refusal "requests on their way to one datacenter"
         "further ones are refused",
     WaitingWrites "waiting_writes" Refusal "requests that wait for proxies"
@@ -126,6 +136,8 @@ limits! {
         "troubleshooting lacks further ones",
     RefusedPairs "refused_pairs" Degradation "pairs of services with refused calls"
         "further ones are counted without names",
+    TrialPairs "trial_pairs" Degradation "pairs of services in one trial"
+        "the trial is incomplete. Try fewer changes at a time",
     RefusalSeries "refusal_series" Degradation "metric series of refused calls"
         "further pairs share one series",
     ObservedAddresses "observed_addresses" Degradation "outside hosts, or callers without TLS, in the last hour"
@@ -146,6 +158,8 @@ limits! {
         "further connections are closed",
     EventStreams "event_streams" Refusal "event streams"
         "further ones are refused",
+    LogFollowers "log_followers" Degradation "clients that follow the log"
+        "further ones are refused",
     RunningChecks "running_checks" Degradation "health checks in progress"
         "further ones run late. Shorten their timeouts",
     DnsQueries "dns_queries" Refusal "DNS queries that wait for a server or a recursor"
@@ -156,6 +170,8 @@ limits! {
     // Each built-in proxy.
     GatewayConnections "gateway_connections" Refusal "connections of a gateway's clients"
         "the largest client loses some. Raise --max-connections",
+    GatewayConnectionsOfClient "gateway_connections_of_client" Degradation "connections of one address to a gateway"
+        "further ones are closed. Raise --max-connections-per-address",
     GatewayMemory "gateway_memory" Refusal "bytes of a gateway's clients"
         "the largest client loses connections. Raise --max-client-memory",
     SocketMemory "socket_memory" Degradation "bytes of a proxy's receive buffers"
@@ -163,6 +179,10 @@ limits! {
 }
 
 impl Limit {
+    pub(super) fn named(name: &str) -> Option<Self> {
+        ALL.iter().copied().find(|limit| limit.row().name == name)
+    }
+
     #[must_use]
     pub const fn row(self) -> &'static Row {
         &ROWS[self as usize]
