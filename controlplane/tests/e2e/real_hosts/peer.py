@@ -9,6 +9,7 @@ import json
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from threading import Thread
 
 # Longer than the header of a TLS record, so that a strict sidecar refuses it without waiting for more.
 QUESTION = b"who is there?\n"
@@ -19,9 +20,16 @@ def serve(name: str, port: int) -> None:
     with socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True) as listener:
         while True:
             connection, caller = listener.accept()
-            with connection, contextlib.suppress(OSError):
-                connection.recv(len(QUESTION))
-                connection.sendall(f"{name} sees {caller[0].removeprefix('::ffff:')}".encode())
+            # An idle connection of a proxy must not block other callers.
+            text = f"{name} sees {caller[0].removeprefix('::ffff:')}"
+            Thread(target=answer, args=(connection, text), daemon=True).start()
+
+
+def answer(connection: socket.socket, text: str) -> None:
+    """Answers one call."""
+    with connection, contextlib.suppress(OSError):
+        connection.recv(len(QUESTION))
+        connection.sendall(text.encode())
 
 
 def call(way: str, seconds: float) -> str:
