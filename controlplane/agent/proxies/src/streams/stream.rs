@@ -85,6 +85,8 @@ pub struct ProxyStream {
     /// The Raft index of the xDS resource set that was last returned. `freshness` advances to it once the session asks
     /// for the next set.
     last_offered: Option<u64>,
+    /// The Raft index up to which the resource set of the compiler contains all changes.
+    complete_at: u64,
     reports_plain_callers: bool,
     ignores_networks: bool,
     /// When the stream ends unless a leader confirms this server's state.
@@ -133,6 +135,7 @@ impl ProxyStream {
             freshness: Freshness::default(),
             notices: Notices::default(),
             last_offered: None,
+            complete_at: 0,
             reports_plain_callers,
             ignores_networks,
             confirm_at: None,
@@ -187,17 +190,22 @@ impl ProxyStream {
         }
         self.update_notices(&state);
 
+        // A change that waits for a certificate must not count as enforced.
+        if !self.compiler.is_held_back() {
+            self.complete_at = state.index();
+        }
+
         // A proxy that has asked for destinations gets an answer even if nothing has changed.
         if let Some(set) = self.compiler.resources()
             && (self.is_asked || is_new)
         {
             self.is_asked = false;
-            self.last_offered = Some(state.index());
-            return Ok(Some(Offer { index: state.index(), set: self.tap.applied_to(set) }));
+            self.last_offered = Some(self.complete_at);
+            return Ok(Some(Offer { index: self.complete_at, set: self.tap.applied_to(set) }));
         }
 
         // There is nothing to send, so the previous set is also current at this index.
-        self.freshness.record(self.compiler.topics(), state.index());
+        self.freshness.record(self.compiler.topics(), self.complete_at);
         Ok(None)
     }
 

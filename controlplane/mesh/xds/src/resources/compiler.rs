@@ -63,6 +63,7 @@ pub struct ProxyCompiler {
     /// Whether the plan depends on `asked`.
     is_on_demand: bool,
     set: ResourceSet,
+    is_complete: bool,
     offered: Option<ResourceSet>,
 }
 
@@ -112,6 +113,7 @@ impl ProxyCompiler {
             has_all_destinations: false,
             is_on_demand: false,
             set: ResourceSet::default(),
+            is_complete: false,
             offered: None,
         }
     }
@@ -259,6 +261,12 @@ impl ProxyCompiler {
         self.offered.as_ref()
     }
 
+    /// Whether [`Self::resources`] is outdated, because the next set waits for a certificate.
+    #[must_use]
+    pub const fn is_held_back(&self) -> bool {
+        self.offered.is_some() && !self.is_complete
+    }
+
     /// The resources that have been compiled, even if the set is not complete without certificates.
     #[must_use]
     pub fn compiled(&self) -> &ResourceSet {
@@ -368,9 +376,9 @@ impl ProxyCompiler {
         let mut requests = self.plan.iter().flat_map(|plan| &plan.leaves);
         let has_leaves =
             requests.all(|request| is_withheld(request) || self.requested_leaves.contains_key(&request.secret()));
-        let complete = (own_leaf || !self.needs_leaf) && has_leaves && self.readiness() == Readiness::Ready;
+        self.is_complete = (own_leaf || !self.needs_leaf) && has_leaves && self.readiness() == Readiness::Ready;
 
-        let resources = complete && self.offered.as_ref() != Some(&self.set);
+        let resources = self.is_complete && self.offered.as_ref() != Some(&self.set);
         if resources {
             self.offered = Some(self.set.clone());
         }
