@@ -3,7 +3,16 @@
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
-use weft_testkit::{Backend, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, free_port, run, until, until_ok};
+use weft_model::envoy::LISTENER_FORM;
+use weft_proto::Name as _;
+use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::core::Node;
+use weft_proto::google::protobuf::value::Kind;
+use weft_proto::google::protobuf::{Struct, Value};
+use weft_testkit::{
+    AdsClient, Agent, Backend, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, Scratch, Xds, callee, free_port,
+    grpc_channel, run, until, until_ok,
+};
 
 /// Waits until a request without TLS has this result: the status, or `None` if the connection fails.
 async fn until_answered(port: u16, path: &str, wanted: Option<u16>) {
@@ -103,7 +112,9 @@ async fn only_the_allowed_networks_are_admitted(own: BuiltInProxy) {
     weft(&format!("intention create --network --port {port} 127.0.0.16/30 api")).await;
     weft("intention create --network --port 1 127.0.0.32 api").await;
     weft("intention create --network ::/0 api").await;
-    weft("intention create --network 127.0.0.33 web").await;
+    let (code, printed) =
+        crate::enforced::weft(&mesh, "intention create --wait --timeout 60s --network 127.0.0.33 web").await;
+    assert_eq!(code, 0, "{printed}");
     weft("intention create --network 127.0.0.34 api").await;
     until("the last network is allowed", 5 * SECOND, async || is_served(&mut connect_from(34, public).await).await)
         .await;
@@ -146,4 +157,23 @@ async fn envoy_admits_only_the_allowed_networks() {
 #[tokio::test]
 async fn wefts_proxy_admits_only_the_allowed_networks() {
     only_the_allowed_networks_are_admitted(BuiltInProxy::Both).await;
+}
+
+#[tokio::test]
+async fn a_wait_names_the_built_in_proxy_that_is_too_old_for_networks() {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    agent.register(&callee("api", "api", free_port(), free_port())).await;
+
+    let form = Value { kind: Some(Kind::StringValue("own-proxy".to_owned())) };
+    let metadata = Some(Struct { fields: [(LISTENER_FORM.to_owned(), form)].into() });
+    let node = Node { id: "api-sidecar-proxy".to_owned(), metadata, ..Node::default() };
+    let channel = grpc_channel(format!("127.0.0.1:{}", agent.grpc_port)).await;
+    let first = vec![AdsClient::subscription(&Cluster::type_url(), &[])];
+    let mut proxy = AdsClient::open(channel, Xds::Delta, Some(node), None, first).await;
+    proxy.follow().await.unwrap();
+
+    let entry = json!({ "Kind": "network-intentions", "Name": "api", "Sources": [{ "Network": "127.0.0.9" }] });
+    let reply = agent.send("PUT", "/v1/config?enforced=30s", entry.to_string()).await;
+    assert!(reply.status == 202 && reply.text().contains("ignores network-intentions"), "{}", reply.text());
 }
