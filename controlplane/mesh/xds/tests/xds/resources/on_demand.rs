@@ -146,13 +146,15 @@ fn a_reported_address_leads_only_to_itself_and_yields_to_stronger_claims() {
     let outside = json!({ "Destination": { "Addresses": [FLOATING], "Port": 80 } });
     let mut failed = claim.clone();
     if let Command::Register(registration) = &mut failed {
-        let node = registration.node.name.clone();
+        let of_sidecar = registration.checks[0].clone();
         registration.checks.push(Check {
-            node,
+            service_id: "".into(),
+            service_name: "".into(),
+            kind: String::new(),
             id: SERF_HEALTH.into(),
             name: "alive".into(),
             status: CheckStatus::Critical,
-            ..Check::default()
+            ..of_sidecar
         });
     }
     let cases = [
