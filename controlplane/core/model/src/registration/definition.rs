@@ -215,10 +215,13 @@ impl RegistrationBuilder {
         service.sidecar_of = parent;
         service.move_to(&self.namespace, &mut self.faults);
 
+        // The ports of a proxy that is registered alone are those of its own listeners.
+        let application_ports: &[ServicePort] = if is_sidecar { &self.application_ports } else { &[] };
+
         // Consul has no check for address conflicts. Report them only if there are no other faults, so that those
         // keep exactly Consul's text.
         if self.faults.0.is_empty()
-            && let Some(clash) = listeners::clash(&service, &self.application_ports)
+            && let Some(clash) = listeners::clash(&service, application_ports)
         {
             self.faults.list(clash.to_string());
         }

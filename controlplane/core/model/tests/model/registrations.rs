@@ -172,3 +172,11 @@ fn tokens_do_not_show_in_debug_output() {
     assert_eq!(definition.token.reveal(), "s3cr3t");
     assert!(!format!("{definition:?}").contains("s3cr3t"));
 }
+
+#[test]
+fn the_named_ports_of_a_proxy_do_not_clash_with_themselves() {
+    let ports = json!([{"Name": "data", "Port": 21000, "Default": true}, {"Name": "admin", "Port": 21001}]);
+    let proxy = json!({"DestinationServiceName": "db", "DestinationServiceID": "db", "LocalServicePort": 5432});
+    let registration = register(json!({"Kind": "connect-proxy", "Name": "db-proxy", "Ports": ports, "Proxy": proxy}));
+    assert_eq!(registration.unwrap().services[0].service.ports.len(), 2);
+}
