@@ -99,13 +99,18 @@ impl Machine {
     }
 }
 
-/// Sends the corrections of each round. One that fails comes again in the next round.
+/// Sends the corrections of each round. One that fails comes again in the next round, and is logged once.
 async fn report(client: Client, mut pending: watch::Receiver<Vec<Correction>>) {
+    let mut failed = BTreeSet::new();
     while pending.changed().await.is_ok() {
         let corrections = pending.borrow_and_update().clone();
+        let failed_before = std::mem::take(&mut failed);
         for correction in corrections {
             if let Ok(Err(error)) = timeout(TIMEOUT, correct(&client, &correction)).await {
-                tracing::debug!("cannot report the closed ports of {error}");
+                if !failed_before.contains(&correction.id) {
+                    tracing::warn!("cannot report the closed ports of {error}");
+                }
+                failed.insert(correction.id);
             }
         }
     }
