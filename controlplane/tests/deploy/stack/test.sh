@@ -8,7 +8,9 @@ root=$here/../../../..
 source "$root/scripts/env.sh"
 debian=$WEFT_CACHE/debian-bookworm-stack.tar
 if [ -z "${IS_ISOLATED:-}" ]; then
-    "$root/scripts/setup.sh" mmdebstrap systemd-container
+    "$root/scripts/setup.sh" mmdebstrap systemd-container debhelper dpkg-dev fakeroot
+    # The package is built later, without a network.
+    "$root/scripts/cargo-tool.sh" mdbook >/dev/null
     if [ ! -s "$debian" ]; then
         packages=systemd,systemd-sysv,systemd-resolved,libnss-resolve,dbus,adduser,ca-certificates,procps,iproute2,nftables
         packages+=,curl,python3,dnsmasq-base,postgresql,mariadb-server,redis-server,redis-sentinel,nats-server
