@@ -339,3 +339,16 @@ async fn envoy_limits_the_age_of_connections() {
 async fn wefts_proxy_limits_the_age_of_connections() {
     connections_have_a_maximum_age(BuiltInProxy::Both).await;
 }
+
+/// Envoy does not repeat a request that meets the closing of its connection.
+#[tokio::test]
+async fn wefts_proxy_announces_the_end_of_an_old_connection_to_envoy() {
+    let mesh = Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Callee).start().await;
+    let defaults = json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "MaxConnectionAge": "5ms" });
+    mesh.agent.write_config(&defaults).await;
+
+    let calls = BackgroundCalls::http(mesh.upstream);
+    let opened = async || mesh.web.sum_of_stats("^cluster.api.*upstream_cx_total$").await;
+    until("connections are replaced", 10 * SECOND, async || opened().await >= 200).await;
+    calls.end().await.assert_none_failed();
+}

@@ -16,6 +16,9 @@ use crate::tls::Peer;
 /// How long calls may still begin on a connection after its listener has got another protocol.
 const PROTOCOL_GRACE: Duration = Duration::from_secs(2);
 
+/// How long an idle HTTP/1.1 connection stays open after its time limit.
+const LAST_REQUEST_GRACE: Duration = Duration::from_secs(5);
+
 /// Gives a connection the newest configuration of its listener. Clones refer to the same listener.
 #[derive(Clone)]
 pub(crate) struct ListenerHandle {
@@ -187,6 +190,16 @@ impl ListenerHandle {
             if timeout_at(limit, self.changed()).await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Waits until an idle HTTP/1.1 connection should be closed. Only a response can announce its end, so after its time
+    /// limit it waits for a last request. Closing it at once would fail a request that is on its way.
+    pub(crate) async fn until_idle_ends(&self) {
+        self.until_gone().await;
+        if !self.is_outdated() {
+            let unlimited = Self { until: None, ..self.clone() };
+            drop(Box::pin(tokio::time::timeout(LAST_REQUEST_GRACE, unlimited.until_gone())).await);
         }
     }
 

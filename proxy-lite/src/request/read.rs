@@ -61,7 +61,7 @@ pub(super) async fn read<'a>(
                 return Poll::Ready(Some(read));
             }
             if is_idle {
-                let listener_gone = gone.get_or_insert_with(|| Box::pin(current.until_gone()));
+                let listener_gone = gone.get_or_insert_with(|| Box::pin(current.until_idle_ends()));
                 if listener_gone.as_mut().poll(cx).is_ready() {
                     return Poll::Ready(None);
                 }
