@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use weft_model::acl::Machine;
 use weft_model::names::WILDCARD;
 use weft_model::revocation::{
     Closes, Deletion, Holder, Issued, PEER_ROWS_MAX, RevocationOp, RevokedHolder, RevokedTopic,
 };
-use weft_model::{ApplyError, Topic};
+use weft_model::settings::REVOKE_ON_DELETE;
+use weft_model::{ApplyError, NodeName, Topic};
 
 use super::Txn;
 use super::ca::{admits_any, callable_services};
@@ -63,6 +65,23 @@ impl Txn {
             self.state.holdings.remove(&accessor);
         }
         Ok(())
+    }
+
+    /// Revokes the tokens of a replaced machine that its successor has not kept. The records of their leaves stay, so that
+    /// a later removal of the machine still closes their connections.
+    pub(super) fn revoke_replaced(&mut self, node: &NodeName, replaced: &Machine) {
+        if !self.state.has_revocation_rows() || !StateView::untracked(&self.state).resolve(&REVOKE_ON_DELETE).value {
+            return;
+        }
+
+        let roots = Vec::from_iter(KnownRoots::of(&self.state).trusted);
+        let common =
+            RevokedHolder { subject: format!("machine {node}"), at: self.at, roots, ..RevokedHolder::default() };
+        for accessor in replaced.service_tokens.values().chain([&replaced.agent_token]) {
+            if !self.state.acl.tokens.contains_key(accessor) {
+                self.revoke(holder(*accessor), &RevokedHolder { accessor: Some(*accessor), ..common.clone() });
+            }
+        }
     }
 
     /// Stores a revocation that does not come from the primary.

@@ -62,6 +62,8 @@ impl Txn {
             agent_token: accessor,
             service_tokens: BTreeMap::new(),
         };
+        let earlier = self.state.acl.machines.get(node).cloned();
+
         // The grant is the stored join token. Removing the earlier machine also deletes its ACL tokens, so
         // `machine_issue` creates the kept ones again.
         self.state.acl.machine_grants.remove(node);
@@ -70,7 +72,12 @@ impl Txn {
         let identities = machine.agent_identities(node, datacenter);
         self.machine_token(accessor, request.agent_token, format!("Agent of the machine {node}"), identities)?;
         self.state.acl.machines.insert(node.clone(), machine);
-        self.machine_issue(node, &request.root, &kept_tokens)
+        self.machine_issue(node, &request.root, &kept_tokens)?;
+
+        if let Some(earlier) = earlier {
+            self.revoke_replaced(node, &earlier);
+        }
+        Ok(())
     }
 
     /// Creates or replaces the ACL tokens of a machine's services.
