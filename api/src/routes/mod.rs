@@ -75,7 +75,7 @@ const REVOKE: Param = param(
 const CLOSE_STREAMS: Param = param(
     "close-streams",
     Form::Bool,
-    "Make Envoy close all connections to the HTTP services that admit the revoked certificates.",
+    "With false, Envoy keeps its connections to the HTTP services that admit the revoked certificates.",
 );
 const DRY_RUN: Param = param("dry-run", Form::Bool, "Write nothing, and answer with the plan of what would change.");
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");

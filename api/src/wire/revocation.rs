@@ -35,6 +35,8 @@ pub struct Revocations {
     pub revocations: Vec<RevocationRow>,
     /// The number of proxies in the federation that refuse all these certificates.
     pub enforced: usize,
+    /// The number of revocations for which Envoy was not asked to close all open connections.
+    pub keep_connections: usize,
     /// The peers of the primary datacenter that have confirmed the same for their proxies.
     pub peers: Vec<String>,
     /// Each proxy, program, datacenter and peer for which that is not known, with the reason.

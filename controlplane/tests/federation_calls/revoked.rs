@@ -36,6 +36,7 @@ async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
 
     let report = until_enforced(&dc1).await;
     assert_eq!(report["Revocations"].as_array().unwrap().len(), keys.len());
+    assert_eq!(report["KeepConnections"], keys.len());
     assert_eq!(report["AcceptRevokedServers"], json!(["front-sidecar-proxy on s2 in dc2"]));
     assert!(api.call(&mut of_deleted[0]).await.is_err() && shop.call(&mut of_deleted[1]).await.is_err());
     for (called, connection) in [&api, &db, &shop].into_iter().zip(&mut of_other) {
@@ -49,7 +50,8 @@ async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
     let stolen = Key::issue(&dc2, true).await;
     let mut to_db = db.open(&stolen).await;
     dc1.kill_server();
-    let (code, report) = dc2.weft(&format!("acl token delete --id {} --wait --timeout 2s", stolen.accessor)).await;
+    let (code, report) =
+        dc2.weft(&format!("acl token delete --id {} --close-streams=false --wait --timeout 2s", stolen.accessor)).await;
     assert!(code == 2 && report.contains("as soon as the primary dc1"), "{report}");
     until_ok("the connection is closed", 20 * SECOND, async || db.call(&mut to_db).await.map_or(Ok(()), Err)).await;
     assert!(api.try_open(&stolen).await.is_err() && db.try_open(&stolen).await.is_err());

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use weft_model::ca::Revocation;
 use weft_model::feature::REVOCATION_ROWS;
 use weft_model::names::ALL;
-use weft_model::revocation::{Holder, RevokedHolder, RevokedTopic, bounded};
+use weft_model::revocation::{Closes, Holder, RevokedHolder, RevokedTopic, bounded};
 use weft_model::{ServiceName, Timestamp, Topic};
 
 use crate::diff::differences;
@@ -145,6 +145,14 @@ impl State {
     #[must_use]
     pub fn revocation_count(&self) -> usize {
         self.revoked_holders.rows.len()
+    }
+
+    /// The number of revocations whose holders may still have open connections or streams at Envoy.
+    #[must_use]
+    pub fn revocations_keeping_connections(&self) -> usize {
+        let roots = KnownRoots::of(self);
+        let rows = self.revoked_holders.rows.values();
+        rows.filter(|row| row.closes != Closes::All && !row.services.is_empty() && !roots.have_ended(row)).count()
     }
 
     #[must_use]

@@ -53,11 +53,13 @@ pub(crate) fn wanted(call: &ApiCall, state: &State) -> Result<Option<Closes>, Ap
     if !state.has_revocable_leaves() || !view.resolve(&REVOKE_ON_DELETE).value {
         return Ok(None);
     }
-    Ok(Some(if view.resolve(&CUT_ON_DELETE).value { Closes::Tcp } else { Closes::Nothing }))
+    Ok(Some(if view.resolve(&CUT_ON_DELETE).value { closes_on_request(call)? } else { Closes::Nothing }))
 }
 
+/// An explicit revocation may be the response to a theft, so by default it leaves the holder no connection.
 fn closes_on_request(call: &ApiCall) -> Result<Closes, ApiError> {
-    Ok(if call.flag("close-streams")? { Closes::All } else { Closes::Tcp })
+    let keeps_streams = call.query.has("close-streams") && !call.flag("close-streams")?;
+    Ok(if keeps_streams { Closes::Tcp } else { Closes::All })
 }
 
 fn not_revocable() -> ApiError {

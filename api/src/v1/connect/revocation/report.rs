@@ -54,6 +54,7 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
     for (holder, Revocation { services, subject, until }) in state.revocation_list(limit) {
         answer.revocations.push(RevocationRow { holder, subject, services, until: rfc3339(until) });
     }
+    answer.keep_connections = state.revocations_keeping_connections();
 
     let list_id = revocations_id(state.revocation_list(Revocation::COUNT_MAX).keys());
     let has_revocations = list_id.is_some();

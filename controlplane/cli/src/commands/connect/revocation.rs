@@ -31,9 +31,9 @@ pub(crate) struct RevocationWait {
     /// Wait until every proxy refuses the certificates; exit code 2 means that this is not known of some
     #[arg(long)]
     wait: bool,
-    /// Also end running HTTP requests and streams at Envoy, including those of the other callers of the same services
-    #[arg(long)]
-    close_streams: bool,
+    /// End running HTTP requests and streams at Envoy, also those of other callers [default: true, except for a plain deletion]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    close_streams: Option<bool>,
     /// Longest time of --wait
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = GoDuration::parse)]
     timeout: GoDuration,
@@ -68,7 +68,7 @@ impl RevokeFlags {
 
 impl RevocationWait {
     fn add_to(&self, client: Client) -> Client {
-        client.writing_with("close-streams", self.close_streams.then(|| true.to_string()).as_slice())
+        client.writing_with("close-streams", self.close_streams.map(|closes| closes.to_string()).as_slice())
     }
 
     async fn finish(&self, client: &Client) -> CommandResult {
@@ -126,7 +126,20 @@ fn enforcement(answer: &Revocations) -> String {
         format!("The revoked certificates are refused by {all}{} proxies.", answer.enforced)
     };
     let peers = answer.peers.iter().map(|name| format!("The peer {} has confirmed that for its own.", printable(name)));
-    Vec::from_iter(std::iter::once(first).chain(peers).chain(calling_envoys(answer)).chain(open)).join("\n")
+    Vec::from_iter(
+        std::iter::once(first).chain(peers).chain(kept_connections(answer)).chain(calling_envoys(answer)).chain(open),
+    )
+    .join("\n")
+}
+
+fn kept_connections(answer: &Revocations) -> Option<String> {
+    let count = answer.keep_connections;
+    (count > 0).then(|| {
+        format!(
+            "For {count} of the revocations, such as those of plain deletions, Envoy may have kept open connections or streams. \
+             `weft connect ca revoke` closes those of a token."
+        )
+    })
 }
 
 fn calling_envoys(answer: &Revocations) -> Option<String> {

@@ -61,7 +61,7 @@ table! {
         about: About {
             key: "cut_on_delete",
             scope: Scope::Cluster,
-            summary: "Even without --revoke or --wait, a deletion makes Envoy close all connections to the TCP services \
+            summary: "Even without --revoke or --wait, a deletion makes Envoy close all connections to the services \
                 that admit the revoked certificates.",
             page: "revocation.md",
             adoption: Adoption::Caution("Scripts that respond to a theft must pass --revoke or --wait."),
