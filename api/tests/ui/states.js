@@ -86,6 +86,20 @@ export function states(agent) {
       await tab.getByRole('table', { name: 'Calls that would change' }).filter({ hasText: '2020-02' }).waitFor();
     }));
 
+  it('a service with several ports has a state for each', () =>
+    withTab(agent, async (tab) => {
+      const answers = generate(10);
+      const service = answers['/v1/weft/edges'].Services[1];
+      service.Ports = { '': { ...service }, admin: { ...service } };
+      service.PortStates = { '': 'healthy', admin: 'failing' };
+      await answerWith(tab, answers);
+      await tab.goto(`services/${service.Name}`);
+
+      const rows = tab.getByRole('table', { name: 'Ports' }).getByRole('row');
+      await rows.filter({ hasText: /\(default\).*healthy/is }).waitFor();
+      await rows.filter({ hasText: /admin.*failing/is }).waitFor();
+    }));
+
   it('a slow answer does not hold back the others', () =>
     withTab(agent, async (tab) => {
       await answerWith(tab, generate(10));
