@@ -66,8 +66,7 @@ async fn working_paths(world: &World) {
     dc1.shows("stat back", &["Requests of peers to back are not known", "!need the protocol"]).await;
     dc2.shows("edges --to api", &["web in dc1 api", "edge in dc1 api", "web → api"]).await;
     dc2.shows("edges --remembered --to api", &["web in dc1 api", "web → api", "!gateway", "!may be missing"]).await;
-    let is_refused = |code, all: &str| code == 1 && all.contains("web -> api in dc2: this change refuses");
-    dc2.until_printed("intention create --deny --replace --keep-callers web api", is_refused).await;
+    dc2.refuses("intention create --deny --replace --keep-callers web api", "web -> api in dc2: this change").await;
     dc2.shows("stat api ext", &["ms", "!need the protocol"]).await;
     let sent = dc1.until("/v1/weft/edges?to=api", |_| true).await["Total"]["Requests"].as_u64();
     dc2.until("/v1/weft/edges?to=api", |all| all["Services"][0]["Requests"].as_u64() >= sent.max(Some(3))).await;

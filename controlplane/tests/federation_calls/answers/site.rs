@@ -134,6 +134,13 @@ impl Site {
         let has = |all: &str, text: &str| text.strip_prefix('!').map_or(all.contains(text), |text| !all.contains(text));
         self.until_printed(command, |code, all| code != 1 && texts.iter().all(|text| has(all, text))).await;
     }
+
+    /// Runs a command that must fail with this text in its errors.
+    pub(super) async fn refuses(&self, command: &str, text: &str) {
+        let whole = format!("{command} --token {ROOT} --http-addr {}", self.agent.setup.http_address());
+        let ended = run(&Vec::from_iter(whole.split(' '))).await;
+        assert!(ended.code == 1 && ended.stderr.contains(text), "{command}: {}{}", ended.stdout, ended.stderr);
+    }
 }
 
 fn with_root(path: &str) -> String {
