@@ -71,7 +71,8 @@ async fn a_limit_is_named_before_it_refuses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_url_is_refused_for_a_socket_and_a_module() {
     let cluster = federation(1, "").await;
-    let service = json!({ "Name": "web", "SocketPath": "unix:///run/web", "Connect": { "SidecarService": {} } });
+    let sidecar = json!({ "Proxy": { "LocalServiceSocketPath": "unix:///run/web" } });
+    let service = json!({ "Name": "web", "Connect": { "SidecarService": sidecar } });
     let plugin = json!({ "VmConfig": { "Code": { "Local": { "Filename": "oci://filter" } } } });
     let arguments = json!({ "Protocol": "http", "ListenerType": "inbound", "PluginConfig": plugin });
     let extension = json!({ "Name": "builtin/wasm", "Arguments": arguments });
