@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use weft_testkit::{Cluster, Output, SECOND, Server, Sidecar, free_port, run, until_ok};
+use weft_testkit::{Clock, Cluster, Output, SECOND, Server, Sidecar, free_port, run, until_ok};
 
 use super::{ACLS, ROOT, federation, ok, send, until, weft};
 
@@ -120,6 +120,18 @@ async fn a_server_knows_the_limits_of_client_agents_gateways_and_the_controller(
         server.until("/v1/weft/limits", |answer| answer["Limits"].as_array().unwrap().iter().any(fits)).await;
     }
     assert_status(server, "30 of 32 clients that follow the log on c1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_without_a_report_counts_as_a_backup() {
+    let Some(clock) = Clock::in_own_process() else { return };
+    let cluster = federation(1, "").await;
+    let server = &cluster.servers[0];
+
+    clock.set_offset(26 * 3600);
+    until_gauge(server, "backup.missing", |value| value == 1.0).await;
+    assert_eq!(server.try_send("GET", "/v1/snapshot", "").await.unwrap().status, 200);
+    until_gauge(server, "backup.missing", |value| value == 0.0).await;
 }
 
 async fn command(server: &Server, words: &[&str]) -> Output {
