@@ -50,3 +50,19 @@ pub fn importers(view: &StateView<'_>, service: &ServiceName, own: &str) -> BTre
     let peers = crate::peers::consumers(view, service).into_iter().filter_map(|name| Some((view.peer(&name)?, name)));
     peers.filter(|(peer, _)| peer.trust_domain != own).map(|(peer, name)| (name, Trust::of_peer(&peer))).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use weft_model::peering::PeerCluster;
+    use weft_names::holder::{REVOKED_LINE, REVOKED_LIST};
+
+    use super::Trust;
+
+    #[test]
+    fn the_roots_of_a_peer_carry_no_revocations() {
+        let root =
+            format!("{REVOKED_LINE}own.consul 01\nfirst\r\n{REVOKED_LIST}own.consul 02\r\nlast\n{REVOKED_LINE}x 03");
+        let peer = PeerCluster { roots: [root].into(), ..PeerCluster::default() };
+        assert_eq!(Trust::of_peer(&peer).roots_pem, "first\r\nlast\n");
+    }
+}

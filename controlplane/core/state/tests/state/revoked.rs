@@ -7,10 +7,14 @@ use std::time::Duration;
 use uuid::Uuid;
 use weft_model::acl::{AclOp, AuthMethod, MachineGrant, MachineOp, MachineRequest, SecretHash, Token, TokenForm};
 use weft_model::ca::{CaRoot, CaState, Revocation};
+use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::feature::{LEVEL, REVOCABLE_LEAVES};
-use weft_model::replication::{Change, Feed, Row};
-use weft_model::revocation::{CLOCK_ERROR, Closes, Deletion, Issued, RevocationOp, SERVICES_MAX};
+use weft_model::peering::{PeerCluster, PeeringOp};
+use weft_model::replication::{Change, Feed, Origin, Row};
+use weft_model::revocation::{
+    CLOCK_ERROR, Closes, Deletion, Holder, Issued, PEER_ROWS_MAX, RevocationOp, RevokedHolder, SERVICES_MAX,
+};
 use weft_model::{Command, Envelope, RequestId, ServiceName, Timestamp};
 use weft_state::holders::{holder, holder_text};
 use weft_state::{State, apply, reconcile};
@@ -80,9 +84,71 @@ fn the_removal_of_a_machine_also_revokes_its_former_tokens() {
         world.run(issue(number.into(), "web")).unwrap();
     }
 
+    assert_eq!(world.state.revocations_keeping_connections(), 1);
+
     let deletion = Deletion::Machine("n1".into());
-    world.run(RevocationOp::Delete { deletion, closes: Closes::Nothing, elsewhere: None }.into()).unwrap();
+    world.run(RevocationOp::Delete { deletion, closes: Closes::All, elsewhere: None }.into()).unwrap();
+    assert_eq!(world.state.revocations_keeping_connections(), 0);
     assert_eq!((world.view().machines().len(), revoked_of(&world, "web")), (0, 2));
+}
+
+#[test]
+fn the_replacement_of_a_machine_revokes_the_tokens_that_it_does_not_keep() {
+    let join = |world: &mut World, number: u8| {
+        let secret = SecretHash([number; 32]);
+        let services = ["web", "db"].map(|name| (name.to_owned(), ServiceKind::Typical)).into();
+        let grant = MachineGrant { secret, services, expires: EXPIRY };
+        world.run(MachineOp::Invite { node: "n1".into(), grant }.into()).unwrap();
+
+        let request = MachineRequest {
+            node: "n1".into(),
+            root: number.to_string(),
+            agent_token: secret,
+            service_tokens: [("web".to_owned(), SecretHash([11; 32]))].into(),
+            ..MachineRequest::default()
+        };
+        world
+            .run(MachineOp::Join { secret, request, accessor: id(number.into()), datacenter: "dc1".into() }.into())
+            .unwrap();
+    };
+
+    // Older servers apply the same entry, and revoke nothing.
+    for (level, expected) in [(LEVEL, [0, 1]), (REVOCABLE_LEAVES, [0, 0])] {
+        let mut world = cluster(level);
+        join(&mut world, 1);
+        for (number, service) in [(11_u8, "web"), (12, "db")] {
+            let tokens = [(service.to_owned(), (id(number.into()), SecretHash([number; 32])))].into();
+            world.run(MachineOp::IssueTokens { node: "n1".into(), root: "1".into(), tokens }.into()).unwrap();
+            world.run(issue(number.into(), service)).unwrap();
+        }
+
+        join(&mut world, 2);
+        assert_eq!(["web", "db"].map(|service| revoked_of(&world, service)), expected);
+        assert_eq!(world.state.revocation_count(), expected[1]);
+    }
+}
+
+#[test]
+fn a_peer_at_its_limit_has_room_again_when_its_rows_end() {
+    let mut world = cluster(LEVEL);
+    let secret = SecretHash([1; 32]);
+    let cluster = Arc::new(PeerCluster { trust_domain: "west.consul".into(), ..PeerCluster::default() });
+    world.run(PeeringOp::Invite { id: id(0), name: "west".into(), meta: [].into(), secret }.into()).unwrap();
+    world.run(PeeringOp::Accept { id: id(0), secret, stream: SecretHash([2; 32]), cluster }.into()).unwrap();
+
+    let import = |world: &mut World, numbers: std::ops::Range<usize>, until: Timestamp| {
+        let row = Arc::new(RevokedHolder { until, ..RevokedHolder::default() });
+        let rows = numbers.map(|number| Change::Set(Row::Revocation(Holder::new(number as u128), Arc::clone(&row))));
+        let command = replicate(world, Feed::Instances(Origin::Peer("west".into())), rows.collect());
+        world.run(command).is_ok()
+    };
+    let later = EXPIRY.plus(CLOCK_ERROR);
+    assert!(import(&mut world, 0..2, EXPIRY) && import(&mut world, 2..PEER_ROWS_MAX, later));
+    assert!(!import(&mut world, PEER_ROWS_MAX..PEER_ROWS_MAX + 2, later));
+    assert_eq!(world.state.revocation_count_of_peer("west"), PEER_ROWS_MAX);
+
+    sweep(&mut world, EXPIRY);
+    assert!(import(&mut world, PEER_ROWS_MAX..PEER_ROWS_MAX + 2, later));
 }
 
 #[test]
