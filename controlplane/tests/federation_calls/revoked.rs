@@ -46,6 +46,16 @@ async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
         }
     }
 
+    // Among these holders, every byte value occurs in Envoy's script.
+    let item =
+        |number: u32| json!({"AccessorID": format!("00000000-0000-4000-8000-{number:012}"), "Services": ["web"]});
+    let items = Value::from_iter((0..400).map(item)).to_string();
+    dc1.server.api().ok("PUT", &format!("{REVOCATIONS}?close-streams=false"), &items).await.unwrap();
+    until_enforced(&dc1).await;
+    for key in &keys {
+        assert!(api.try_open(key).await.is_err());
+    }
+
     // A theft while the primary is down.
     let stolen = Key::issue(&dc2, true).await;
     let mut to_db = db.open(&stolen).await;

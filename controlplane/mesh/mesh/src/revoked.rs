@@ -84,11 +84,12 @@ impl Revoked {
         revoked
     }
 
-    /// Each trust domain with the short forms of its holders, sorted and without separators.
-    pub fn lists(&self) -> impl Iterator<Item = (&str, String)> {
-        self.0.keys().map(|domain| (domain.as_str(), self.list(domain)))
+    /// Each trust domain with its holders, sorted.
+    pub fn by_domain(&self) -> impl Iterator<Item = (&str, Vec<Holder>)> {
+        self.0.keys().map(|domain| (domain.as_str(), self.holders(domain)))
     }
 
+    /// The short forms of a trust domain's holders, sorted and without separators.
     fn list(&self, domain: &str) -> String {
         let mut list = String::new();
         for holder in self.holders(domain) {

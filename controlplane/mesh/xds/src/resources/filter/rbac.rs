@@ -9,6 +9,7 @@ use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::revoked::Revoked;
 use weft_model::intention::{self, RequiredClaim};
+use weft_model::revocation::Holder;
 use weft_names::spiffe;
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier;
@@ -197,14 +198,33 @@ fn holders(revoked: &Revoked) -> Principal {
     };
 
     let mut by_domain = Vec::new();
-    for (domain, list) in revoked.lists() {
-        let script = format!("local holders = \"{list}\"\n{}", include_str!("revoked.lua"));
-        let code = DataSource { specifier: Some(Specifier::InlineString(script)), ..DataSource::default() };
+    for (domain, holders) in revoked.by_domain() {
+        let script = search_script(&holders);
+        let code = DataSource { specifier: Some(Specifier::InlineBytes(script)), ..DataSource::default() };
         let search = matcher::extension("envoy.string_matcher.lua", &Lua { source_code: Some(code) });
         by_domain
             .push(all_of(vec![named(TextPattern::Custom(search)), named(TextPattern::Prefix(spiffe::prefix(domain)))]));
     }
     any_of(by_domain)
+}
+
+/// The Lua script that searches sorted holders. They are raw bytes, because Envoy keeps several copies of each version of the
+/// script for as long as a connection that began with it is open.
+fn search_script(holders: &[Holder]) -> Vec<u8> {
+    let mut script = b"local holders = \"".to_vec();
+    for byte in holders.iter().flat_map(|holder| holder.short().to_be_bytes()) {
+        // Envoy reads the script as a C string. With three digits, an escape cannot extend to the next byte.
+        if matches!(byte, 0 | b'\n' | b'\r' | b'"' | b'\\') {
+            script.extend_from_slice(format!("\\{byte:03}").as_bytes());
+        } else {
+            script.push(byte);
+        }
+    }
+
+    // A function of this chunk would keep its whole source in memory. After a tail call into another chunk, nothing does.
+    let search = include_str!("revoked.lua");
+    script.extend_from_slice(format!("\"\nreturn assert(loadstring([[\n{search}]]))(holders)\n").as_bytes());
+    script
 }
 
 /// Takes the revoked holders out of policies that allow. A policy that is named in `callers` needs only their holders.

@@ -90,14 +90,18 @@ impl Sidecar {
     }
 
     fn has(&self, number: usize) -> bool {
-        let key = format!("{:016x}", holder(number).short());
+        // Envoy gets bytes, and the built-in proxy digits.
+        let short = holder(number).short();
+        let keys = [short.to_be_bytes().to_vec(), format!("{short:016x}").into_bytes()];
         let mut resources = ResourceType::all().flat_map(|of| self.compiler.compiled().iter(of));
-        resources.any(|resource| String::from_utf8_lossy(resource.body()).contains(&key))
+        resources.any(|resource| {
+            keys.iter().any(|key| resource.body().windows(key.len()).any(|part| part == key.as_slice()))
+        })
     }
 }
 
 fn holder(number: usize) -> Holder {
-    Holder::new((0xabcd_0000_0000_0000 + number as u128) << 64)
+    Holder::new((0xabcd_abcd_abcd_ab80 + number as u128) << 64)
 }
 
 fn revoke(number: usize, service: &str, closes: Closes) -> Command {
