@@ -28,6 +28,8 @@ pub struct Settings {
     /// See [`retries_connects`].
     pub retries_connects: bool,
     pub notices: Vec<Notice>,
+    /// The notices about settings with which no handshake between proxies can succeed.
+    pub handshake_faults: Vec<Notice>,
 }
 
 impl Settings {
@@ -72,18 +74,19 @@ pub fn settings(view: &StateView<'_>) -> Settings {
     let incoming = TlsRules::read(tls.incoming.as_ref(), "mesh TLS.Incoming", &mut notices);
     let outgoing = TlsRules::read(tls.outgoing.as_ref(), "mesh TLS.Outgoing", &mut notices);
 
-    // Report the settings with which no handshake between proxies can succeed.
+    let mut handshake_faults = Vec::new();
     for (about, direction) in [("mesh TLS.Incoming", &tls.incoming), ("mesh TLS.Outgoing", &tls.outgoing)] {
         if direction.as_ref().is_some_and(needs_rsa) {
             let reason = "all CipherSuites need RSA keys, but proxies have ECDSA keys: calls between them fail";
-            notices.push(Notice::new(about, reason));
+            handshake_faults.push(Notice::new(about, reason));
         }
     }
     if !incoming.shares_version(&outgoing) {
         let reason = "Incoming and Outgoing allow no common version, so calls between proxies fail: set TLSMinVersion \
                       to TLSv1_2 in both";
-        notices.push(Notice::new("mesh TLS", reason));
+        handshake_faults.push(Notice::new("mesh TLS", reason));
     }
+    notices.extend_from_slice(&handshake_faults);
 
     let access_log = view.listener_defaults().access_logs.as_ref().and_then(AccessLog::read);
     Settings {
@@ -93,6 +96,7 @@ pub fn settings(view: &StateView<'_>) -> Settings {
         http: HttpRules::read(&mesh),
         access_log,
         notices,
+        handshake_faults,
     }
 }
 
