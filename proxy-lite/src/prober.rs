@@ -4,6 +4,7 @@
 use std::future::ready;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -16,7 +17,8 @@ use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use weft_base::backoff::Backoff;
-use weft_probe::task::{ExpectedServer, MESSAGE_BYTES_MAX, Reply, Source, Task};
+use weft_base::secret_file::{self, Durability};
+use weft_probe::task::{Condition, ExpectedServer, MESSAGE_BYTES_MAX, Reply, Source, Task};
 use weft_probe::{Answer, Survey, half_open, probe_all, rate};
 use weft_proto::probe::probe_service_client::ProbeServiceClient;
 use weft_proto::probe::{ProbeReply, ProbeTask};
@@ -33,13 +35,23 @@ const SURVEY_COST: usize = 4;
 
 /// The proxy for which probes are run.
 pub struct Prober {
-    pub proxy_id: String,
-    pub node_name: String,
+    proxy_id: String,
+    node_name: String,
+    open_file: Option<PathBuf>,
 }
 
 impl Prober {
     /// The pauses between streams. Servers of earlier versions refuse each one.
     pub const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+
+    /// The variable in which a transparent machine names the file for [`Task::NoteOpen`]. That file exists while the
+    /// application is known to be open.
+    pub const OPEN_FILE_VARIABLE: &str = "WEFT_OPEN_FILE";
+
+    #[must_use]
+    pub fn new(proxy_id: String, node_name: String) -> Self {
+        Self { proxy_id, node_name, open_file: std::env::var_os(Self::OPEN_FILE_VARIABLE).map(PathBuf::from) }
+    }
 
     /// Serves the control plane on each connection of the built-in proxy.
     pub(crate) async fn follow(
@@ -106,7 +118,7 @@ impl Prober {
             }
 
             if is_ready().await {
-                weft_tasks::spawn_in(&mut running, answer(task, replies.clone()));
+                weft_tasks::spawn_in(&mut running, answer(task, self.open_file.clone(), replies.clone()));
             } else {
                 replies.send(encode(&task, &Reply::Unable("the proxy is not ready".to_owned()))).await?;
             }
@@ -115,8 +127,8 @@ impl Prober {
     }
 }
 
-async fn answer(task: ProbeTask, replies: mpsc::Sender<ProbeReply>) {
-    let reply = run(&task.json).await.unwrap_or_else(|error| Reply::Unable(format!("{error:#}")));
+async fn answer(task: ProbeTask, open_file: Option<PathBuf>, replies: mpsc::Sender<ProbeReply>) {
+    let reply = run(&task.json, open_file).await.unwrap_or_else(|error| Reply::Unable(format!("{error:#}")));
     // If the stream has ended, nobody waits for the reply.
     let _ = replies.send(encode(&task, &reply)).await;
 }
@@ -129,7 +141,7 @@ fn encode(task: &ProbeTask, reply: &Reply) -> ProbeReply {
     }
 }
 
-async fn run(json: &[u8]) -> anyhow::Result<Reply> {
+async fn run(json: &[u8], open_file: Option<PathBuf>) -> anyhow::Result<Reply> {
     match serde_json::from_slice::<Task>(json).context("this version of weft does not know the probe")? {
         Task::Survey(probes) => {
             rate::admit(SURVEY_COST).await?;
@@ -142,7 +154,30 @@ async fn run(json: &[u8]) -> anyhow::Result<Reply> {
             rate::admit(1).await?;
             reach_application(address, source, caller, called).await
         }
+        Task::Condition => Ok(Reply::Condition(Condition {
+            clock_seconds: jiff::Timestamp::now().as_second(),
+            has_rules: application::has_swap_rules(),
+        })),
+        Task::NoteOpen { open, undecided } => {
+            if let Some(file) = open_file {
+                weft_tasks::spawn_blocking(move || note_open(&file, open, &undecided)).await??;
+            }
+            Ok(Reply::Noted)
+        }
     }
+}
+
+fn note_open(file: &Path, mut open: Vec<SocketAddr>, undecided: &[SocketAddr]) -> anyhow::Result<()> {
+    let saved = std::fs::read(file).unwrap_or_default();
+    let earlier: Vec<SocketAddr> = serde_json::from_slice(&saved).unwrap_or_default();
+    open.extend(earlier.into_iter().filter(|address| undecided.contains(address)));
+
+    if open.is_empty() {
+        secret_file::remove(file)?;
+    } else {
+        secret_file::replace(file, &serde_json::to_vec(&open)?, Durability::Replaceable)?;
+    }
+    Ok(())
 }
 
 /// Resolves `HOST:PORT`, and waits until it may be probed.

@@ -101,7 +101,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let reports = AbortOnDropHandle::new(weft_tasks::spawn(reports));
     let logs = agent::Sender { node: node.clone(), token: control_plane.token.clone(), connection: proxy.connection() };
     let _logs = AbortOnDropHandle::new(weft_tasks::spawn(logs.run()));
-    let prober = Prober { proxy_id: node.id.clone(), node_name: crate::control_plane::node_name(&node).to_owned() };
+    let prober = Prober::new(node.id.clone(), crate::control_plane::node_name(&node).to_owned());
     let probes =
         AbortOnDropHandle::new(weft_tasks::spawn(prober.follow(control_plane.token.clone(), proxy.connection())));
 

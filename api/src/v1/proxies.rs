@@ -120,6 +120,7 @@ fn add_streams(row: &mut ProxyRow, mut streams: Vec<ProxyStream>) {
     row.since = stream.since.map(rfc3339);
     row.refusal = if row.shows_refusal { stream.refusal } else { None };
     row.certificate_fault = stream.certificate_fault;
+    row.leaf_roots = stream.leaf_roots;
 }
 
 /// How long a server may take to decode the resources of a proxy.

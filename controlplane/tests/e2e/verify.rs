@@ -80,6 +80,30 @@ async fn a_missing_listener_is_a_failure() {
 }
 
 #[tokio::test]
+async fn a_caller_without_rules_or_a_common_tls_version_is_not_verified() {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    let application = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut api = callee("api", "api", application.local_addr().unwrap().port(), free_port());
+    api["Connect"]["SidecarService"]["Checks"] = json!([{ "TTL": "1h", "Status": "passing" }]);
+    agent.register(&api).await;
+
+    let mut web = caller("web", free_port(), &json!([]));
+    web["Connect"]["SidecarService"]["Proxy"] =
+        json!({ "Mode": "transparent", "TransparentProxy": { "OutboundListenerPort": free_port() } });
+    agent.register(&web).await;
+    let _web = ProxyKind::Own.sidecar_for(&scratch, &agent, "web").await;
+    let _api = ProxyKind::Own.sidecar_for(&scratch, &agent, "api").await;
+
+    assert_eq!(until_found(&agent, 3, "no rules of weft redirect").await["Hop"], "caller");
+
+    let outgoing = json!({ "TLSMinVersion": "TLSv1_2", "TLSMaxVersion": "TLSv1_2" });
+    let tls = json!({ "Incoming": { "TLSMinVersion": "TLSv1_3" }, "Outgoing": outgoing });
+    agent.write_config(&json!({ "Kind": "mesh", "TLS": tls })).await;
+    until_found(&agent, 2, "no common version").await;
+}
+
+#[tokio::test]
 async fn envoy_probes_the_built_in_proxy() {
     probes_leave_no_trace_and_name_the_broken_hop(ProxyKind::Envoy, ProxyKind::Own).await;
 }

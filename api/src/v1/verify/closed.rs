@@ -6,6 +6,7 @@ use weft_mesh::ProxyId;
 use weft_model::NodeName;
 use weft_policy::verify::report::{Check, CheckResult, Problem};
 use weft_policy::verify::{Instance, Path};
+use weft_probe::task::Task;
 use weft_probe::{ATTEMPTS, Answer, Entry, Exposure, Observation, Probe, Survey, probe_all};
 
 use super::probers::Probers;
@@ -60,6 +61,8 @@ pub(super) async fn check(
         results.extend(judge(probers, instance, observations, place.as_ref().err()));
     }
     if place.is_ok() {
+        let note = note_for_machine(&entries, &observed, gaps.is_empty());
+        gaps.extend(probers.ask(&instance.proxy, note).await.err());
         gaps.extend(unprobed(instance, survey, &entries));
         results.extend(without_address(instance, survey, &observed));
         results.extend(last_hops(probers, instance, &observed).await);
@@ -67,6 +70,21 @@ pub(super) async fn check(
     gaps.retain(|gap| results.iter().all(|result| result.message != gap.message));
     results.extend(gaps.into_iter().map(|gap| CheckResult::new(Check::Closed, &instance.service, Err(gap))));
     results
+}
+
+/// A machine's own probes miss the rules for certain interfaces or sources, so it learns what these ones have found.
+fn note_for_machine(entries: &[Entry], observed: &BTreeMap<Entry, Observations>, have_all_probed: bool) -> Task {
+    let mut open = Vec::new();
+    let mut undecided = Vec::new();
+    for entry in entries {
+        let worst = observed.get(entry).into_iter().flat_map(BTreeMap::values).map(|seen| seen.exposure).max();
+        if matches!(worst, Some(Exposure::Open(_) | Exposure::Elsewhere)) {
+            open.push(entry.address);
+        } else if !have_all_probed || !matches!(worst, Some(Exposure::Sidecar | Exposure::Blocked)) {
+            undecided.push(entry.address);
+        }
+    }
+    Task::NoteOpen { open, undecided }
 }
 
 /// A proxy in another network namespace: if possible on another node, and a caller of the instance.
@@ -152,7 +170,7 @@ fn judge(
     }
     if verdict.is_ok() {
         // A sidecar with older rules may still be permissive.
-        verdict = probers.check_configuration(&instance.proxy).map_err(Problem::into_unknown).and(verdict);
+        verdict = probers.check_configuration(&instance.proxy).and(verdict);
     }
     let answers = observations.iter().map(|(vantage, observation)| (vantage.clone(), observation.answer)).collect();
     Some(CheckResult {

@@ -4,7 +4,7 @@ mod closed;
 mod probers;
 mod reachable;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,9 +86,10 @@ pub(crate) async fn verify(call: ApiCall) -> ApiResult {
     let rows: BTreeMap<_, _> = listed.proxies.into_iter().map(with_id).collect();
     let Work { instances, paths, mut gaps } =
         Queue::Overviews.run(|| plan(&call, &state, &rows, &service, &calls)).await;
+    let roots = trusted_roots(&state);
     drop(state);
 
-    let probers = Probers::new(call.host.server()?.all.clone(), rows, listed.servers.unreported.is_empty());
+    let probers = Probers::new(call.host.server()?.all.clone(), rows, roots, listed.servers.unreported.is_empty());
     let tracer = Tracer::new(&call, &probers);
     let mut checks: Vec<BoxFuture<'_, Vec<CheckResult>>> = Vec::new();
     for instance in &instances {
@@ -122,6 +123,11 @@ impl Calls {
             other => Err(ApiError::bad_request(format!("calls {other:?} is invalid: expected all, outgoing or none"))),
         }
     }
+}
+
+fn trusted_roots(state: &State) -> BTreeSet<String> {
+    let ca = StateView::untracked(state).ca();
+    ca.iter().flat_map(|ca| &ca.value.roots).map(|root| root.id.clone()).collect()
 }
 
 fn plan(

@@ -1,6 +1,6 @@
 //! Gives tasks to the probers of proxies, through whichever server has their stream.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use weft_host::{PROBE, PROBE_MAX, ProbeQuery};
 use weft_mesh::ProxyId;
 use weft_policy::observed::proxies::{ProxyRow, SyncState};
 use weft_policy::verify::report::{Hop, Problem};
-use weft_policy::verify::{Instance, Port};
-use weft_probe::task::{Reply, Task};
+use weft_policy::verify::{Instance, Port, certificate};
+use weft_probe::task::{Condition, Reply, Task};
 use weft_probe::{Answer, Probe, Survey};
 
 const TRY_AGAIN: &str = "Run the command again; `weft proxies` shows the state of the proxy";
@@ -20,18 +20,28 @@ const TRY_AGAIN: &str = "Run the command again; `weft proxies` shows the state o
 pub(super) struct Probers {
     servers: AllServers,
     proxies: BTreeMap<ProxyId, Proxy>,
+    trusted_roots: BTreeSet<String>,
     have_all_servers_answered: bool,
 }
 
 struct Proxy {
     row: ProxyRow,
     first_survey: OnceCell<Result<Survey, Problem>>,
+    condition: OnceCell<Result<Condition, Problem>>,
 }
 
 impl Probers {
-    pub(super) fn new(servers: AllServers, rows: BTreeMap<ProxyId, ProxyRow>, have_all_servers_answered: bool) -> Self {
-        let proxies = rows.into_iter().map(|(id, row)| (id, Proxy { row, first_survey: OnceCell::new() })).collect();
-        Self { servers, proxies, have_all_servers_answered }
+    pub(super) fn new(
+        servers: AllServers,
+        rows: BTreeMap<ProxyId, ProxyRow>,
+        trusted_roots: BTreeSet<String>,
+        have_all_servers_answered: bool,
+    ) -> Self {
+        let proxies = rows
+            .into_iter()
+            .map(|(id, row)| (id, Proxy { row, first_survey: OnceCell::new(), condition: OnceCell::new() }))
+            .collect();
+        Self { servers, proxies, trusted_roots, have_all_servers_answered }
     }
 
     pub(super) fn connected(&self) -> Vec<&ProxyId> {
@@ -50,12 +60,22 @@ impl Probers {
             .ok_or_else(|| Problem::unknown("a proxy on the way is hidden from the token".to_owned(), fix))
     }
 
-    /// Checks what probes cannot show: that a proxy has its present rules and a certificate that others accept.
+    /// Checks what probes cannot show about either end of a call: its certificate, its rules and its clock.
+    pub(super) async fn check_end(&self, id: &ProxyId) -> Result<Condition, Problem> {
+        let proxy = self.proxy(id)?;
+        let asking = async {
+            let begun = unix_seconds();
+            let Reply::Condition(condition) = self.ask(id, Task::Condition).await? else { return Err(unexpected(id)) };
+            certificate::check(id, &proxy.row, &self.trusted_roots)?;
+            certificate::check_clock(id, condition.clock_seconds, &(begun..=unix_seconds()))?;
+            self.check_configuration(id).map(|()| condition)
+        };
+        proxy.condition.get_or_init(|| asking).await.clone()
+    }
+
+    /// Checks that a proxy has its present rules.
     pub(super) fn check_configuration(&self, id: &ProxyId) -> Result<(), Problem> {
         let row = &self.proxy(id)?.row;
-        if let Some(fault) = &row.certificate_fault {
-            return Err(Problem::failed(format!("{id}: {fault}"), "Check its token and the CA with `weft status`"));
-        }
         if !row.state.is(SyncState::InStep) {
             return Err(Problem::unknown(
                 format!("{id} lacks its newest configuration: it is {}", row.state),
@@ -65,7 +85,7 @@ impl Probers {
         Ok(())
     }
 
-    async fn ask(&self, id: &ProxyId, task: Task) -> Result<Reply, Problem> {
+    pub(super) async fn ask(&self, id: &ProxyId, task: Task) -> Result<Reply, Problem> {
         if self.proxy(id)?.row.state.is(SyncState::Away) {
             return Err(Problem::unknown(
                 format!("{id} is not connected to a server"),
@@ -74,16 +94,20 @@ impl Probers {
         }
 
         let query = ProbeQuery { node: id.node.clone(), id: id.id.clone(), task };
-        let (replies, _) = self.servers.ask(PROBE, &query, PROBE_MAX + Duration::from_secs(1)).await.split();
+        let (replies, servers) = self.servers.ask(PROBE, &query, PROBE_MAX + Duration::from_secs(1)).await.split();
         // A server may still have a dead stream of a proxy that has moved to another one.
         match replies.into_iter().flatten().min_by_key(|reply| matches!(reply, Reply::Unable(_))) {
             Some(Reply::Unable(why)) => {
                 Err(Problem::unknown(format!("{id} cannot probe: {}", weft_host::cut(&why)), TRY_AGAIN))
             }
             Some(reply) => Ok(reply),
+            None if !servers.unreported.is_empty() => Err(Problem::unknown(
+                format!("{id} cannot be asked to probe: no answer from {}", servers.unreported.join(", ")),
+                "Check that all servers are running, with version 0.4 or later",
+            )),
             None => Err(Problem::unknown(
                 format!("{id} runs no probes"),
-                "Start it with `weft connect proxy` or `weft connect envoy` of version 0.4 or later, and upgrade its agent",
+                "Start it with `weft connect proxy` or `weft connect envoy` of version 0.4 or later, and upgrade its agent. In a pod, use the built-in proxy",
             )),
         }
     }
@@ -121,7 +145,9 @@ impl Probers {
                 format!("{id} does not get through to {to}: {}", weft_host::cut(&why)),
                 "Check who listens there, and that the network passes all packets of the connection",
             )),
-            Reply::Survey(_) | Reply::Probes(_) | Reply::Unable(_) => Err(unexpected(id)),
+            Reply::Survey(_) | Reply::Probes(_) | Reply::Condition(_) | Reply::Noted | Reply::Unable(_) => {
+                Err(unexpected(id))
+            }
         }
     }
 
@@ -149,6 +175,10 @@ impl Probers {
         };
         reaching.await.map_err(|problem| problem.at(Hop::Application))
     }
+}
+
+fn unix_seconds() -> i64 {
+    weft_host::now().0 / 1_000_000_000
 }
 
 fn unexpected(id: &ProxyId) -> Problem {

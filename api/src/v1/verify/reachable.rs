@@ -87,8 +87,36 @@ impl<'a> Tracer<'a> {
             }
         };
 
-        self.probers.check_configuration(caller).map_err(|problem| problem.at(Hop::Caller))?;
+        self.check_caller(path).await.map_err(|problem| problem.at(Hop::Caller))?;
         Ok(format!("{caller} reaches {reached}"))
+    }
+
+    /// Checks that calls get from the application into its proxy, and leave it with a certificate.
+    async fn check_caller(&self, path: &Path) -> Result<(), Problem> {
+        let Path { caller, entrance, .. } = path;
+        if let Some(problem) = &entrance.problem {
+            return Err(problem.clone());
+        }
+
+        let condition = self.probers.check_end(caller).await?;
+        if entrance.is_redirected && !condition.has_rules {
+            return Err(Problem::unknown(
+                format!("{caller} is transparent, but no rules of weft redirect calls to it"),
+                "Run `weft transparent enable` or `weft connect redirect-traffic`, or restart the pod",
+            ));
+        }
+
+        for &listener in &entrance.listeners {
+            if !self.probers.place(caller).await?.listens_at(listener) {
+                let message = format!("{caller} does not listen for its application at {listener}");
+                return Err(Problem::failed(message, "Read the proxy's log"));
+            }
+            // The rules of a machine keep the proxy's user from its listeners. A firewall may too, so a failure proves nothing.
+            if !condition.has_rules && listener.ip().is_loopback() {
+                self.connect(caller, &listener.to_string(), Hop::Caller).await.map_err(Problem::into_unknown)?;
+            }
+        }
+        Ok(())
     }
 
     async fn check_address(&self, proxy: &ProxyId, ip: IpAddr) -> Result<(), Problem> {
@@ -132,8 +160,8 @@ impl<'a> Tracer<'a> {
             None => self.shake_hands(path, &text, &place(Hop::Sidecar, &text)).await?,
         };
 
-        self.probers.check_configuration(&instance.proxy)?;
-        Ok(source)
+        self.probers.check_end(&instance.proxy).await?;
+        instance.replaced.clone().map_or(Ok(source), Err)
     }
 
     /// Whether a half-open connection is seen at the sidecar. That replaces a handshake which the application would notice.
@@ -204,7 +232,7 @@ impl<'a> Tracer<'a> {
 
 fn place(hop: Hop, address: &str) -> String {
     let name = match hop {
-        Hop::Caller => "the caller",
+        Hop::Caller => "its own listener",
         Hop::LocalGateway => "the local mesh gateway",
         Hop::RemoteGateway => "the remote mesh gateway",
         Hop::Sidecar => "the sidecar",

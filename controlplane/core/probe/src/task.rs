@@ -21,6 +21,19 @@ pub enum Task {
     Handshake { to: String, expected: ExpectedServer },
     /// Open a half-open connection to the application, as for a caller that has reached the sidecar at `called`.
     Application { address: SocketAddr, source: Source, caller: IpAddr, called: IpAddr },
+    /// Report the proxy's [`Condition`].
+    Condition,
+    /// Tell the proxy's machine where its application is open. Earlier findings stay only for `undecided` addresses.
+    NoteOpen { open: Vec<SocketAddr>, undecided: Vec<SocketAddr> },
+}
+
+/// What real calls depend on, although no probe does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Condition {
+    /// The Unix time by which the proxy judges certificates.
+    pub clock_seconds: i64,
+    /// Whether weft's nftables rules act on a test packet in the proxy's network namespace.
+    pub has_rules: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +58,8 @@ pub enum Source {
 pub enum Reply {
     Survey(Survey),
     Probes(Vec<Probe>),
+    Condition(Condition),
+    Noted,
     /// The connection has worked. It came from this address.
     Connected(IpAddr),
     NotConnected(Answer),

@@ -28,7 +28,7 @@ pub struct Probes {
 impl Probes {
     /// Serves one address after the other. Errors are not logged, because Envoy logs the same ones for its own stream.
     pub(super) async fn serve<F: Future<Output = bool>>(&self, is_ready: impl Fn() -> F) -> Infallible {
-        let prober = Prober { proxy_id: self.proxy_id.clone(), node_name: self.node_name.clone() };
+        let prober = Prober::new(self.proxy_id.clone(), self.node_name.clone());
         let mut backoff = Prober::BACKOFF;
         for address in self.addresses.iter().cycle() {
             let begun = Instant::now();

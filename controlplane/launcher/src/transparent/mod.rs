@@ -117,7 +117,8 @@ impl Machine {
             tracing::warn!("cannot read the saved state: {error}");
             None
         });
-        let state = saved.clone().unwrap_or_default();
+        let mut state = saved.clone().unwrap_or_default();
+        state.proxy_state_dir = std::path::absolute(&options.proxy_state_dir).context("--proxy-state-dir")?;
 
         let dns_cache = DnsCache::default();
         dns_cache.restore(&std::fs::read(options.state_dir.join(DNS_CACHE_FILE)).unwrap_or_default());

@@ -110,6 +110,9 @@ impl Machine {
         if lacks_namespace || self.state.is_unprotected(sidecar) {
             return Some(MachineFault::Missing);
         }
+        if self.state.was_found_open(sidecar) {
+            return Some(MachineFault::Bypassed);
+        }
         if let Some(loss) = self.monitor.losses.borrow().get(&sidecar.id) {
             return Some(loss.fault());
         }

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use tokio::process::{Child, Command};
+use weft_proxy_lite::Prober;
 
 use super::namespace::Namespace;
 use super::registered::Sidecar;
@@ -97,6 +98,7 @@ impl Machine {
         };
         command.uid(self.state.users.proxy).gid(self.state.users.proxy_group);
         command.env("STATE_DIRECTORY", &self.options.proxy_state_dir);
+        command.env(Prober::OPEN_FILE_VARIABLE, self.state.open_file(id));
         command.env_remove("NOTIFY_SOCKET").env_remove(crate::supervisor::FORMER);
 
         let namespace = match self.state.registered.sidecars.iter().find(|sidecar| sidecar.id == id) {

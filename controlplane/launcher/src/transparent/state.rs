@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use weft_client::encode_segment;
 use weft_client::failure::{Context, Failure};
 use weft_model::ServiceName;
 use weft_model::names::WILDCARD;
@@ -32,6 +33,8 @@ pub struct State {
     pub faults: BTreeSet<String>,
     /// The kernel's ID of the boot in which the state was saved.
     pub(super) boot: String,
+    /// The directory in which the proxies can write.
+    pub(super) proxy_state_dir: PathBuf,
     /// What the firewall sees unless the settings say otherwise.
     #[serde(default = "view_of_version_0_3")]
     pub(super) default_view: FirewallView,
@@ -66,6 +69,16 @@ impl State {
             result => result.context(path.display())?,
         };
         weft_codec::json::from_slice(&content).context(path.display())
+    }
+
+    /// The file in which a proxy notes that `weft verify` has found a way around it.
+    pub(super) fn open_file(&self, id: &str) -> PathBuf {
+        self.proxy_state_dir.join(format!(".open-{}", encode_segment(id)))
+    }
+
+    /// Whether another machine has bypassed a sidecar. The file is not read, because an unprivileged user writes it.
+    pub fn was_found_open(&self, sidecar: &Sidecar) -> bool {
+        self.open_file(&sidecar.id).symlink_metadata().is_ok_and(|file| file.is_file())
     }
 
     pub(super) fn firewall_sees(&self) -> FirewallView {

@@ -146,6 +146,18 @@ async fn all_is_verified_once_it_can_be_reached(host: &Host) {
     until_printed(host, "weft verify", "14 verified, 0 failed, 0 not known").await;
 }
 
+async fn a_breach_that_only_others_see_shows_too(host: &Host) {
+    let (cause, cure) = Breach::Translation("iifname to78 dnat to :9100").commands(5000);
+    host.shell(&cause).await.unwrap();
+    until_printed(host, "weft verify db", "✕ closed").await;
+    until_printed(host, "weft transparent status", "`weft verify` has bypassed its proxy").await;
+    until_gauge_is(host, 1).await;
+
+    host.shell(&cure).await.unwrap();
+    until_printed(host, "weft verify db", "0 failed, 0 not known").await;
+    until_gauge_is(host, 0).await;
+}
+
 /// Runs a command when the unit is started, which is after `enable` has read the firewall.
 fn at_start(command: &str) {
     let script = fs::read_to_string("/run/host/systemctl").unwrap();
@@ -210,6 +222,7 @@ async fn a_loss_of_protection_shows_everywhere() {
     until_gauge_is(&host, 1).await;
     host.shell(&cure).await.unwrap();
     until_gauge_is(&host, 0).await;
+    a_breach_that_only_others_see_shows_too(&host).await;
     assert_eq!(host.agent.get("/v1/weft/plain-callers").await["Callers"], serde_json::json!([]));
 
     // The undo of a later service leaves the earlier ones in the mesh.

@@ -131,6 +131,9 @@ impl MachineStatus {
         if let Some(loss) = self.evidence.get(&sidecar.id).and_then(|evidence| evidence.loss.as_ref()) {
             return Some(loss.to_string());
         }
+        if self.state.was_found_open(sidecar) {
+            return Some("open: `weft verify` has bypassed its proxy; run it again after the repair".to_owned());
+        }
         let is_on_host = owner.netns.is_none();
         if is_on_host && !sidecar.is_listening(&self.listeners, self.state.users.proxy) {
             return Some("closed: its proxy does not listen".to_owned());

@@ -1,7 +1,7 @@
 //! The JSON of `/v1/weft/proxies`: the state of each proxy, and the xDS resources of one.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,9 @@ pub struct ProxyRow {
     /// Why a certificate of the proxy cannot be used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_fault: Option<String>,
+    /// The IDs of the roots that have issued its certificates.
+    #[serde(skip)]
+    pub leaf_roots: BTreeSet<String>,
     /// A refusal can quote resources, so it needs the permission for them.
     #[serde(skip)]
     pub shows_refusal: bool,

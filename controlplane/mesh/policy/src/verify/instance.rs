@@ -13,6 +13,7 @@ use weft_probe::task::Source;
 use weft_probe::{Entry, Exposure, Observation, Survey, is_routable};
 use weft_state::StateView;
 
+use super::entrance::replacement;
 use super::paths::has_no_port;
 use super::report::{Problem, Verdict};
 
@@ -23,6 +24,8 @@ pub struct Instance {
     pub ports: Vec<Port>,
     /// Why a port of the application has no public listener, and so is missing in `ports`.
     pub unserved: Option<String>,
+    /// Why probes may not take the way of calls through this sidecar.
+    pub replaced: Option<Problem>,
     /// The routable addresses at which the mesh knows the instance. Each needs a result.
     pub addresses: BTreeSet<IpAddr>,
     /// The addresses that the agent of its node reports for itself.
@@ -67,6 +70,9 @@ impl Instance {
                 local_apps.push(app);
             }
         }
+
+        let on_the_way = |part: &&Part| matches!(part.inner(), Part::Inbound(_) | Part::LocalApp(_));
+        let replaced = plan.parts.iter().filter(on_the_way).find_map(|part| replacement(proxy, part));
 
         let port = |name: &str| {
             let inbound = inbounds.iter().find(|inbound| inbound.cluster() == application_cluster(&sidecar, name))?;
@@ -118,6 +124,7 @@ impl Instance {
             service: plan.service.clone(),
             ports,
             unserved,
+            replaced,
             addresses: addresses.filter(|ip| is_routable(*ip)).collect(),
             agent_addresses: agent_addresses(view, &proxy.node),
             sidecar_ports,

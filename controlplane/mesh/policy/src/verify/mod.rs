@@ -5,11 +5,14 @@
 //! plan of a caller ──> Path ─ hops ─> probes from each proxy on the way ─> is it reachable?
 //! ```
 
+pub mod certificate;
+mod entrance;
 mod instance;
 mod machine;
 mod paths;
 pub mod report;
 
+pub use entrance::Entrance;
 pub use instance::{Instance, Port};
 pub use machine::machine_fault;
 pub use paths::{Next, PATHS_MAX, Path, Planner};

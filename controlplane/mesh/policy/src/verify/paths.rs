@@ -14,11 +14,11 @@ use weft_model::ServiceName;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::Action;
-use weft_model::registration::transparent::MachineFault;
 use weft_names::{server_name, spiffe};
 use weft_probe::task::ExpectedServer;
 use weft_state::StateView;
 
+use super::entrance::Entrance;
 use super::instance::{Instance, Port, address, agent_addresses};
 use super::report::{Hop, Problem};
 use crate::observed::proxies::ProxyRow;
@@ -35,6 +35,7 @@ pub struct Path {
     pub from: ServiceName,
     pub target: Target,
     pub expected: Arc<ExpectedServer>,
+    pub entrance: Entrance,
     pub next: Next,
 }
 
@@ -73,7 +74,7 @@ pub struct Planner<'a> {
 }
 
 /// The proxies that make the calls of one service to one target.
-type Edges = BTreeMap<(ServiceName, Target, GatewayMode, Option<PeerService>), BTreeSet<ProxyId>>;
+type Edges = BTreeMap<(ServiceName, Target, GatewayMode, Option<PeerService>), BTreeMap<ProxyId, Entrance>>;
 
 impl<'a> Planner<'a> {
     #[must_use]
@@ -123,6 +124,7 @@ impl<'a> Planner<'a> {
             from: from.clone(),
             target: target.clone(),
             expected: Arc::clone(&expected),
+            entrance: Entrance::default(),
             next: next.clone(),
         };
 
@@ -166,10 +168,11 @@ impl<'a> Planner<'a> {
         for caller in callers {
             let Some(plan) = plan::plan(mesh, self.view, caller, self.form(caller)) else { continue };
             for cluster in plan.parts.iter().filter_map(Part::cluster) {
-                if is_wanted(&cluster.id.target) && self.is_called(&plan, cluster) {
+                if count <= PATHS_MAX && is_wanted(&cluster.id.target) && self.is_called(&plan, cluster) {
                     let edge =
                         (plan.service.clone(), cluster.id.target.clone(), cluster.id.gateway, cluster.peer.clone());
-                    count += usize::from(edges.entry(edge).or_default().insert(caller.clone()));
+                    let entrance = Entrance::of(self.view, &plan, &cluster.id.target);
+                    count += usize::from(edges.entry(edge).or_default().insert(caller.clone(), entrance).is_none());
                 }
             }
             if count > PATHS_MAX {
@@ -183,14 +186,14 @@ impl<'a> Planner<'a> {
             let callers = Vec::from_iter(callers);
             let nexts = self.endpoints(&target, mode);
             for (caller, next) in pairs(callers.len(), nexts.len()) {
-                let caller = callers[caller].clone();
-                let next = self.unredirected(&caller).map_or_else(|| nexts[next].clone(), Next::Nowhere);
+                let (caller, entrance) = callers[caller].clone();
                 paths.push(Path {
                     caller,
                     from: from.clone(),
                     target: target.clone(),
                     expected: Arc::clone(&expected),
-                    next,
+                    entrance,
+                    next: nexts[next].clone(),
                 });
             }
             if paths.len() > PATHS_MAX {
@@ -226,21 +229,6 @@ impl<'a> Planner<'a> {
         let mut sidecars = self.view.mesh_registrations(&target.service).peekable();
         let is_local = mesh_gateways::origin(target, &self.mesh.scope().datacenter).is_none();
         is_local && sidecars.peek().is_some() && sidecars.all(|(_, sidecar)| has_no_port(sidecar))
-    }
-
-    /// Why the calls of an application may not get to its own proxy.
-    fn unredirected(&self, caller: &ProxyId) -> Option<Problem> {
-        let sidecar = self.view.own_service(&caller.node, &caller.id)?;
-        let fault = MachineFault::of(&sidecar.value)?;
-        let message = format!("{caller}: {}", fault.description());
-        let fix = "Run `weft transparent status` on its machine";
-        match fault {
-            MachineFault::NoIdentity => Some(Problem::failed(message, fix).at(Hop::Caller)),
-            MachineFault::Missing => Some(Problem::unknown(message, fix).at(Hop::Caller)),
-            MachineFault::Restored | MachineFault::Bypassed | MachineFault::ProxyDown | MachineFault::Unverified => {
-                None
-            }
-        }
     }
 
     fn expected(&self, target: &Target, peer: Option<PeerService>) -> Option<Arc<ExpectedServer>> {
