@@ -378,6 +378,9 @@ fn report_edges(run: &mut Run, names: &Names) {
 /// The other edges expire.
 fn forget_edges(run: &mut Run, names: &Names) {
     run.write(Command::Edges(EdgesOp::Forget { service: names.name(""), kind: EdgeKind::Host, to: None }));
+
+    let addresses = [Ipv4Addr::from(names.number as u32).into()].into();
+    run.write(Command::Edges(EdgesOp::ForgetCallers { addresses, to: Some(names.name("")) }));
 }
 
 fn datacenter(names: &Names) -> OtherDatacenter {
