@@ -159,7 +159,9 @@ pub(crate) fn listing(report: Option<&TrialReport>) -> String {
             format!("{} of {} refused", pair.refused, pair.requests),
             format!("{} allowed", pair.allowed),
             match (pair.protocol.as_str(), &pair.from) {
-                ("tcp", None) => "connections without TLS, which \"weft edges --plain\" lists".to_owned(),
+                ("tcp", None) => {
+                    "connections without TLS, which \"weft edges --plain [--remembered]\" lists".to_owned()
+                }
                 ("tcp", Some(_)) => "connections of the last hour".to_owned(),
                 _ => pair.examples.join(", "),
             },
