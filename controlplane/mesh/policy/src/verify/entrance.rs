@@ -43,7 +43,7 @@ impl Entrance {
             }
         }
 
-        let transparent = transparent.filter(|_| declared.is_empty());
+        let transparent = if declared.is_empty() { transparent } else { None };
         let listeners = declared.into_iter().chain(transparent).filter_map(|bind| match bind {
             Bind::Tcp { ip, port } => Some(SocketAddr::new(*ip, *port)),
             Bind::Pipe { .. } => None,
