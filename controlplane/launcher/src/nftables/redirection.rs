@@ -35,6 +35,8 @@ pub struct Redirection {
     pub inbound_ports: BTreeMap<u16, u16>,
     /// The application's ports that `inbound_port` serves. If they are not known, it serves all.
     pub default_ports: Vec<u16>,
+    /// The application's named ports. Those without a listener are refused even with `opens_other_ports`.
+    pub named_ports: Vec<u16>,
     /// Whether connections to the ports that no listener serves reach these ports, instead of being refused.
     pub opens_other_ports: bool,
     pub excluded_inbound_ports: Vec<u16>,
@@ -276,7 +278,9 @@ impl Redirection {
     /// Lets packets to the ports of other programs skip the rest of a chain, if these ports are open.
     fn skip_open_ports(&self, chain: &mut Chain, inbound_port: u16) {
         if self.opens_other_ports {
-            chain.add(packets().tcp_dport(none_of(&self.served_ports(inbound_port))).then(Return));
+            let mut protected = self.served_ports(inbound_port);
+            protected.extend(self.named_ports.iter().copied().filter(|port| !self.inbound_ports.contains_key(port)));
+            chain.add(packets().tcp_dport(none_of(&protected)).then(Return));
         }
     }
 
@@ -366,5 +370,21 @@ table ip weft {
 }
 ";
         assert_eq!(rules.script().to_string(), expected);
+    }
+
+    #[test]
+    fn a_named_port_without_a_listener_is_not_left_open() {
+        let rules = Redirection {
+            uids: vec![5678],
+            inbound_port: Some(21000),
+            default_ports: vec![8080],
+            named_ports: vec![9090],
+            opens_other_ports: true,
+            ..Redirection::default()
+        };
+
+        let script = rules.script().to_string();
+        assert_eq!(script.matches("tcp dport != { 21000, 8080, 9090 } return").count(), 2, "{script}");
+        assert!(script.contains("!= { 21000, 8080 } reject"), "{script}");
     }
 }

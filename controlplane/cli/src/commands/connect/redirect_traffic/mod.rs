@@ -147,7 +147,7 @@ impl RedirectTraffic {
     async fn redirection(&self, env: &Env) -> Result<Redirection, Failure> {
         let Some(id) = &self.proxy_id else { return self.redirection_from_flags() };
         let client = self.http.client(env)?.with_service_tokens().await?;
-        self.merge_flags(registration::read(&client, id).await?)
+        self.merge_flags(registration::read(&client, id, self.open_other_ports).await?)
     }
 
     fn redirection_from_flags(&self) -> Result<Redirection, Failure> {
@@ -162,6 +162,7 @@ impl RedirectTraffic {
             inbound_port: self.proxy_inbound_port.or(base.inbound_port),
             inbound_ports: base.inbound_ports.into_iter().chain(self.inbound_port.iter().copied()).collect(),
             default_ports: base.default_ports,
+            named_ports: base.named_ports,
             opens_other_ports: self.open_other_ports,
             excluded_inbound_ports: [&self.exclude_inbound_port[..], &base.excluded_inbound_ports].concat(),
             excluded_outbound_ports: self.exclude_outbound_port.clone(),

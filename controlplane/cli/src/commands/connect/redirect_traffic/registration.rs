@@ -12,7 +12,7 @@ use weft_state::wire::service::AgentService;
 use crate::commands::connect::lookup;
 
 /// Asks the agent for the proxy with this ID, and returns the redirection to its ports. The proxy must be transparent.
-pub(super) async fn read(client: &Client, id: &str) -> Result<Redirection, Failure> {
+pub(super) async fn read(client: &Client, id: &str, opens_other_ports: bool) -> Result<Redirection, Failure> {
     let registered = read_service(client, id).await.context(format!("cannot read the registration of {id}"))?;
     let mut sidecar = read_with_central_config(client, id).await.unwrap_or(registered);
     let proxy = sidecar.proxy.take().unwrap_or_default();
@@ -26,9 +26,15 @@ pub(super) async fn read(client: &Client, id: &str) -> Result<Redirection, Failu
         )));
     }
 
-    // If the application cannot be read, it counts as having no named ports.
+    // If the application cannot be read, its named ports count as other ports, which is safe only if those are refused.
     let application_id = proxy.destination_service_id.unwrap_or_default();
-    let application = read_service(client, application_id.as_str()).await.unwrap_or_default();
+    let application = read_service(client, application_id.as_str()).await;
+    let application = if opens_other_ports && !application_id.as_str().is_empty() {
+        application.context(format!("--open-other-ports: cannot read the ports of {}", application_id.as_str()))?
+    } else {
+        application.unwrap_or_default()
+    };
+    let application_ports = named_ports(&application).into_values().collect();
 
     // In a registration, port 0 means "not set".
     let config = proxy.config.unwrap_or_default();
@@ -46,6 +52,7 @@ pub(super) async fn read(client: &Client, id: &str) -> Result<Redirection, Failu
         inbound_port: (public_port != 0).then_some(public_port),
         inbound_ports: listeners_of_named_ports(&application, &sidecar),
         default_ports,
+        named_ports: application_ports,
         excluded_inbound_ports: exposed_ports.chain(monitoring_ports(&config)).collect(),
         uses_tproxy: transparent.tproxy,
         has_ipv6: ConfigKey::ListenIpv6.is_on(&config) && !transparent.tproxy,
