@@ -90,7 +90,8 @@ impl State {
         let mut warnings = self.settings.warnings();
         if self.settings.firewall_sees.is_none() && self.default_view == FirewallView::Sidecars {
             let warning = "a firewall's rules for the ports and users of services do not apply, because an earlier version \
-                           has enabled this machine: set firewall_sees = \"applications\"";
+                           has enabled this machine: to change firewall_sees, run \
+                           `weft transparent enable --firewall-sees-applications`";
             warnings.push(warning.to_owned());
         }
         if self.settings.proxy == ProxyProgram::Envoy && self.has_choice_of_source() {

@@ -185,8 +185,12 @@ async fn a_machine_of_version_0_3_works_after_the_upgrade() {
     until_result(&host.stranger, ",10.78.0.1,8080", "refused").await;
     until_result(&host.client, ",10.78.0.1,8080", "refused").await;
 
+    let switch = "transparent enable --firewall-sees-applications";
+    let refusal = format!("{:?}", host.weft(switch).await);
+    assert!(refusal.contains("lets callers reach the sidecar"), "{refusal}");
+
     load(&admitting("5000"));
-    host.shell(r#"echo 'firewall_sees = "applications"' >> /etc/weft-transparent.hcl"#).await.unwrap();
+    host.weft(switch).await.unwrap();
     until_result(&host.stranger, OF_FRIEND, "db sees 10.79.0.2").await;
     until_result(&host.client, ",10.78.0.1,5000", "db sees 10.78.0.2").await;
 

@@ -48,6 +48,9 @@ pub(crate) struct Enable {
     /// Run Envoy instead of the built-in proxy
     #[arg(long)]
     envoy: bool,
+    /// Check the firewall, and then let it judge connections by the ports of the applications instead of the sidecars
+    #[arg(long)]
+    firewall_sees_applications: bool,
 }
 
 impl Enable {
@@ -101,7 +104,10 @@ impl Enable {
             result => result.context(SETTINGS)?,
         };
         let existing = weft_model::decode::text(&existing).context(SETTINGS)?;
-        let text = self.extend_settings(&existing, sidecars, &sockets::listening("self"))?;
+        let mut text = self.extend_settings(&existing, sidecars, &sockets::listening("self"))?;
+        if self.firewall_sees_applications {
+            text = showing_applications(&text);
+        }
 
         let settings = Settings::parse(text.as_bytes()).map_err(Failure::new)?;
         settings.users().map_err(Failure::new)?;
@@ -161,6 +167,13 @@ impl Enable {
         }
         Ok(added)
     }
+}
+
+/// The text of a settings file, with `firewall_sees = "applications"` instead of any earlier choice.
+fn showing_applications(text: &str) -> String {
+    let mut lines: Vec<_> = text.lines().filter(|line| !line.trim_start().starts_with("firewall_sees")).collect();
+    lines.push("firewall_sees = \"applications\"\n");
+    lines.join("\n")
 }
 
 /// The machine before the command.
@@ -348,7 +361,11 @@ mod tests {
         let former = "# mine\nservice \"web\" { users = [\"a\"] }";
         let with = |flags: &[&str], listening: &[(u16, u32)]| {
             let listeners: Vec<_> = listening.iter().map(|&(port, user)| Listener { port, user }).collect();
-            let enable = Enable { owner: flags.iter().map(|flag| parse_owner(flag).unwrap()).collect(), envoy: false };
+            let enable = Enable {
+                owner: flags.iter().map(|flag| parse_owner(flag).unwrap()).collect(),
+                envoy: false,
+                firewall_sees_applications: false,
+            };
             enable.extend_settings(former, &sidecars, &listeners).map_err(|failure| failure.to_string())
         };
         let added = "service \"db\" { users = [\"54321\"] }\nservice \"mail\" { slice = \"mail.slice\" }";
@@ -357,5 +374,13 @@ mod tests {
         assert!(with(&["mail=m"], &[]).unwrap_err().contains("Give --owner db=OWNER"));
         assert!(with(&["web=b"], &[]).unwrap_err().contains("has another owner"));
         assert!(with(&["shop=b"], &[]).unwrap_err().contains("no sidecar of the service"));
+    }
+
+    #[test]
+    fn the_view_of_the_firewall_replaces_an_earlier_choice() {
+        let expected = "# Ours.\nfirewall_sees = \"applications\"\n";
+        for text in ["# Ours.\n", "firewall_sees = \"sidecars\"\n# Ours.\n", expected] {
+            assert_eq!(showing_applications(text), expected);
+        }
     }
 }
