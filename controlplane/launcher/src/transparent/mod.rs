@@ -43,8 +43,8 @@ use follow::Follower;
 use monitor::Monitor;
 use names::{Change, DnsCache};
 use namespace::Namespace;
-use rules::{Processes, Unavailable};
-use settings::{ProxyProgram, Settings};
+use rules::{Processes, Rules, Unavailable};
+use settings::{FirewallView, ProxyProgram, Settings};
 use slices::Slices;
 pub use state::{SidecarFault, State};
 
@@ -336,6 +336,7 @@ impl Machine {
 
             match namespace.write_rules(&script) {
                 Ok(has_changed) => {
+                    namespace.is_degraded = false;
                     if has_changed && namespace.is_host() && !is_disabled {
                         save_rules(&rules_file, &script.to_string(), faults);
                     }
@@ -347,6 +348,7 @@ impl Machine {
                     if namespace.is_host() && !namespace.has_rules() {
                         fall_back_on_saved_rules(namespace, &rules_file);
                     }
+                    fall_back_on_view_of_sidecars(namespace, &mut rules, faults);
                 }
             }
 
@@ -444,6 +446,29 @@ fn fall_back_on_saved_rules(host: &mut Namespace, rules_file: &Path) {
     if let Ok(script) = std::fs::read_to_string(rules_file) {
         // The caller has reported the failure of the current rules, which is the one to fix.
         let _ = host.replace_rules(&script);
+    }
+}
+
+/// Writes the rules that need less of the kernel, if a namespace would otherwise have none, or outdated ones forever.
+fn fall_back_on_view_of_sidecars(namespace: &mut Namespace, rules: &mut Rules<'_>, faults: &mut Vec<String>) {
+    if rules.firewall_sees == FirewallView::Sidecars {
+        return;
+    }
+
+    let settings = rules.settings;
+    let supports = |view| features::require(&rules::features(settings, view)).is_ok();
+    let is_needed = namespace.is_degraded
+        || !namespace.has_rules()
+        || (!supports(FirewallView::Applications) && supports(FirewallView::Sidecars));
+    if !is_needed {
+        return;
+    }
+
+    rules.firewall_sees = FirewallView::Sidecars;
+    // The caller has reported the failure of the wanted rules, which is the one to fix.
+    if namespace.write_rules(&rules.script()).is_ok() {
+        namespace.is_degraded = true;
+        faults.push("the firewall sees the sidecars, so its rules for services do not apply".to_owned());
     }
 }
 

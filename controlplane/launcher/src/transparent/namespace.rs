@@ -32,6 +32,8 @@ pub(super) struct Namespace {
     /// `None` for the host's namespace, in which this process runs.
     handle: Option<Handle>,
     written: Option<WrittenRules>,
+    /// Whether the firewall sees the sidecars only because the wanted rules cannot be written.
+    pub(super) is_degraded: bool,
     /// The last script of [`Self::write_unavailable`].
     unavailable: Option<Script>,
     /// The tasks that serve each port. They stop when the namespace is dropped.
@@ -56,7 +58,14 @@ struct WrittenRules {
 
 impl Namespace {
     pub(super) const fn host() -> Self {
-        Self { handle: None, written: None, unavailable: None, servers: BTreeMap::new(), dns_sockets: Vec::new() }
+        Self {
+            handle: None,
+            written: None,
+            is_degraded: false,
+            unavailable: None,
+            servers: BTreeMap::new(),
+            dns_sockets: Vec::new(),
+        }
     }
 
     /// Opens a network namespace other than the host's, and checks that it can be entered.
