@@ -65,8 +65,8 @@ impl Machine {
         }
     }
 
-    /// Looks for applications that do not listen, and corrects the metadata of their sidecars.
-    pub(super) fn report_closed_ports(&mut self) {
+    /// Looks for applications that do not listen.
+    pub(super) fn find_closed_ports(&mut self) {
         let mut local = BTreeMap::new();
         for namespace in std::iter::once(&self.host).chain(self.namespaces.values()) {
             // If the kernel does not tell, no port counts as closed.
@@ -79,7 +79,29 @@ impl Machine {
                 }
             }
         }
+        self.closed_ports.local = local;
+    }
 
+    /// The closed ports of the mesh, without those of this machine that have opened since the servers last heard of them.
+    pub(super) fn closed_in_mesh(&self) -> BTreeSet<SocketAddr> {
+        let mut in_mesh = self.closed_ports.in_mesh.borrow().clone();
+        for sidecar in self.state.registered.transparent_sidecars() {
+            let Some(closed) = self.closed_ports.local.get(&sidecar.id) else { continue };
+            let is_on_host = self.state.netns(sidecar).is_none();
+
+            in_mesh.retain(|socket| {
+                let is_of_host = self.state.registered.agent.addresses.contains(&socket.ip());
+                let is_own = sidecar.address == Some(socket.ip()) || (is_on_host && is_of_host);
+                let listens = sidecar.ports.contains_key(&socket.port()) && !closed.contains(&socket.port());
+                !(is_own && listens)
+            });
+        }
+        in_mesh
+    }
+
+    /// Corrects the metadata of the sidecars whose closed ports have changed.
+    pub(super) fn report_closed_ports(&self) {
+        let local = &self.closed_ports.local;
         let mut corrections = Vec::new();
         for sidecar in &self.state.registered.sidecars {
             let ports: Vec<_> = local.get(&sidecar.id).into_iter().flatten().map(u16::to_string).collect();
@@ -88,7 +110,6 @@ impl Machine {
                 corrections.push(Correction { id: sidecar.id.clone(), service: sidecar.service.clone(), ports });
             }
         }
-        self.closed_ports.local = local;
         self.closed_ports.corrections.send_replace(corrections);
     }
 

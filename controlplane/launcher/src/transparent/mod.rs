@@ -223,6 +223,7 @@ impl Machine {
         let closed_namespaces = self.sync_namespaces(&mut faults);
         // A sidecar's traffic is redirected once its proxy listens, and stays so even if the proxy stops.
         let are_listening = self.redirect_listening_sidecars(running);
+        self.find_closed_ports();
 
         // Until the sidecars are known, the previous process's rules protect more than new ones would.
         let keeps_previous_rules = !knows_sidecars && self.host.has_rules();
@@ -310,7 +311,7 @@ impl Machine {
         // The systemd slices by which the rules recognize the processes of services.
         let slices = self.sync_slices(faults);
 
-        let in_mesh = self.closed_ports.in_mesh.borrow().clone();
+        let in_mesh = self.closed_in_mesh();
         let awaits_proxies = Instant::now() < self.awaits_proxies_until;
         let unavailable = Unavailable {
             in_mesh: &in_mesh,
