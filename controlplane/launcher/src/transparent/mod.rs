@@ -117,6 +117,10 @@ impl Machine {
             tracing::warn!("cannot read the saved state: {error}");
             None
         });
+        if let Some(saved) = &saved {
+            restart::stop_unsaved_orphans(&options.state_dir, saved.users.proxy);
+        }
+
         let mut state = saved.clone().unwrap_or_default();
         state.proxy_state_dir = std::path::absolute(&options.proxy_state_dir).context("--proxy-state-dir")?;
 

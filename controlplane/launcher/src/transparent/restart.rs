@@ -76,6 +76,53 @@ pub(super) fn orphans(state_dir: &Path) -> BTreeMap<String, Supervisor<Children>
     supervisors
 }
 
+/// Stops the proxies that version 0.3 has left in the unit, where they hold the ports. It did not save their process IDs.
+pub(super) fn stop_unsaved_orphans(state_dir: &Path, proxy_user: u32) {
+    if state_dir.join(PROCESSES_FILE).exists() {
+        return;
+    }
+
+    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+    let cgroups = read("/proc/self/cgroup");
+    let Some(cgroup) = cgroup_of_unit(&cgroups) else { return };
+
+    let members = read(&format!("/sys/fs/cgroup{cgroup}/cgroup.procs"));
+    let mut pids: Vec<i32> = members.lines().filter_map(|line| line.parse().ok()).collect();
+    pids.retain(|pid| pid.unsigned_abs() != std::process::id());
+    pids.retain(|pid| is_orphan_of(&read(&format!("/proc/{pid}/status")), proxy_user));
+    for orphan in pids.into_iter().filter_map(Orphan::of) {
+        Supervisor::new(Children::adopt(vec![orphan])).terminate();
+    }
+}
+
+/// The path in `/proc/PID/cgroup` if it is that of weft's unit. Any other cgroup may hold unrelated processes.
+fn cgroup_of_unit(cgroups: &str) -> Option<&str> {
+    let path = cgroups.lines().find_map(|line| line.strip_prefix("0::"))?;
+    path.ends_with("/weft-transparent.service").then_some(path)
+}
+
+/// Whether `/proc/PID/status` describes a process of this user that has lost its parent.
+fn is_orphan_of(status: &str, user: u32) -> bool {
+    status.contains("\nPPid:\t1\n") && status.contains(&format!("\nUid:\t{user}\t"))
+}
+
 pub(super) fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_parentless_proxies_in_the_unit_are_orphans() {
+        let unit = "/system.slice/weft-transparent.service";
+        assert_eq!(cgroup_of_unit(&format!("0::{unit}\n")), Some(unit));
+        assert_eq!(cgroup_of_unit("0::/user.slice\n"), None);
+
+        for (parent, user, expected) in [(1, 99, true), (12, 99, false), (1, 990, false)] {
+            let status = format!("Name:\tenvoy\nPPid:\t{parent}\nUid:\t{user}\t{user}\n");
+            assert_eq!(is_orphan_of(&status, 99), expected, "{status}");
+        }
+    }
 }
