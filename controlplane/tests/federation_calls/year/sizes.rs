@@ -20,7 +20,7 @@ type Sample = [f64; 4];
 #[derive(Default)]
 pub(super) struct Sizes(BTreeMap<String, Vec<Sample>>);
 
-/// The peaks of the second and of the last third of the run. Sizes rise and fall in cycles of about 25 days, as logs are
+/// The peaks of the second and of the last quarter of the run. Sizes rise and fall in cycles of about 25 days, as logs are
 /// compacted and roots are replaced, so single days and means would depend on the phase.
 struct Trend {
     middle: f64,
@@ -78,13 +78,13 @@ impl fmt::Display for Sizes {
 
 impl Trend {
     fn of(samples: &[Sample], column: usize) -> Self {
-        let third = samples.len().div_ceil(3);
-        let peak = |first: usize| {
-            let mut values: Vec<f64> = samples[first..][..third].iter().map(|sample| sample[column]).collect();
+        let quarter = samples.len().div_ceil(4);
+        let peak = |end: usize| {
+            let mut values: Vec<f64> = samples[end - quarter..end].iter().map(|sample| sample[column]).collect();
             values.sort_by(f64::total_cmp);
-            values[third.saturating_sub(1 + OUTLIERS)]
+            values[quarter.saturating_sub(1 + OUTLIERS)]
         };
-        Self { middle: peak((samples.len() - third) / 2), end: peak(samples.len() - third) }
+        Self { middle: peak(samples.len().div_ceil(2)), end: peak(samples.len()) }
     }
 }
 
