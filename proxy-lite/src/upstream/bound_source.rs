@@ -2,12 +2,21 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
+use super::application::has_swap_rules;
+
 /// The address of a redirected client, if it is one of this machine that the kernel would not have chosen for `called`.
 pub(crate) fn of(client: SocketAddr, called: SocketAddr) -> Option<IpAddr> {
     let source = client.ip().to_canonical();
     if source.is_loopback() || default_source(called) == Some(source) {
         return None;
     }
+
+    // weft's rules recognize the proxy by its user. Other rules may redirect by the source address, and would send the
+    // proxy's own connection back to it without end.
+    if !has_swap_rules() {
+        return None;
+    }
+
     UdpSocket::bind((source, 0)).is_ok().then_some(source)
 }
 
