@@ -44,7 +44,7 @@ impl Loss {
     }
 }
 
-/// Keeps a [`Stranger`] for each network namespace, so that links do not come and go with each round.
+/// Keeps a `Stranger` for each network namespace, so that links do not come and go with each round.
 #[derive(Default)]
 pub struct Examiner {
     strangers: BTreeMap<Option<PathBuf>, Stranger>,
