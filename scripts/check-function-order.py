@@ -38,12 +38,21 @@ def matches(pattern: str, sorted_symbols: list[str]) -> bool:
     return symbol.startswith(prefix) if pattern.endswith("*") else symbol == pattern
 
 
+def mostly_match(title: str, patterns: list[str], sorted_symbols: list[str]) -> bool:
+    stale = [pattern for pattern in patterns if not matches(pattern, sorted_symbols)]
+    print(f"{title}: {len(stale)} of {len(patterns)} patterns match no function")
+    return bool(patterns) and len(stale) <= STALE_SHARE_MAX * len(patterns)
+
+
 def is_fresh(script: Path, sorted_symbols: list[str]) -> bool:
     patterns = PATTERN.findall(script.read_text())
-    stale = [pattern for pattern in patterns if not matches(pattern, sorted_symbols)]
-    print(f"{script.name}: {len(stale)} of {len(patterns)} patterns match no function")
+    is_whole_fresh = mostly_match(script.name, patterns, sorted_symbols)
 
-    if patterns and len(stale) <= STALE_SHARE_MAX * len(patterns):
+    # Most patterns belong to dependencies, and would hide the renaming of weft's own functions.
+    own_patterns = [pattern for pattern in patterns if "weft" in pattern]
+    is_own_fresh = mostly_match(f"{script.name}, weft's own code", own_patterns, sorted_symbols)
+
+    if is_whole_fresh and is_own_fresh:
         return True
     print(f"{script.name} is stale: run `scripts/order-functions.py {script.stem}`", file=sys.stderr)
     return False
