@@ -41,6 +41,23 @@ async fn a_secondary_reports_its_link_and_its_own_backups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_refuses_a_secret_and_warns_of_an_unknown_id() {
+    let cluster = federation(1, ACLS).await;
+    let server = &cluster.servers[0];
+    let revoke = async |id: &str| command(server, &["connect", "ca", "revoke", "--accessor-id", id]).await;
+    let token = ok(server, "PUT", "/v1/acl/token", &json!({})).await;
+
+    let refused = revoke(token["SecretID"].as_str().unwrap()).await;
+    assert!(refused.code == 1 && refused.stderr.contains("the SecretID of a token"), "{}", refused.stderr);
+    assert_eq!(ok(server, "GET", "/v1/weft/ca/revocations", &Value::Null).await["Revocations"], json!([]));
+
+    let unknown = revoke("00000000-0000-0000-0000-000000000007").await;
+    assert!(unknown.stderr.contains("no token and no valid certificate"), "{}", unknown.stderr);
+    let known = revoke(token["AccessorID"].as_str().unwrap()).await;
+    assert_eq!((known.code, known.stderr.as_str()), (0, ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_limit_is_named_before_it_refuses() {
     let cluster = federation(1, "ports { sidecar_min_port = 21000  sidecar_max_port = 21004 }").await;
     let server = &cluster.servers[0];

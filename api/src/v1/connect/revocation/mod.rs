@@ -20,7 +20,7 @@ use weft_model::revocation::{Closes, Deletion, Issued, RevocationOp, RevokedHold
 use weft_model::settings::{CUT_ON_DELETE, REVOCABLE_LEAVES, REVOKE_ON_DELETE};
 use weft_model::{Command, ServiceName, Timestamp, rfc3339};
 use weft_state::holders::holder;
-use weft_state::{State, StateView};
+use weft_state::{State, StateView, secret_hash};
 
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
@@ -174,6 +174,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
 
     let closes = closes_on_request(&call)?;
     let state = call.caught_up().await?;
+    refuse_secrets(&state, &requests)?;
     if !state.has_revocation_rows() || has_older_primary(&call, &state).await? {
         call.require_primary()?;
         ca_list::put(&call, &state, requests).await?;
@@ -186,10 +187,36 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
 
     let mut rows = Vec::new();
     for request in requests {
+        if elsewhere.services.is_empty() && is_unknown(&state, &request) {
+            let reason = "no token and no valid certificate has this accessor ID; check it with `weft acl token list`";
+            call.notices.note(Notice::new(format!("token {}", request.accessor_id).as_str(), reason.to_owned()));
+        }
         rows.push((holder(request.accessor_id), Arc::new(requested_row(&state, request, &elsewhere, closes)?)));
     }
     call.propose(RevocationOp::Merge(rows).into()).await?;
     Ok(Answer::json(true))
+}
+
+/// A secret in place of an accessor ID would revoke nothing, and everybody who may list the revocations could read it.
+fn refuse_secrets(state: &State, requests: &[RevocationRequest]) -> Result<(), ApiError> {
+    let view = StateView::untracked(state);
+    for request in requests {
+        let is_secret = view.token_by_secret(&secret_hash(&request.accessor_id.to_string())).is_some();
+        if is_secret && view.token(request.accessor_id).is_none() {
+            let text = "AccessorID is invalid: it is the SecretID of a token. `weft acl token list` shows accessor IDs";
+            return Err(ApiError::bad_request(text.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+/// Whether this datacenter knows nothing about the token, which suggests a mistyped ID.
+fn is_unknown(state: &State, request: &RevocationRequest) -> bool {
+    let accessor = request.accessor_id;
+    request.services.is_empty()
+        && StateView::untracked(state).token(accessor).is_none()
+        && state.holding(accessor).is_none()
+        && !state.is_revoked(holder(accessor))
 }
 
 /// The row names no roots, because it also keeps a token that still exists from getting certificates of a new root.
