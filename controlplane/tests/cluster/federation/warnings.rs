@@ -22,6 +22,9 @@ async fn a_secondary_reports_its_link_and_its_own_backups() {
     assert_status(dc2, "✓ Backups").await;
     assert_eq!(ok(dc1, "GET", "/v1/weft/backups", &Value::Null).await["Jobs"], json!([]));
 
+    assert_eq!(command(dc2, &["snapshot", "agent", "--interval=0", "--local-path=/dev/null/x"]).await.code, 1);
+    assert_status(dc2, "once has failed").await;
+
     // The output only ends when the children of the shell are gone.
     let hung = back_up(dc2, &["--command", "sleep 600 | cat", "--command-timeout=100ms"]).await;
     assert!(hung.code == 1 && hung.stderr.contains("did not end within 100ms"), "{}", hung.stderr);

@@ -68,7 +68,10 @@ pub(crate) struct Agent {
 impl Agent {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        std::fs::create_dir_all(&self.local_path).map_err(|error| cannot("cannot create", &self.local_path, &error))?;
+        if let Err(failure) = self.create_folder() {
+            jobs::report(&client, self.job_name(), self.overdue_after(), Some(&failure)).await;
+            return Err(failure);
+        }
 
         // The command has its own process group, so a signal only ends it through this process.
         let stop = stop_signal()?;
@@ -82,6 +85,19 @@ impl Agent {
             never = self.keep_saving(&client) => never,
             _ = stop => Ok(DONE),
         }
+    }
+
+    fn create_folder(&self) -> Result<(), Failure> {
+        let folder = &self.local_path;
+        let text = folder.to_string_lossy();
+
+        // This is how rclone and scp name a remote target, but it is a valid name of a folder too.
+        let looks_remote = text.split('/').next().is_some_and(|first| first.contains(':'));
+        if looks_remote {
+            eprintln!("Warning: --local-path {text} is a folder on this machine. Use --command to upload snapshots.");
+        }
+
+        std::fs::create_dir_all(folder).map_err(|error| cannot("cannot create", folder, &error))
     }
 
     /// Acquires the lock of the active snapshot agent and saves snapshots, until this process is ended. The lock's
