@@ -15,8 +15,10 @@ impl Txn {
             BackupOp::Report { job, error, max_age } => {
                 let former = jobs.remove(job).unwrap_or_default();
                 if jobs.len() >= JOBS_MAX {
-                    // A job that can become overdue goes last, because its alert would end with it.
-                    let oldest = jobs.iter().min_by_key(|(_, job)| (job.max_age.is_some(), job.last_attempt));
+                    // A job that has failed or can become overdue goes last, because its alert would end with it.
+                    let oldest = jobs
+                        .iter()
+                        .min_by_key(|(_, job)| (job.max_age.is_some(), job.error.is_some(), job.last_attempt));
                     let name = oldest.map(|(name, _)| name.clone()).unwrap_or_default();
                     jobs.remove(&name);
                 }
