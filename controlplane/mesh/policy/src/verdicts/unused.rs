@@ -37,7 +37,7 @@ pub enum IncompleteSummary {
     RestartedServer,
     #[error("some edges are not remembered")]
     UnrememberedEdges,
-    #[error("the servers have not observed calls for long enough")]
+    #[error("the servers have observed calls for less than the window, or for less than an hour without one")]
     ShortPeriod,
 }
 
