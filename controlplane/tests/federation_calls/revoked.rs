@@ -46,6 +46,12 @@ async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
         }
     }
 
+    for service in ["api", "db"] {
+        let path = format!("/v1/weft/refusals?to={service}");
+        let refusals = dc2.server.until(&path, |answer| answer["Recent"][0]["From"] == "web").await;
+        assert_eq!(refusals["Recent"][0]["Rule"], "certificate", "{refusals}");
+    }
+
     // Among these holders, every byte value occurs in Envoy's script.
     let item =
         |number: u32| json!({"AccessorID": format!("00000000-0000-4000-8000-{number:012}"), "Services": ["web"]});

@@ -9,6 +9,7 @@ use weft_mesh::plan::{called_service, denying_rule};
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::{Document as _, Protocol, TerminatingGateway};
 use weft_model::discovery_chain::is_ambiguous;
+use weft_model::revocation::Holder;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::{Identity, ServerName, SpiffeId};
 use weft_policy::observed::{Refusal, RefusedPair, ReportingProxy, RequestLine, TappedRequest};
@@ -183,6 +184,10 @@ impl<'a> Reader<'a> {
     }
 
     fn refusal(&self, common: &AccessLogCommon, to: ServiceName, caller: Option<Caller>, rule: &str) -> Refusal {
+        // Envoy refuses a revoked caller in the filter of the intentions, and reports it as a denial by the default policy.
+        let is_revoked = holder(common).is_some_and(|holder| self.view.state().is_revoked(holder));
+        let rule = if is_revoked { CERTIFICATE_RULE } else { rule };
+
         let (rule, revision) = split_revision(rule);
         let (from, peer) = caller.map(|caller| (caller.service, caller.peer)).unzip();
         Refusal {
@@ -240,6 +245,12 @@ fn is_verified(failure: &str) -> bool {
 fn spiffe_id(common: &AccessLogCommon) -> Option<&str> {
     let names = &common.tls_properties.as_ref()?.peer_certificate_properties.as_ref()?.subject_alt_name;
     names.iter().find_map(|name| if let Some(San::Uri(uri)) = &name.san { Some(uri.as_str()) } else { None })
+}
+
+/// The holder that the subject of the client's certificate names.
+fn holder(common: &AccessLogCommon) -> Option<Holder> {
+    let subject = &common.tls_properties.as_ref()?.peer_certificate_properties.as_ref()?.subject;
+    subject.split(',').find_map(|part| Holder::parse(part.strip_prefix("OU=")?))
 }
 
 pub(super) fn socket(address: Option<&Address>) -> Option<SocketAddr> {
