@@ -201,7 +201,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
 fn refuse_secrets(state: &State, requests: &[RevocationRequest]) -> Result<(), ApiError> {
     let view = StateView::untracked(state);
     for request in requests {
-        let is_secret = view.token_by_secret(&secret_hash(&request.accessor_id.to_string())).is_some();
+        let is_secret = view.token_by_secret(&secret_hash(&request.accessor_id.to_string().as_str().into())).is_some();
         if is_secret && view.token(request.accessor_id).is_none() {
             let text = "AccessorID is invalid: it is the SecretID of a token. `weft acl token list` shows accessor IDs";
             return Err(ApiError::bad_request(text.to_owned()));
