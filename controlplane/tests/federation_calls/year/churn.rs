@@ -1,6 +1,7 @@
 //! The writes of one day. Every object has a new name, and the live state has the same size each evening.
 
 use std::fmt;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -41,30 +42,24 @@ impl Churn {
 
     /// Writes the intentions of earlier days, so that the history of policy is full before the middle of a shorter run too.
     pub(super) async fn fill_history(&self, mesh: &Mesh) {
-        const BATCH: usize = 100;
-        let count = (2 * self.intentions * self.days).min(weft_state::history::REVISIONS_MAX / 2);
-        for batch in 0..count / BATCH {
-            let name = |number| name("old", batch, number);
-            let copies = mesh.datacenters[1].server(0);
-            let path = format!("/v1/config/service-intentions?token={}", super::mesh::MANAGEMENT);
-
-            each(BATCH, |number| create_intention(mesh, name(number), number)).await;
-            copies
-                .until(&path, |entries| {
-                    entries.as_array().unwrap().iter().any(|entry| entry["Name"] == name(BATCH - 1))
-                })
-                .await;
-            each(BATCH, |number| delete_intention(mesh, name(number), number)).await;
+        // Each intention makes two revisions, and the run itself writes the rest within its first third.
+        let of_run = self.intentions * self.days;
+        let missing = (weft_state::history::REVISIONS_MAX / 2).saturating_sub(of_run / 3);
+        for number in 0..missing.min(2 * of_run) {
+            create_intention(mesh, name("old", 0, number), number).await;
+            delete_intention(mesh, name("old", 0, number), number).await;
         }
     }
 
     pub(super) async fn run_day(&self, mesh: &Mesh, day: usize) {
-        let intentions = each(self.intentions, |number| async move {
-            create_intention(mesh, name("new", day, number), number).await;
-            if day > 1 {
-                delete_intention(mesh, name("new", day - 1, number), number).await;
+        let intentions = async {
+            for number in 0..self.intentions {
+                create_intention(mesh, name("new", day, number), number).await;
+                if day > 1 {
+                    delete_intention(mesh, name("new", day - 1, number), number).await;
+                }
             }
-        });
+        };
         tokio::join!(intentions, join_all(mesh.datacenters.iter().map(|datacenter| self.run_in(datacenter, day))));
     }
 
@@ -133,10 +128,25 @@ async fn each<F: Future<Output = ()>>(count: usize, task: impl FnMut(usize) -> F
 
 async fn create_intention(mesh: &Mesh, service: String, turn: usize) {
     allow(mesh.primary().server(turn), &[&format!("caller-{service}")], &service).await;
+    until_copied(mesh, &service, 200).await;
 }
 
 async fn delete_intention(mesh: &Mesh, service: String, turn: usize) {
     send(mesh.primary().server(turn), "DELETE", &format!("/v1/config/service-intentions/{service}"), "").await;
+    until_copied(mesh, &service, 404).await;
+}
+
+/// Waits until the secondary answers for the intentions of a service with this status. In a real year, changes are minutes
+/// apart. The secondary would copy concurrent ones as one revision, and its history would then take years to fill.
+async fn until_copied(mesh: &Mesh, service: &str, status: u16) {
+    let secondary = mesh.datacenters[1].server(0);
+    let path = format!("/v1/config/service-intentions/{service}?stale&token={}", super::mesh::MANAGEMENT);
+    let deadline = Instant::now() + Duration::from_secs(60);
+
+    while secondary.try_send("GET", &path, "").await.unwrap().status != status {
+        assert!(Instant::now() < deadline, "the secondary has not copied the intentions of {service}");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
 }
 
 async fn take_lock(datacenter: &Datacenter, day: usize, number: usize) {
