@@ -12,7 +12,10 @@ async fn until_found(agent: &Agent, code: i32, text: &str) -> Value {
         let ended = run(&["verify", "api", "--format", "json", "--http-addr", &agent.address()]).await;
         let answer: Value = serde_json::from_str(&ended.stdout).map_err(|_| ended.stderr.clone())?;
         let found = answer["Results"].as_array().unwrap().iter().find(|result| result.to_string().contains(text));
-        found.filter(|_| ended.code == code).cloned().ok_or(ended.stdout)
+        if ended.code != code {
+            return Err(ended.stdout);
+        }
+        found.cloned().ok_or(ended.stdout)
     })
     .await;
     result

@@ -17,7 +17,10 @@ pub(super) enum PlainAccess {
 
 impl PlainAccess {
     pub(super) fn of(live: &ActiveListener, client: IpAddr) -> Self {
-        let (Some(_), Some(plain_text)) = (&live.secured, &live.plain_text) else { return Self::Refused };
+        if live.secured.is_none() {
+            return Self::Refused;
+        }
+        let Some(plain_text) = &live.plain_text else { return Self::Refused };
 
         let networks = if let ConnectionSource::Sources(networks) = &plain_text.source { Some(networks) } else { None };
         if networks.is_some_and(|networks| networks.contain_everybody_like(client)) {
