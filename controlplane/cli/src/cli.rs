@@ -18,7 +18,7 @@ First steps:
   weft services register web.hcl          # register a service and its sidecar
   weft connect proxy --sidecar-for web    # run the built-in proxy as the sidecar
   weft intention create --deny web api    # deny the calls from web to api
-  weft status                             # see whether the mesh is well
+  weft status                             # see whether the mesh is healthy
   weft init                               # configure a secured datacenter for production
 
 \"weft COMMAND --help\" has examples. The package has the manual in /usr/share/doc/weft/manual.";

@@ -22,7 +22,7 @@ const CONNECTION: &str = "Connection flags, such as --http-addr, --token and --n
 const GUESSES: [(&str, &str); 19] = [
     ("backup|save", "\"weft snapshot save FILE\" makes a backup"),
     ("restore", "\"weft snapshot restore FILE\" restores a backup"),
-    ("health|check|doctor", "\"weft status\" says whether the mesh is well"),
+    ("health|check|doctor", "\"weft status\" says whether the mesh is healthy"),
     ("log|logs", "\"weft monitor\" streams the log of an agent, and \"weft tap SERVICE\" the requests of a service"),
     ("node|nodes", "\"weft catalog nodes\" lists the nodes"),
     ("dashboard|web", "\"weft ui\" opens the web UI"),

@@ -20,7 +20,7 @@ use crate::output;
 use crate::view::{View, ViewFlags};
 use parts::{Part, State};
 
-/// Show whether the mesh is well, and what to run next
+/// Show whether the mesh is healthy, and what to run next
 ///
 /// The command judges servers, agents, services, proxies, config entries, other datacenters, backups and limits, as far as
 /// the token may read them. Calls count for one minute.
