@@ -4,104 +4,19 @@
 # usage: test.sh BINARY        needs root. ENVOY=FILE runs the sidecars of db-2 with this Envoy
 set -Eeuo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-root=$here/../../../..
-source "$root/scripts/env.sh"
-debian=$WEFT_CACHE/debian-bookworm-stack.tar
-if [ -z "${IS_ISOLATED:-}" ]; then
-    "$root/scripts/setup.sh" mmdebstrap systemd-container debhelper dpkg-dev fakeroot
-    # The package is built later, without a network.
-    "$root/scripts/cargo-tool.sh" mdbook >/dev/null
-    if [ ! -s "$debian" ]; then
-        packages=systemd,systemd-sysv,systemd-resolved,libnss-resolve,dbus,adduser,ca-certificates,procps,iproute2,nftables
-        packages+=,curl,python3,dnsmasq-base,postgresql,mariadb-server,redis-server,redis-sentinel,nats-server
-        mmdebstrap --quiet --format=tar --variant=minbase --include=$packages,rabbitmq-server,opensmtpd bookworm "$debian.new" >&2
-        mv "$debian.new" "$debian"
-    fi
-    IS_ISOLATED=1 exec unshare --net --mount "$0" "$@"
-fi
+system=stack
+packages=systemd-resolved,libnss-resolve,dnsmasq-base,postgresql,mariadb-server,redis-server,redis-sentinel,nats-server
+packages+=,rabbitmq-server,opensmtpd
+declare -A number=([server]=10 [db-1]=11 [db-2]=12 [app-1]=13)
+# shellcheck source=machines.sh
+source "$here/machines.sh"
 
-work=$(mktemp -d /var/tmp/weft-stack.XXXXXX)
-declare -A number=([server]=10 [db-1]=11 [db-2]=12 [app-1]=13) container
-cgroups() { find /sys/fs/cgroup -maxdepth 2 -name cgroup.procs -printf '%h\n' | grep -E '/(cgroup|unified|systemd)$'; }
-
-on() { nsenter -t "$(pgrep -P "${container[$1]}" | head -n 1)" -m -u -i -n -p -C -r -w -- "${@:2}"; }
-halt() {
-    on "$1" systemctl poweroff >/dev/null 2>&1 || true
-    timeout 60 tail --pid="${container[$1]}" -f /dev/null || kill -KILL "$(pgrep -P "${container[$1]}")" || true
-    unset "container[$1]"
-}
-finish() {
-    status=$?
-    for host in "${!container[@]}"; do
-        [ $status = 0 ] || on "$host" journalctl --no-pager -n 30 >&2 || true
-        kill -KILL "$(pgrep -P "${container[$host]}")" || true
-    done
-    touch "$work/booted"
-    wait
-    for hierarchy in $(cgroups); do find "$hierarchy"/weft-stack-* -depth -type d -delete 2>/dev/null || true; done
-    umount "$work"/*/root 2>/dev/null || true
-    rm -rf "$work"
-    exit $status
-}
-trap finish EXIT
-trap 'echo "failed in line $LINENO: $BASH_COMMAND" >&2' ERR
-
-say() { echo "  $*"; }
-fails() { if "$@"; then echo "expected a failure, but this succeeded: $*" >&2; return 1; fi; }
-# Runs a command until it succeeds, for up to a minute.
-until_ok() {
-    local end=$((SECONDS + 60))
-    while [ $SECONDS -lt $end ]; do "$@" >/dev/null 2>&1 && return; sleep 0.3; done
-    echo "not within a minute: $*" >&2
-    "$@"
-}
-prints() { { "${@:2}" || true; } 2>&1 | tee /dev/stderr | grep -E -- "$1" >/dev/null; }
-# Prints a block of the manual's page.
-step() { sed -n "/^<!-- step: $1 -->/,/^\`\`\`\$/p" "$root/docs/book/move-a-stack.md" | sed '1,2d;$d'; }
-admin() { on server env WEFT_HTTP_TOKEN_FILE=/etc/weft.d/management.token sh -ec "cd /root; $1"; }
 as_shop() { on app-1 runuser -u shop -- "$@"; }
 
-# A new network namespace for each boot, so that no rule survives it.
-boot() {
-    local host=$1
-    ip link delete "$host" 2>/dev/null || true
-    ip netns delete "$host" 2>/dev/null || true
-    ip netns add "$host"
-    ip link add "$host" up master lan type veth peer name eth0 netns "$host"
-    ip -n "$host" address add "10.80.0.${number[$host]}/24" dev eth0
-    ip -n "$host" link set eth0 up
-    ip -n "$host" link set lo up
-    ip -n "$host" route add default via 10.80.0.1
-    (
-        for hierarchy in $(cgroups); do
-            mkdir -p "$hierarchy/weft-stack-$host-$BASHPID"
-            echo $BASHPID >"$hierarchy/weft-stack-$host-$BASHPID/cgroup.procs"
-        done
-        exec systemd-nspawn -q --register=no --keep-unit --resolv-conf=off --capability=CAP_NET_ADMIN --network-namespace-path="/run/netns/$host" \
-            -M "$host" -D "$work/$host/root" --boot
-    ) </dev/null >"$work/$host/boot.log" 2>&1 &
-    container[$host]=$!
-    until_ok grep -q "Login Prompts" "$work/$host/boot.log"
-}
-
-mkdir -p "$work/base" /run/netns
-mount -t tmpfs tmpfs /run/netns
-tar -xf "$debian" -C "$work/base"
-strip -o "$work/weft" "$1"
-COMPRESSION=none "$root/deploy/debian/build.sh" "$work/weft" "$work/base/srv" >/dev/null
+prepare "$1"
 cp "$here"/{probe.py,web.py,programs.sh} "$work/base/srv"
-[ -z "${ENVOY:-}" ] || cp "$ENVOY" "$work/base/usr/bin/envoy"
-for host in "${!number[@]}"; do echo "10.80.0.${number[$host]} $host"; done >"$work/base/etc/hosts"
-echo '127.0.0.1 localhost' >>"$work/base/etc/hosts"
-find "$work/base/etc/systemd/system/multi-user.target.wants" -type l -delete
-ip link add lan up type bridge
 for host in server db-1 db-2 app-1; do
-    mkdir -p "$work/$host"/{upper,scratch,root}
-    mount -t overlay overlay -o "lowerdir=$work/base,upperdir=$work/$host/upper,workdir=$work/$host/scratch" "$work/$host/root"
-    echo "$host" >"$work/$host/root/etc/hostname"
-    md5sum <<<"$host" | cut -c 1-32 >"$work/$host/root/etc/machine-id"
-    boot $host
-    on $host sh -c 'dpkg -i /srv/weft_*.deb' >/dev/null
+    create $host
     on $host bash /srv/programs.sh
 done
 # app-1 resolves by systemd-resolved, which asks a dnsmasq on the server.
@@ -135,18 +50,6 @@ on server systemctl enable --quiet --now weft
 until_ok admin "$(step permissive)"
 admin "echo 'Kind = \"service-defaults\" Name = \"blog\" Protocol = \"http\"' | weft config write -" >/dev/null
 
-# service NAME PORT...
-service() {
-    local ports="{ name = \"p$2\", port = $2, default = true }" port
-    for port in "${@:3}"; do ports+=", { name = \"p$port\", port = $port }"; done
-    echo "service { name = \"$1\" ports = [$ports] connect { sidecar_service {} } }"
-}
-# join HOST SERVICES [FLAGS]        reads the definitions of the services
-join() {
-    on "$1" sh -c 'cat >/etc/weft.d/services.hcl'
-    admin "$(step token | sed "s/db-2 --service postgres,redis.*/$1 --service $2/")" | on "$1" sh -c 'cat >/etc/weft.d/join.token'
-    on "$1" sh -ec "$(step enable) ${3:-}" | sed 's/^/    /'
-}
 { step services; service nats 4222 6222; } | join db-2 postgres,redis,nats "${ENVOY:+--envoy}"
 until_ok prints '10.80.0.13 +postgres' admin "$(step plain)"
 prints 'postgres .* without TLS' admin "$(step strict | sed s/70s/6s/)" 2>/dev/null

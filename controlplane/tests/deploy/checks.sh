@@ -1,0 +1,19 @@
+# shellcheck shell=bash
+# The assertions of tests that are shell scripts with `set -Ee`.
+trap 'echo "failed in line $LINENO of ${BASH_SOURCE[0]##*/}, called from ${BASH_LINENO[*]}: $BASH_COMMAND" >&2' ERR
+
+say() { echo "  $*"; }
+fails() { if "$@"; then echo "expected a failure, but this succeeded: $*" >&2; return 1; fi; }
+# Runs a command until it succeeds, for up to a minute or `patience` seconds.
+until_ok() {
+    local end=$((SECONDS + ${patience:-60}))
+    while [ $SECONDS -lt $end ]; do "$@" >/dev/null 2>&1 && return; sleep 0.3; done
+    echo "not within ${patience:-60} s: $*" >&2
+    "$@"
+}
+# Whether the output of a command matches, whatever its exit code: prints PATTERN COMMAND...
+prints() {
+    local output
+    output=$("${@:2}" 2>&1 || true)
+    grep -qE -- "$1" <<<"$output" || { printf 'expected /%s/ in:\n%s\n' "$1" "$output" >&2; return 1; }
+}
