@@ -29,6 +29,12 @@ use weft_client::env::Env;
 
 use crate::usage::Parsed;
 
+/// All commands with their flags, from which the manual's reference is generated.
+#[must_use]
+pub fn command_tree() -> clap::Command {
+    <cli::Cli as clap::CommandFactory>::command()
+}
+
 /// Runs the command that the arguments of this process name, and returns its exit code.
 #[must_use]
 pub fn run() -> u8 {

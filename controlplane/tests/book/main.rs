@@ -9,6 +9,8 @@
 //! version, `WEFT_RELEASED`. [`markdown`] describes the attributes of code blocks.
 #![allow(clippy::unwrap_used)]
 
+mod chart_values;
+mod commands;
 mod generated;
 mod links;
 mod markdown;
