@@ -158,6 +158,9 @@ pub const PRUNING: u32 = VERSION_0_4;
 /// The feature level from which the state remembers who has called whom.
 pub const REMEMBERED_EDGES: u32 = VERSION_0_4;
 
+/// The feature level from which groups of machines share a join token, and a joined machine can get further services.
+pub const MACHINE_GROUPS: u32 = VERSION_0_4;
+
 /// The feature level from which the state records backups.
 pub const BACKUPS: u32 = VERSION_0_4;
 
@@ -328,6 +331,14 @@ pub const FEATURES: &[Feature] = &[
         is_written_by: |command| {
             matches!(command, Command::Acl(op) if matches!(**op, AclOp::Revocation(_)))
                 || copies(command, |row| matches!(row, Row::Revocation(..) | Row::RevokedThrough(_)))
+        },
+    },
+    Feature {
+        level: MACHINE_GROUPS,
+        name: "groups of machines, and further services for a joined machine",
+        is_written_by: |command| {
+            let Command::Acl(op) = command else { return false };
+            matches!(&**op, AclOp::Machine(op) if op.level() >= MACHINE_GROUPS)
         },
     },
     Feature {

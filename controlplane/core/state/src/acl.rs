@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 use weft_model::Topic;
 use weft_model::acl::{
-    AclTable, AuthMethod, BindingRule, Link, Machine, MachineGrant, Policy, Role, Rules, SecretHash, Token, management,
-    read_only,
+    AclTable, AuthMethod, BindingRule, GroupToken, Link, Machine, MachineGrant, Policy, Role, Rules, SecretHash, Token,
+    management, read_only,
 };
 use weft_model::catalog::Indexed;
 use weft_model::secret::Secret;
@@ -35,6 +35,8 @@ pub(crate) struct AclTables {
     /// The unused join tokens of machines.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) machine_grants: OrdMap<NodeName, MachineGrant>,
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) group_tokens: OrdMap<Uuid, GroupToken>,
 }
 
 /// The digest under which the state stores the secret of an ACL token.

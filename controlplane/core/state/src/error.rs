@@ -1,8 +1,8 @@
 //! The errors of the checks and queries that other crates run against the state.
 
-use weft_model::Datacenter;
 use weft_model::peering::PEERINGS_MAX;
 use weft_model::prepared_query::TemplateError;
+use weft_model::{Datacenter, NodeName};
 
 /// A join token does not let this datacenter join.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +40,31 @@ pub enum MachineJoinError {
     Expired,
     #[error("the join token does not name the service {0:?}, which this agent's files define: {NEW_MACHINE_TOKEN}")]
     ServiceNotGranted(String),
+    #[error("the group's join token is unknown, was revoked or has expired: {NEW_MACHINE_TOKEN}")]
+    UnknownGroupToken,
+    #[error("node_name: expected {0}- followed by lowercase letters, digits, '-' or '_'")]
+    NameOutsideGroup(String),
+    #[error("an operator has removed this machine: to join as a new one, empty the agent's data directory")]
+    Removed,
+    #[error("the node name {0} is in use: remove that node, or leave out node_name to get a random one")]
+    NameInUse(NodeName),
+    #[error(
+        "the instance in this JWT has already joined as {0}: if that machine is gone, run `weft machine remove {0}`"
+    )]
+    InstanceInUse(NodeName),
+    #[error(
+        "the group {group} has reached its limit of {limit} machines: run `weft machine prune {group}`, or create a \
+         token with a higher --max-machines"
+    )]
+    GroupFull { group: String, limit: usize },
+}
+
+impl MachineJoinError {
+    /// Whether the same join can succeed when another machine is gone.
+    #[must_use]
+    pub const fn is_temporary(&self) -> bool {
+        matches!(self, Self::NameInUse(_) | Self::InstanceInUse(_) | Self::GroupFull { .. })
+    }
 }
 
 weft_model::into_message!(MachineJoinError);

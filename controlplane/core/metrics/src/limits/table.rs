@@ -104,6 +104,10 @@ limits! {
         "its registration is refused. Use a transparent proxy",
     ServicesOfMachine "services_of_machine" Refusal "services in the join token of one machine"
         "a token with more is refused",
+    MachinesOfGroup "machines_of_group" Refusal "machines of one group"
+        "further ones wait. Create a token with a higher --max-machines",
+    GroupTokens "group_tokens" Refusal "join tokens of groups"
+        "no further one can be created. Revoke unused ones",
     RememberedOfService "remembered_of_service" Degradation "remembered edges of one service and kind"
         "new ones may not be remembered. Lower edge_retention_days",
     ClaimsOfNamespace "claims_of_namespace" Refusal "service names claimed by one Kubernetes namespace"

@@ -2,13 +2,23 @@
 //! and ACL tokens for the services that its join token has named.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Identities, NodeIdentity, SecretHash, ServiceIdentity, Template, TemplatedPolicy};
+use super::{
+    GroupJoin, GroupMember, GroupToken, Identities, NodeIdentity, SecretHash, ServiceIdentity, Template,
+    TemplatedPolicy,
+};
 use crate::catalog::ServiceKind;
-use crate::{Datacenter, NodeName, Timestamp};
+use crate::{Datacenter, NodeName, Timestamp, feature};
+
+/// The most services and gateways of one machine.
+pub const MACHINE_SERVICES_MAX: usize = 256;
+
+/// The longest name of a machine or of its services, in bytes. The name of a service becomes part of a file name.
+pub const MACHINE_NAME_MAX: usize = 200;
 
 /// The services and gateways that a machine may run, by name.
 pub type MachineServices = BTreeMap<String, ServiceKind>;
@@ -36,6 +46,9 @@ pub struct Machine {
     pub agent_token: Uuid,
     /// The accessor ID of the latest ACL token of each service.
     pub service_tokens: BTreeMap<String, Uuid>,
+    /// Set if the machine has joined with the token of a group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<GroupMember>,
 }
 
 /// What an agent presents together with its join token. None of it is secret.
@@ -63,6 +76,38 @@ pub enum MachineOp {
     IssueTokens { node: NodeName, root: String, tokens: BTreeMap<String, (Uuid, SecretHash)> },
     /// Removes a node's machine with its ACL tokens, and its unused join token.
     Remove(NodeName),
+    /// Stores the token of a group.
+    InviteGroup { id: Uuid, token: GroupToken },
+    /// Removes the token of a group. Its machines stay.
+    RevokeGroupToken(Uuid),
+    /// Stores a machine of a group, under a name that nothing else has.
+    JoinGroup(GroupJoin),
+    /// Lets machines run further services.
+    Grant { to: Grantee, services: MachineServices },
+    /// Removes an ephemeral machine with its node, and revokes its certificates, if its agent still has this token.
+    Retire { node: NodeName, agent_token: Uuid },
+}
+
+/// Who gets further services.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Grantee {
+    Machine(NodeName),
+    /// The machines and the tokens of a group.
+    Group(String),
+}
+
+impl MachineOp {
+    /// The feature level that the write needs.
+    pub(crate) const fn level(&self) -> u32 {
+        match self {
+            Self::Invite { .. } | Self::Join { .. } | Self::IssueTokens { .. } | Self::Remove(_) => feature::MACHINES,
+            Self::InviteGroup { .. }
+            | Self::RevokeGroupToken(_)
+            | Self::JoinGroup(_)
+            | Self::Grant { .. }
+            | Self::Retire { .. } => feature::MACHINE_GROUPS,
+        }
+    }
 }
 
 impl From<MachineOp> for crate::Command {
@@ -71,24 +116,42 @@ impl From<MachineOp> for crate::Command {
     }
 }
 
-impl MachineGrant {
-    /// Whether the machine could register a service with this name.
+impl MachineRequest {
+    /// A service of the agent's files that a machine with the services `granted` could not register.
     #[must_use]
-    pub fn allows(&self, service: &str) -> bool {
-        self.services.contains_key(service)
-            || service.strip_suffix("-sidecar-proxy").is_some_and(|name| self.services.contains_key(name))
+    pub fn service_outside(&self, granted: &MachineServices) -> Option<&String> {
+        self.services.iter().find(|service| {
+            let is_sidecar = service.strip_suffix("-sidecar-proxy").is_some_and(|name| granted.contains_key(name));
+            !is_sidecar && !granted.contains_key(*service)
+        })
     }
 }
 
 impl Machine {
+    #[must_use]
+    pub fn group(&self) -> Option<&str> {
+        Some(&self.member.as_ref()?.group)
+    }
+
+    /// How long the machine may stay away; `None` unless it is ephemeral.
+    #[must_use]
+    pub fn remove_after(&self) -> Option<Duration> {
+        self.member.as_ref()?.remove_after
+    }
+
     /// The identities of the agent's token, which registers the node and its services, and answers DNS queries.
     #[must_use]
     pub fn agent_identities(&self, node: &NodeName, datacenter: &Datacenter) -> Identities {
         Identities {
-            services: self.identities(|_, _| true),
+            services: self.all_service_identities(),
             nodes: vec![NodeIdentity { node: node.to_string(), datacenter: datacenter.to_string() }],
             templates: vec![TemplatedPolicy { template: Template::Dns.as_str().to_owned(), ..Default::default() }],
         }
+    }
+
+    #[must_use]
+    pub fn all_service_identities(&self) -> Vec<ServiceIdentity> {
+        self.identities(|_, _| true)
     }
 
     /// The identities of a service's token. A terminating gateway also stands for the services of its machine.
@@ -103,4 +166,36 @@ impl Machine {
         let fitting = self.services.iter().filter(|(name, kind)| fits(name, **kind));
         fitting.map(|(name, _)| ServiceIdentity { service: name.clone(), datacenters: Vec::new() }).collect()
     }
+}
+
+/// Why a machine cannot get further services.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MachineServicesError {
+    #[error("Services: {0} is already granted as another kind of service or gateway")]
+    OtherKind(String),
+    #[error("Services: expected at most {MACHINE_SERVICES_MAX} for a machine, found {0}")]
+    TooMany(usize),
+}
+
+crate::into_message!(MachineServicesError);
+
+/// The services of a machine after a grant.
+///
+/// # Errors
+/// There would be too many, or one would change its kind.
+pub fn combine_services(
+    present: &MachineServices,
+    added: &MachineServices,
+) -> Result<MachineServices, MachineServicesError> {
+    let mut all = present.clone();
+    for (name, kind) in added {
+        if all.insert(name.clone(), *kind).is_some_and(|former| former != *kind) {
+            return Err(MachineServicesError::OtherKind(name.clone()));
+        }
+    }
+
+    if all.len() > MACHINE_SERVICES_MAX {
+        return Err(MachineServicesError::TooMany(all.len()));
+    }
+    Ok(all)
 }

@@ -17,6 +17,7 @@ mod grant;
 mod identity;
 mod link;
 mod machine;
+mod machine_group;
 mod namespace;
 mod op;
 mod pairs;
@@ -41,7 +42,13 @@ pub use identity::{
     Identities, IdentityError, NodeIdentity, ServiceIdentity, TemplatedPolicy, is_identity_name, is_service_identity,
 };
 pub use link::Link;
-pub use machine::{Machine, MachineGrant, MachineOp, MachineRequest, MachineServices};
+pub use machine::{
+    Grantee, MACHINE_NAME_MAX, MACHINE_SERVICES_MAX, Machine, MachineGrant, MachineOp, MachineRequest, MachineServices,
+    MachineServicesError, combine_services,
+};
+pub use machine_group::{
+    Admission, GROUP_TOKENS_MAX, GroupJoin, GroupMember, GroupTicket, GroupToken, JwtAdmission, is_name_in_group,
+};
 pub use op::{AclOp, AclTable};
 pub use permission::Permission;
 pub use policy::{Policy, PolicyError, is_name};

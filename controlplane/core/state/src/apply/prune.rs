@@ -58,6 +58,8 @@ impl Txn {
             self.touch_acl(AclTable::Tokens);
         }
 
+        self.remove_group_tokens(|token| token.has_expired(oldest));
+
         let of_datacenters = &mut self.state.federation.join_tokens;
         remove_where(of_datacenters, |_, grant| grant.used_by.is_none() && grant.expires < oldest);
     }

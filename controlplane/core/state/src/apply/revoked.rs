@@ -46,12 +46,23 @@ impl Txn {
     ) -> Result<(), ApplyError> {
         let before = self.state.clone();
         self.acl(&deletion.op())?;
+        self.revoke_deleted(&before, deletion, closes, elsewhere);
+        Ok(())
+    }
 
+    /// Revokes the certificates of the tokens that a deletion has removed from the state `before`.
+    pub(super) fn revoke_deleted(
+        &mut self,
+        before: &State,
+        deletion: &Deletion,
+        closes: Closes,
+        elsewhere: Option<&Issued>,
+    ) {
         let subject = match deletion {
             Deletion::Token(_) | Deletion::AuthMethod(_) => String::new(),
             Deletion::Machine(node) => format!("machine {node}"),
         };
-        let roots = Vec::from_iter(KnownRoots::of(&before).trusted);
+        let roots = Vec::from_iter(KnownRoots::of(before).trusted);
         let common = RevokedHolder { subject, at: self.at, roots, closes, ..RevokedHolder::default() };
 
         for accessor in before.tokens_deleted_by(deletion) {
@@ -64,7 +75,6 @@ impl Txn {
             self.revoke(holder(accessor), &row);
             self.state.holdings.remove(&accessor);
         }
-        Ok(())
     }
 
     /// Revokes the tokens of a replaced machine that its successor has not kept. The records of their leaves stay, so that

@@ -14,6 +14,7 @@ mod laws;
 mod layout;
 mod levels;
 mod locks;
+mod machine_groups;
 mod ports;
 mod pruning;
 mod queries;

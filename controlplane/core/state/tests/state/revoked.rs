@@ -231,7 +231,7 @@ fn a_secondary_adds_its_own_leaves_and_delivers_what_its_primary_lacks() {
     }
 }
 
-fn cluster(level: u32) -> World {
+pub(crate) fn cluster(level: u32) -> World {
     let mut world = World { state: State::default() };
     world.run(Command::Level(level)).unwrap();
     let ca = Box::new(CaState { trust_domain: "t.consul".into(), roots: vec![root("first")], ..CaState::default() });
@@ -264,11 +264,11 @@ fn change_ca(world: &mut World, change: impl FnOnce(&mut CaState)) {
     world.run(Command::CaUpdate { expected_modify_index: stored.modify_index, ca: Box::new(ca) }).unwrap();
 }
 
-fn id(number: u128) -> Uuid {
+pub(crate) fn id(number: u128) -> Uuid {
     Uuid::from_u128(0x1000 + number)
 }
 
-fn issue(token: u128, service: &str) -> Command {
+pub(crate) fn issue(token: u128, service: &str) -> Command {
     Command::CaIssue { service: service.into(), holder: Some(id(token)), until: Some(EXPIRY) }
 }
 
@@ -287,7 +287,7 @@ fn sweep(world: &mut World, at: Timestamp) {
     world.state = apply(&world.state, index, &envelope).state;
 }
 
-fn revoked_of(world: &World, service: &str) -> usize {
+pub(crate) fn revoked_of(world: &World, service: &str) -> usize {
     let service = ServiceName::from(service);
     world.view().revoked_holders(&BTreeSet::from([&service])).into_values().flatten().count()
 }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
-use weft_model::acl::{AclTable, Identities, Machine, MachineOp, MachineRequest, SecretHash, Token};
+use weft_model::acl::{
+    AclTable, Grantee, GroupToken, Identities, Machine, MachineOp, MachineRequest, MachineServices, SecretHash,
+    ServiceIdentity, Token, combine_services,
+};
 use weft_model::{Datacenter, NodeName};
 
 use super::Changed;
@@ -24,8 +27,16 @@ impl Txn {
             MachineOp::IssueTokens { node, root, tokens } => self.machine_issue(node, root, tokens)?,
             MachineOp::Remove(node) => {
                 self.state.acl.machine_grants.remove(node);
+                self.bar_from_group(node);
                 self.remove_machine(node);
             }
+            MachineOp::InviteGroup { id, token } => self.invite_group(*id, token)?,
+            MachineOp::RevokeGroupToken(id) => {
+                self.state.acl.group_tokens.remove(id);
+            }
+            MachineOp::JoinGroup(join) => self.join_group(join)?,
+            MachineOp::Grant { to, services } => self.grant_services(to, services)?,
+            MachineOp::Retire { node, agent_token } => self.retire_machine(node, *agent_token),
         }
         self.touch_acl(AclTable::Tokens);
         Ok(())
@@ -61,6 +72,7 @@ impl Txn {
             services: grant.services,
             agent_token: accessor,
             service_tokens: BTreeMap::new(),
+            member: None,
         };
         let earlier = self.state.acl.machines.get(node).cloned();
 
@@ -69,9 +81,7 @@ impl Txn {
         self.state.acl.machine_grants.remove(node);
         self.remove_machine(node);
 
-        let identities = machine.agent_identities(node, datacenter);
-        self.machine_token(accessor, request.agent_token, format!("Agent of the machine {node}"), identities)?;
-        self.state.acl.machines.insert(node.clone(), machine);
+        self.add_machine(machine, request, datacenter)?;
         self.machine_issue(node, &request.root, &kept_tokens)?;
 
         if let Some(earlier) = earlier {
@@ -80,8 +90,62 @@ impl Txn {
         Ok(())
     }
 
+    /// Stores a machine with the ACL token of its agent.
+    pub(super) fn add_machine(
+        &mut self,
+        machine: Machine,
+        request: &MachineRequest,
+        datacenter: &Datacenter,
+    ) -> Changed {
+        let node = &request.node;
+        let identities = machine.agent_identities(node, datacenter);
+        self.machine_token(
+            machine.agent_token,
+            request.agent_token,
+            format!("Agent of the machine {node}"),
+            identities,
+        )?;
+        self.state.acl.machines.insert(node.clone(), machine);
+        Ok(())
+    }
+
+    /// Adds services to machines, whose agents then fetch a token for each.
+    fn grant_services(&mut self, grantee: &Grantee, services: &MachineServices) -> Changed {
+        let before = self.state.clone();
+        for (node, machine) in StateView::new(&before).machines_of(grantee) {
+            let machine = Machine { services: combine_services(&machine.services, services)?, ..machine.clone() };
+
+            self.add_service_identities(machine.agent_token, machine.all_service_identities());
+            for (service, accessor) in &machine.service_tokens {
+                self.add_service_identities(*accessor, machine.service_identities(service).services);
+            }
+            self.state.acl.machines.insert(node.clone(), machine);
+        }
+
+        let Grantee::Group(group) = grantee else { return Ok(()) };
+        for (id, token) in before.acl.group_tokens.iter().filter(|(_, token)| token.group == *group) {
+            let services = combine_services(&token.services, services)?;
+            self.state.acl.group_tokens.insert(*id, GroupToken { services, ..token.clone() });
+        }
+        Ok(())
+    }
+
+    /// Keeps what an operator has added to the token.
+    fn add_service_identities(&mut self, accessor: Uuid, mut identities: Vec<ServiceIdentity>) {
+        let Some(stored) = self.state.acl.tokens.get(&accessor) else { return };
+        let mut token = Token::clone(&stored.value);
+        identities.retain(|identity| !token.identities.services.contains(identity));
+        token.identities.services.extend(identities);
+        self.put_token(token);
+    }
+
     /// Creates or replaces the ACL tokens of a machine's services.
-    fn machine_issue(&mut self, node: &NodeName, root: &str, tokens: &BTreeMap<String, (Uuid, SecretHash)>) -> Changed {
+    pub(super) fn machine_issue(
+        &mut self,
+        node: &NodeName,
+        root: &str,
+        tokens: &BTreeMap<String, (Uuid, SecretHash)>,
+    ) -> Changed {
         let machine = self.state.acl.machines.get(node).filter(|machine| machine.root == root);
         let mut machine = machine.cloned().ok_or_else(|| format!("the machine {node} was removed"))?;
 
@@ -118,6 +182,7 @@ impl Txn {
     pub(super) fn remove_machine_of(&mut self, accessor: Uuid) {
         let machine = self.state.acl.machines.iter().find(|(_, machine)| machine.agent_token == accessor);
         if let Some(node) = machine.map(|(node, _)| node.clone()) {
+            self.bar_from_group(&node);
             self.remove_machine(&node);
         }
     }
@@ -133,6 +198,7 @@ impl Txn {
         }
 
         self.state.acl.machines = former.acl.machines.clone();
+        self.state.acl.group_tokens = former.acl.group_tokens.clone();
         let accessors = former
             .acl
             .machines
@@ -143,7 +209,7 @@ impl Txn {
         }
     }
 
-    fn remove_machine(&mut self, node: &NodeName) {
+    pub(super) fn remove_machine(&mut self, node: &NodeName) {
         let Some(machine) = self.state.acl.machines.remove(node) else { return };
         for accessor in machine.service_tokens.into_values().chain([machine.agent_token]) {
             self.remove_token_of(node, accessor);

@@ -48,6 +48,9 @@ impl Txn {
             self.rule_delete(id);
         }
 
+        // They would accept the JWTs of a later auth method with this name.
+        self.remove_group_tokens(|token| token.jwt().is_some_and(|jwt| jwt.auth_method == name));
+
         for accessor in self.state.tokens_of_method(name) {
             self.remove_token(accessor);
         }

@@ -2,6 +2,7 @@
 
 mod copy;
 mod machine;
+mod machine_group;
 mod method;
 mod policy;
 mod role;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 use weft_model::acl::{
-    AclOp, AuthMethod, BindType, BindingRule, MachineGrant, MachineOp, MachineRequest, Policy, Role, SecretHash, Token,
-    TokenForm,
+    AclOp, AuthMethod, BindType, BindingRule, Grantee, GroupJoin, GroupToken, MachineGrant, MachineOp, MachineRequest,
+    Policy, Role, SecretHash, Token, TokenForm,
 };
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::backup::BackupOp;
@@ -31,6 +31,7 @@ use weft_state::StateView;
 use weft_state::history::BYTES_MAX;
 
 use super::run::{Run, replicate};
+use crate::machine_groups::group_token;
 use crate::support::extras::{coordinate, event, query};
 use crate::support::sessions::{lock, session, set, sid};
 use crate::support::{check_of, register, with_ca};
@@ -47,6 +48,7 @@ pub(super) const LIFECYCLES: &[(Step, Step)] = &[
     (report_backup, forget_backup),
     (create_acl, delete_acl),
     (create_machine, delete_machine),
+    (create_group, delete_group),
     (create_holder, revoke_holder),
     (report_edges, forget_edges),
     (create_datacenter, delete_datacenter),
@@ -343,6 +345,32 @@ fn create_machine(run: &mut Run, names: &Names) {
 
 fn delete_machine(run: &mut Run, names: &Names) {
     run.acl(AclOp::Machine(Box::new(MachineOp::Remove(names.name("")))));
+}
+
+fn create_group(run: &mut Run, names: &Names) {
+    // The first token is revoked, and the second one expires.
+    for (part, expires) in [(0, None), (1, Some(run.now.plus(MINUTE)))] {
+        let token = GroupToken { group: names.name(""), expires, ..group_token() };
+        run.write(MachineOp::InviteGroup { id: names.id(part), token });
+    }
+
+    run.write(MachineOp::JoinGroup(GroupJoin {
+        token: names.id(0),
+        request: MachineRequest { node: names.name("-1"), agent_token: names.secret(2), ..MachineRequest::default() },
+        instance: None,
+        datacenter: "dc1".into(),
+        accessor: names.id(2),
+        service_accessors: Vec::new(),
+    }));
+    let services = [(names.name(""), ServiceKind::Typical)].into();
+    run.write(MachineOp::Grant { to: Grantee::Group(names.name("")), services });
+    run.write(register(&names.name::<String>("-1"), "web", "web"));
+    issue_leaf(run, names, names.id(2));
+}
+
+fn delete_group(run: &mut Run, names: &Names) {
+    run.write(MachineOp::Retire { node: names.name("-1"), agent_token: names.id(2) });
+    run.write(MachineOp::RevokeGroupToken(names.id(0)));
 }
 
 fn create_holder(run: &mut Run, names: &Names) {
