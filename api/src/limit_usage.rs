@@ -13,6 +13,7 @@ use weft_mesh::restrictions::{ALL_PERMISSIONS_MAX, COMPILED_BYTES_MAX, UPSTREAMS
 use weft_mesh::{authz, exposed_checks};
 use weft_metrics::limits::{self, Limit, Usage};
 use weft_model::NodeName;
+use weft_model::acl::{GROUP_TOKENS_MAX, MACHINE_SERVICES_MAX};
 use weft_model::backup::JOBS_MAX;
 use weft_model::ca::Revocation;
 use weft_model::catalog::TransparentProxy;
@@ -32,7 +33,6 @@ use weft_snapshot::archive::STATE_MAX_BYTES;
 use weft_state::{State, StateView, change_size, row_size};
 
 use crate::limits::ENTRY_MAX_BYTES;
-use crate::v1::machines::SERVICES_MAX;
 
 /// The limits of this agent's process and node.
 pub(crate) async fn of_agent(host: &Host) -> Vec<Usage> {
@@ -82,7 +82,14 @@ fn of_state(state: &State) -> Vec<Usage> {
         all.push(Limit::UpstreamsOfProxy.usage(count, UPSTREAMS_MAX).of(id));
     }
     for (node, machine) in view.machines() {
-        all.push(Limit::ServicesOfMachine.usage(machine.services.len(), SERVICES_MAX).of(node));
+        all.push(Limit::ServicesOfMachine.usage(machine.services.len(), MACHINE_SERVICES_MAX).of(node));
+    }
+    let group_tokens =
+        Vec::from_iter(view.group_tokens().values().filter(|token| !token.has_expired(weft_host::now())));
+    all.push(Limit::GroupTokens.usage(group_tokens.len(), GROUP_TOKENS_MAX));
+    for (group, size) in view.group_sizes() {
+        let limits = group_tokens.iter().filter(|token| token.group == group).map(|token| token.machines_max);
+        all.extend(limits.max().map(|limit| Limit::MachinesOfGroup.usage(size, limit).of(group)));
     }
 
     if state.level() < REVOCATION_ROWS {

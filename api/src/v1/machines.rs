@@ -1,33 +1,32 @@
 //! `/v1/weft/machines`: the join tokens of client agents, and the machines that have used one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::StatusCode;
 use uuid::Uuid;
-use weft_model::acl::{MachineGrant, MachineOp, MachineServices, is_identity_name};
+use weft_mesh::Notice;
+use weft_model::acl::{
+    Grantee, MACHINE_NAME_MAX, MACHINE_SERVICES_MAX, MachineGrant, MachineOp, MachineServices, combine_services,
+    is_identity_name,
+};
 use weft_model::catalog::ServiceKind;
 use weft_model::command::Target;
 use weft_model::names::{SERVERS, namespace};
-use weft_model::revocation::Deletion;
+use weft_model::revocation::{Closes, Deletion};
 use weft_model::secret::Secret;
 use weft_model::{Command, GoDuration, NodeName, rfc3339};
 use weft_state::wire::service::ServiceTokensAnswer;
-use weft_state::{StateView, secret_hash};
+use weft_state::{State, StateView, secret_hash};
 
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::connect::revocation;
 use crate::wire::datacenters::JoinTokenAnswer;
-use crate::wire::machine::{MachineRow, MachineTokenRequest};
+use crate::wire::machine::{ChangedMachines, MachineGrantRequest, MachineRow, MachineTokenRequest};
 
 const TTL_DEFAULT: GoDuration = GoDuration(Duration::from_secs(3600));
-
-/// The most services and gateways of one machine.
-pub(crate) const SERVICES_MAX: usize = 256;
-
-/// The longest name, in bytes. The name of a service becomes part of a file name.
-const NAME_MAX: usize = 200;
 
 const GATEWAYS: [ServiceKind; 4] =
     [ServiceKind::MeshGateway, ServiceKind::ApiGateway, ServiceKind::IngressGateway, ServiceKind::TerminatingGateway];
@@ -40,10 +39,12 @@ pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
         ..MachineRow::default()
     };
 
-    let joined = view
-        .machines()
-        .iter()
-        .map(|(node, machine)| MachineRow { joined_at: Some(rfc3339(machine.joined)), ..row(node, &machine.services) });
+    let joined = view.machines().iter().map(|(node, machine)| MachineRow {
+        joined_at: Some(rfc3339(machine.joined)),
+        group: machine.group().map(str::to_owned),
+        remove_after: machine.remove_after().map(|time| GoDuration(time).to_string()),
+        ..row(node, &machine.services)
+    });
 
     let unused = view.machine_grants().iter().filter(|(_, grant)| grant.expires > weft_host::now());
     let unused = unused.map(|(node, grant)| MachineRow {
@@ -58,14 +59,10 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
     let request: MachineTokenRequest = call.decode()?;
     check_name("Node", &request.node)?;
     let node = NodeName::from(request.node.as_str());
-    let services = services(&request)?;
+    let services = services(&request.services, &request.gateways)?;
     let ttl = super::datacenters::token_ttl(&request.ttl, TTL_DEFAULT)?;
 
-    if !call.host.access.enabled() {
-        return Err(conflict(
-            "join tokens of machines need ACLs: set acl.enabled on the servers, or configure new ones with `weft init`",
-        ));
-    }
+    require_acls(&call)?;
     let state = call.caught_up().await?;
     if is_server(&StateView::new(&state), &node) {
         return Err(conflict(format!("Node: {node} is a server: choose another name")));
@@ -78,10 +75,71 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
 
     let secret = Secret::from(Uuid::new_v4().to_string().as_str());
     let grant = MachineGrant { secret: secret_hash(&secret), services, expires: weft_host::now().plus(ttl) };
-    let token =
-        call.host.server()?.cluster.machine_token(node.clone(), secret).map_err(|error| conflict(error.to_string()))?;
+    let token = call
+        .host
+        .server()?
+        .cluster
+        .machine_token(node.clone(), secret, None)
+        .map_err(|error| conflict(error.to_string()))?;
     call.propose(MachineOp::Invite { node, grant }.into()).await?;
     Ok(Answer::json(JoinTokenAnswer { token }))
+}
+
+/// Lets a joined machine, or a group, run further services.
+pub(crate) async fn grant(call: ApiCall) -> ApiResult {
+    let request: MachineGrantRequest = call.decode()?;
+    let services = services(&request.services, &request.gateways)?;
+    if services.is_empty() {
+        return Err(ApiError::bad_request("Services: expected at least one service or gateway"));
+    }
+    let to = match (request.node, request.group) {
+        (Some(node), None) => Grantee::Machine(node.into()),
+        (None, Some(group)) => Grantee::Group(group),
+        (None, None) | (Some(_), Some(_)) => return Err(ApiError::bad_request("Node: expected either Node or Group")),
+    };
+
+    let state = call.caught_up().await?;
+    require_known(&StateView::new(&state), &to)?;
+    check_grant(&StateView::new(&state), &to, &services)?;
+    let nodes = StateView::new(&state).machines_of(&to).iter().map(|(node, _)| node.to_string()).collect();
+    call.propose(MachineOp::Grant { to, services }.into()).await?;
+    Ok(Answer::json(ChangedMachines { nodes }))
+}
+
+fn check_grant(view: &StateView<'_>, grantee: &Grantee, added: &MachineServices) -> Result<(), ApiError> {
+    let mut present = Vec::from_iter(view.machines_of(grantee).into_iter().map(|(_, machine)| &machine.services));
+    if let Grantee::Group(group) = grantee {
+        present.extend(view.group_tokens().values().filter(|token| token.group == *group).map(|token| &token.services));
+    }
+
+    for services in present {
+        combine_services(services, added).map_err(|error| conflict(error.to_string()))?;
+    }
+    Ok(())
+}
+
+pub(super) fn require_known(view: &StateView<'_>, grantee: &Grantee) -> Result<(), ApiError> {
+    if !view.machines_of(grantee).is_empty() {
+        return Ok(());
+    }
+    match grantee {
+        Grantee::Group(group) if view.group_tokens().values().any(|token| token.group == *group) => Ok(()),
+        Grantee::Group(group) => {
+            Err(ApiError::not_found(format!("No group has the name {group}: see `weft machine tokens`")))
+        }
+        Grantee::Machine(node) => {
+            Err(ApiError::not_found(format!("No machine has joined as {node}: see `weft machine list`")))
+        }
+    }
+}
+
+pub(super) fn require_acls(call: &ApiCall) -> Result<(), ApiError> {
+    if !call.host.access.enabled() {
+        return Err(conflict(
+            "join tokens of machines need ACLs: set acl.enabled on the servers, or configure new ones with `weft init`",
+        ));
+    }
+    Ok(())
 }
 
 /// Revokes a machine's credentials and its unused join token.
@@ -94,22 +152,46 @@ pub(crate) async fn remove(call: ApiCall) -> ApiResult {
     }
 
     let closes = revocation::wanted(&call, &state)?;
-    let deletion = Deletion::Machine(node.clone());
     if !has_joined {
-        revocation::delete(&call, deletion, None).await?;
+        revocation::delete(&call, Deletion::Machine(node), None).await?;
         return Ok(Answer::json(true));
     }
+
+    if let Some(member) = StateView::new(&state).machines().get(&node).and_then(|machine| machine.member.as_ref())
+        && StateView::new(&state)
+            .group_tokens()
+            .get(&member.token)
+            .is_some_and(|token| !token.has_expired(weft_host::now()))
+    {
+        let reason = format!(
+            "whoever controls it can join as a new machine until you run `weft machine revoke {}`",
+            member.token
+        );
+        call.notices.note(Notice::new(format!("machine {node}").as_str(), reason));
+    }
+    remove_joined(&call, &state, node, closes).await?;
+    Ok(Answer::json(true))
+}
+
+/// Revokes the credentials of a machine, and deregisters its node.
+pub(super) async fn remove_joined(
+    call: &ApiCall,
+    state: &State,
+    node: NodeName,
+    closes: Option<Closes>,
+) -> Result<(), ApiError> {
+    let deletion = Deletion::Machine(node.clone());
     if closes.is_none() {
-        revocation::note_valid(&call, &state, &format!("machine {node}"), state.tokens_deleted_by(&deletion));
+        revocation::note_valid(call, state, &format!("machine {node}"), state.tokens_deleted_by(&deletion));
     }
 
     // With older servers, the revocation is a second write. The node is deregistered even if that one fails.
-    let deleted = revocation::delete(&call, deletion, closes).await;
+    let deleted = revocation::delete(call, deletion, closes).await;
     let is_removed = deleted.is_ok() || !StateView::new(&call.host.store.current()).machines().contains_key(&node);
-    if is_removed && !is_server(&StateView::new(&state), &node) {
+    if is_removed && !is_server(&StateView::new(state), &node) {
         call.propose(Command::Deregister { node, target: Target::Node }).await?;
     }
-    deleted.map(|()| Answer::json(true))
+    deleted
 }
 
 pub(crate) fn token_directory(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
@@ -118,14 +200,14 @@ pub(crate) fn token_directory(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
 }
 
 /// Validates the services and gateways that a machine may run, and returns the kind of each.
-fn services(request: &MachineTokenRequest) -> Result<MachineServices, ApiError> {
+pub(super) fn services(names: &[String], gateways: &BTreeMap<String, String>) -> Result<MachineServices, ApiError> {
     let mut services = MachineServices::new();
-    for name in &request.services {
+    for name in names {
         check_name("Services", namespace::split(name).1)?;
         services.insert(name.clone(), ServiceKind::Typical);
     }
 
-    for (name, kind) in &request.gateways {
+    for (name, kind) in gateways {
         check_name("Gateways", namespace::split(name).1)?;
         let Some(kind) = GATEWAYS.into_iter().find(|known| known.as_str() == kind) else {
             let expected = GATEWAYS.map(ServiceKind::as_str).join(", ");
@@ -139,19 +221,19 @@ fn services(request: &MachineTokenRequest) -> Result<MachineServices, ApiError> 
     if services.contains_key(SERVERS) {
         return Err(ApiError::bad_request(format!("Services: {SERVERS} is the service of the servers: remove it")));
     }
-    if services.len() > SERVICES_MAX {
+    if services.len() > MACHINE_SERVICES_MAX {
         let found = services.len();
-        return Err(ApiError::bad_request(format!("Services: expected at most {SERVICES_MAX}, found {found}")));
+        return Err(ApiError::bad_request(format!("Services: expected at most {MACHINE_SERVICES_MAX}, found {found}")));
     }
     Ok(services)
 }
 
 fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
-    if is_identity_name(name) && name.len() <= NAME_MAX {
+    if is_identity_name(name) && name.len() <= MACHINE_NAME_MAX {
         return Ok(());
     }
     Err(ApiError::bad_request(format!(
-        "{field}: expected up to {NAME_MAX} lowercase letters and digits, with '-' or '_' between them, found {name:?}"
+        "{field}: expected up to {MACHINE_NAME_MAX} lowercase letters and digits, with '-' or '_' between them, found {name:?}"
     )))
 }
 
@@ -163,6 +245,6 @@ fn exists(view: &StateView<'_>, node: &NodeName) -> bool {
     view.node(node).is_some() || view.machines().contains_key(node)
 }
 
-fn conflict(why: impl Into<String>) -> ApiError {
+pub(super) fn conflict(why: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, why)
 }

@@ -74,7 +74,7 @@ impl Client {
         let Some(name) = names.find(|name| known.iter().any(|known| known == name)) else {
             return Err(Failure::new(format!(
                 "the join token of this machine did not name the service {service:?}: give a token with --token-file, or \
-                 restart the agent with a new token from `weft machine token --replace`"
+                 have an operator run `weft machine grant NODE --service {service}`"
             )));
         };
         self.with_token_of(name)

@@ -6,6 +6,7 @@ use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 use weft_host::Reload;
+use weft_settings::machine::MachineConfig;
 use weft_settings::{ClusterConfig, Config};
 
 use crate::app::Agent;
@@ -53,7 +54,8 @@ async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
         stop = signals.stop() => {
             tracing::info!("shutting down");
             systemd::stopping();
-            if stop.leaves(&config.cluster) {
+            let is_ephemeral = config.machine.as_ref().is_some_and(MachineConfig::is_ephemeral);
+            if stop.leaves(&config.cluster) || (is_ephemeral && systemd::is_powering_off()) {
                 tokio::select! {
                     left = agent.leave() => if let Err(error) = left {
                         tracing::warn!("cannot leave the cluster: {error:#}");

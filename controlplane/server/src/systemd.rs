@@ -1,5 +1,6 @@
 //! Notifies systemd of the agent's status, for units with `Type=notify`. Without `NOTIFY_SOCKET` this has no effect.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use sd_notify::NotifyState;
@@ -44,6 +45,12 @@ pub(crate) fn reloaded() {
 /// Reports that the agent is shutting down.
 pub(crate) fn stopping() {
     notify(&[NotifyState::Stopping]);
+}
+
+/// Whether the agent stops because its machine is powered off, rather than for a restart or a reboot. `weft.service`
+/// then creates this file.
+pub(crate) fn is_powering_off() -> bool {
+    Path::new("/run/weft-powering-off").exists()
 }
 
 fn notify(state: &[NotifyState<'_>]) {

@@ -15,6 +15,7 @@ mod join_secret;
 mod leaving;
 mod listeners;
 mod log_gap;
+mod machine_groups;
 mod machines;
 mod peering;
 mod proxies;

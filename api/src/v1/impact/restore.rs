@@ -144,6 +144,14 @@ pub(crate) fn notes(before: &State, after: &State) -> Vec<String> {
         ));
     }
 
+    let group_tokens = StateView::new(after).group_tokens();
+    if !group_tokens.is_empty() && group_tokens != StateView::new(before).group_tokens() {
+        notes.push(format!(
+            "the snapshot's {} group tokens are valid, also those that were revoked since: see `weft machine tokens`",
+            group_tokens.len()
+        ));
+    }
+
     if let Some(names) = revived::summary(after, &|object| after.has_changed_back(object)) {
         notes.push(format!(
             "later changes are undone: {names}. `weft operator revived` lists them until they are written again"

@@ -569,7 +569,12 @@ impl ServerCluster for Members {
         vec!["n2 at 127.0.0.2:8300 (weft 0.1.0)".to_owned()]
     }
 
-    fn machine_token(&self, _: NodeName, _: Secret) -> Result<String, ClusterError> {
+    fn machine_token(
+        &self,
+        _: NodeName,
+        _: Secret,
+        _: Option<weft_model::acl::GroupTicket>,
+    ) -> Result<String, ClusterError> {
         Err(ClusterError::Refused("this test has no server port".to_owned()))
     }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use weft_access::Known;
 use weft_calls::Call;
 use weft_membership::coordinates::Coordinates;
-use weft_model::acl::{MachineRequest, SecretHash};
+use weft_model::acl::{GroupTicket, MachineRequest, SecretHash};
 use weft_model::catalog::{Node, Service};
 use weft_model::command::Target;
 use weft_model::coordinate::NodeCoordinate;
@@ -62,8 +62,11 @@ pub const RENEW: Call<HeldTokens, Renewal> = Call::new("/weft/client/renew");
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JoinRequest {
+    /// The secret of the join token, or the JWT of the platform.
     pub secret: Secret,
     pub request: MachineRequest,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<GroupTicket>,
 }
 
 /// The tokens that a machine has, by service.

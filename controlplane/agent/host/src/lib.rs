@@ -36,6 +36,7 @@ use weft_ca::seal::Keyring;
 use weft_calls::AllServers;
 use weft_mesh::Mesh;
 use weft_metrics::Telemetry;
+use weft_model::acl::GroupTicket;
 use weft_model::ca::{CaConfig, Leaf};
 use weft_model::catalog::Node;
 use weft_model::health::CheckStatus;
@@ -382,10 +383,12 @@ pub trait ServerCluster: Send + Sync {
     fn below(&self, level: u32) -> Vec<String>;
 
     /// The text of a machine's join token, with the addresses and the CAs of the servers.
+    /// With `group`, `node` is the name of the group.
     ///
     /// # Errors
     /// No machine could verify the servers.
-    fn machine_token(&self, node: NodeName, secret: Secret) -> Result<String, ClusterError>;
+    fn machine_token(&self, node: NodeName, secret: Secret, group: Option<GroupTicket>)
+    -> Result<String, ClusterError>;
 
     /// The snapshot encryption keys, derived from the join secrets. New snapshots are encrypted with the first key; all
     /// keys are tried for decryption.

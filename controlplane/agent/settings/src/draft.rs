@@ -63,6 +63,8 @@ pub(super) struct Draft {
     pub(super) http_connections_per_client: Option<usize>,
     pub(super) ports: Ports,
     pub(super) log: LogDraft,
+    pub(super) join_jwt_command: Option<Vec<String>>,
+    pub(super) join_jwt_file: Option<PathBuf>,
     pub(super) join_token_file: Option<PathBuf>,
     pub(super) service_token_dir: Option<PathBuf>,
     pub(super) pid_file: Option<PathBuf>,

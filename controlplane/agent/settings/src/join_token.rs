@@ -8,6 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use weft_model::Datacenter;
+use weft_model::acl::GroupTicket;
 use weft_model::secret::Secret;
 
 use crate::machine::Membership;
@@ -15,6 +16,7 @@ use crate::machine::Membership;
 /// The beginning of a token's text, with the version of its format.
 const DATACENTER: &str = "weft-join-1.";
 const MACHINE: &str = "weft-machine-1.";
+const GROUP: &str = "weft-group-1.";
 
 /// The contents of a datacenter's join token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,8 +34,12 @@ pub struct JoinToken {
 /// The contents of a machine's join token. The services that it names are in the state of the servers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MachineToken {
+    /// In the text of a group's token, the node is the name of the group.
     pub membership: Membership,
+    /// Empty if the machines of a group present a JWT instead.
     pub secret: Secret,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<GroupTicket>,
 }
 
 /// Why a join token cannot be used. The message never repeats the token.
@@ -68,7 +74,7 @@ impl JoinToken {
     /// # Errors
     /// The text is not a datacenter's join token. The error does not repeat it.
     pub fn decode(text: &str) -> Result<Self, JoinTokenError> {
-        if text.trim_start().starts_with(MACHINE) {
+        if [MACHINE, GROUP].iter().any(|prefix| text.trim_start().starts_with(*prefix)) {
             return Err(JoinTokenError::ForMachine);
         }
         decode(DATACENTER, text).map_err(JoinTokenError::InvalidDatacenterToken)
@@ -76,8 +82,12 @@ impl JoinToken {
 }
 
 impl MachineToken {
+    pub fn is_ephemeral(&self) -> bool {
+        self.group.is_some_and(|ticket| ticket.is_ephemeral)
+    }
+
     pub fn encode(&self) -> String {
-        encode(MACHINE, self)
+        encode(if self.group.is_some() { GROUP } else { MACHINE }, self)
     }
 
     /// # Errors
@@ -86,7 +96,8 @@ impl MachineToken {
         if text.trim_start().starts_with(DATACENTER) {
             return Err(JoinTokenError::ForDatacenter);
         }
-        decode(MACHINE, text).map_err(JoinTokenError::InvalidMachineToken)
+        let prefix = if text.trim_start().starts_with(GROUP) { GROUP } else { MACHINE };
+        decode(prefix, text).map_err(JoinTokenError::InvalidMachineToken)
     }
 }
 
@@ -96,7 +107,7 @@ impl MachineToken {
 /// The text is a join token.
 pub fn check_token_path(path: &str) -> Result<(), JoinTokenError> {
     // The JSON of every token begins with `{"`, which is `eyJ` in base64.
-    if [DATACENTER, MACHINE].iter().any(|prefix| path.contains(&format!("{prefix}eyJ"))) {
+    if [DATACENTER, MACHINE, GROUP].iter().any(|prefix| path.contains(&format!("{prefix}eyJ"))) {
         Err(JoinTokenError::NotAPath)
     } else {
         Ok(())

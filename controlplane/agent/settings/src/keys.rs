@@ -171,6 +171,8 @@ const KEYS: &[(&str, Read)] = &[
     ("http_config.reveal_certificate_keys", |draft, value| {
         read::into(&mut draft.http.reveals_certificate_keys, read::boolean(value))
     }),
+    ("join_jwt_command", |draft, value| set(&mut draft.join_jwt_command, read::texts(value))),
+    ("join_jwt_file", |draft, value| file(&mut draft.join_jwt_file, value)),
     ("join_token_file", |draft, value| token_file(&mut draft.join_token_file, value)),
     ("key_file", |draft, value| file(&mut draft.tls.key, value)),
     ("leave_on_terminate", |draft, value| set(&mut draft.leave_on_terminate, read::boolean(value))),

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use weft_model::acl::SecretHash;
+use weft_model::acl::{SecretHash, is_name_in_group};
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Faults, NodeName, decode};
@@ -15,6 +15,9 @@ use crate::{Flags, MachineToken};
 
 /// The file with the [`Credentials`], in the data directory.
 pub const CREDENTIALS_FILE: &str = "machine.json";
+
+/// The credentials of a join whose outcome is not known yet. With them, the agent can ask again after a crash.
+pub const PENDING_FILE: &str = "machine.pending.json";
 
 /// The default of `join_token_file`, in a configuration directory.
 const TOKEN_FILE: &str = "join.token";
@@ -32,6 +35,26 @@ pub struct MachineConfig {
     pub saved: Option<Credentials>,
     pub data_dir: PathBuf,
     pub service_token_dir: PathBuf,
+    /// Set if the token needs a JWT.
+    pub jwt: Option<JwtSource>,
+}
+
+/// Where a machine gets the JWT of its platform.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JwtSource {
+    File(PathBuf),
+    Command { program: String, arguments: Vec<String> },
+}
+
+impl MachineConfig {
+    /// Whether the servers remove this machine when it leaves.
+    #[must_use]
+    pub fn is_ephemeral(&self) -> bool {
+        match &self.saved {
+            Some(saved) => saved.is_ephemeral,
+            None => self.token.as_ref().is_some_and(MachineToken::is_ephemeral),
+        }
+    }
 }
 
 /// A machine's name, and how it finds and verifies its servers.
@@ -54,6 +77,8 @@ pub struct Credentials {
     pub key: Secret,
     pub agent_token: Secret,
     pub service_tokens: BTreeMap<String, Secret>,
+    #[serde(default)]
+    pub is_ephemeral: bool,
 }
 
 impl Credentials {
@@ -77,6 +102,9 @@ pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -
         if draft.join_token_file.is_some() {
             faults.say("join_token_file: only client agents join with a token: configure a server with `weft init`");
         }
+        if draft.join_jwt_file.is_some() || draft.join_jwt_command.is_some() {
+            faults.say("join_jwt_file, join_jwt_command: only client agents join with a JWT: remove this setting");
+        }
         return None;
     }
 
@@ -85,7 +113,18 @@ pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -
         Credentials::read(&file).map_err(|fault| faults.say(format!("{}: {fault}", file.display()))).ok()?
     });
 
-    let token = token(draft, source, saved.is_some(), faults);
+    let mut token = token(draft, source, saved.is_some(), faults);
+    let mut jwt = None;
+    if let Some(MachineToken { membership, group: Some(ticket), .. }) = &mut token {
+        membership.node = match &saved {
+            Some(saved) => saved.membership.node.clone(),
+            None => name_in_group(membership.node.as_str(), draft, faults),
+        };
+        if ticket.needs_jwt {
+            jwt = jwt_source(draft, faults);
+        }
+    }
+
     let token_membership = token.as_ref().map(|token| &token.membership);
     let membership = saved.as_ref().map(|saved| &saved.membership).or(token_membership)?;
     let Membership { datacenter, node, servers, .. } = membership;
@@ -113,7 +152,40 @@ pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -
 
     let data_dir = draft.data_dir.clone()?;
     let dir = draft.service_token_dir.clone().unwrap_or_else(|| default_token_dir(&data_dir));
-    Some(MachineConfig { token, saved, data_dir, service_token_dir: std::path::absolute(&dir).unwrap_or(dir) })
+    Some(MachineConfig { token, saved, jwt, data_dir, service_token_dir: std::path::absolute(&dir).unwrap_or(dir) })
+}
+
+/// The node name of a new machine. It is random by default, because images and reused addresses repeat host names.
+fn name_in_group(group: &str, draft: &Draft, faults: &mut Faults) -> NodeName {
+    if let Some(name) = &draft.node_name {
+        if !is_name_in_group(name, group) {
+            faults.say(format!(
+                "node_name: expected {group}- followed by lowercase letters, digits, '-' or '_', found {name:?}: \
+                 without this setting, the name is random"
+            ));
+        }
+        return name.as_str().into();
+    }
+
+    // The join reports a damaged file.
+    let pending = draft.data_dir.as_ref().and_then(|dir| Credentials::read(&dir.join(PENDING_FILE)).ok()?);
+    match pending {
+        Some(pending) if is_name_in_group(pending.membership.node.as_str(), group) => pending.membership.node,
+        Some(_) | None => format!("{group}-{:012x}", rand::random::<u64>() >> 16).into(),
+    }
+}
+
+fn jwt_source(draft: &Draft, faults: &mut Faults) -> Option<JwtSource> {
+    match (&draft.join_jwt_file, draft.join_jwt_command.as_deref().unwrap_or_default()) {
+        (Some(file), []) => Some(JwtSource::File(file.clone())),
+        (None, [program, arguments @ ..]) => {
+            Some(JwtSource::Command { program: program.clone(), arguments: arguments.to_vec() })
+        }
+        (None, []) | (Some(_), [_, ..]) => {
+            faults.say("the join token needs a JWT of the platform: set either join_jwt_file or join_jwt_command");
+            None
+        }
+    }
 }
 
 /// The join token. An agent that has joined starts without one too.

@@ -211,6 +211,7 @@ impl AgentHandler {
         self.store.propose(command).await.map_err(|error| unavailable(error.to_string()))?;
         self.last_seen.remove(&beat.node);
         tracing::info!(node = %beat.node, "client agent has left");
+        self.retire_if_ephemeral(&beat.node);
         Ok(())
     }
 

@@ -21,13 +21,17 @@ impl AgentHandler {
     /// Uses up a join token. A request without a valid one writes nothing.
     pub(super) async fn join(
         &self,
-        JoinRequest { secret, request }: JoinRequest,
+        JoinRequest { secret, request, group }: JoinRequest,
         remote: IpAddr,
     ) -> Result<(), AgentError> {
         if request.root.len() > ROOT_MAX {
             return Err(format!("root: expected at most {ROOT_MAX} bytes").into());
         }
         self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
+        if let Some(ticket) = group {
+            return self.join_group(ticket.id, secret, request, remote).await;
+        }
+
         let secret = secret_hash(&secret);
         let grant = StateView::new(&self.store.current()).check_machine_join(&secret, &request, weft_host::now());
         if grant.map_err(|error| forbidden(error.to_string()))?.is_some() {
@@ -93,7 +97,7 @@ impl AgentHandler {
         }
     }
 
-    async fn propose(&self, op: MachineOp) -> Result<(), AgentError> {
+    pub(super) async fn propose(&self, op: MachineOp) -> Result<(), AgentError> {
         match self.store.propose(op.into()).await {
             Ok(_) => Ok(()),
             Err(ProposeError::Refused(ApplyError::Refused(why))) => Err(forbidden(why)),
@@ -102,6 +106,6 @@ impl AgentHandler {
     }
 }
 
-fn forbidden(why: String) -> AgentError {
+pub(super) fn forbidden(why: String) -> AgentError {
     AgentError(StatusCode::FORBIDDEN, why)
 }

@@ -7,6 +7,7 @@
 
 mod handler;
 mod listener;
+mod machine_groups;
 mod machines;
 
 pub(crate) use handler::AgentHandler;

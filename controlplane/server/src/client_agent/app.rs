@@ -180,7 +180,7 @@ async fn servers(
         let mut machine = Machine::open(config, machine, acl, tokens.clone()).await?;
         let servers = servers_with(machine.tls.tls());
         machine.connect(&servers).await;
-        tasks.spawn("machine credentials", machine.keep_fresh(servers.clone()));
+        tasks.spawn("machine credentials", machine.keep_fresh(servers.clone(), config.clone()));
         return Ok(servers);
     }
 

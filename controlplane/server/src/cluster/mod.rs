@@ -23,6 +23,7 @@ use weft_host::{
 use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::formation::Formation;
 use weft_membership::node;
+use weft_model::acl::GroupTicket;
 use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::feature::LEVEL;
@@ -194,7 +195,12 @@ impl ServerCluster for LocalCluster {
         self.formation.servers_below_level(level, &self.raft)
     }
 
-    fn machine_token(&self, node: NodeName, secret: Secret) -> Result<String, ClusterError> {
+    fn machine_token(
+        &self,
+        node: NodeName,
+        secret: Secret,
+        group: Option<GroupTicket>,
+    ) -> Result<String, ClusterError> {
         if !self.tls.is_lasting {
             let why = "this server has no join secret, so machines could not verify it after a restart: run `weft \
                        keygen` and start it with --encrypt-file";
@@ -204,7 +210,7 @@ impl ServerCluster for LocalCluster {
         let datacenter = self.node.datacenter.clone();
         let servers = self.peers().into_iter().collect();
         let membership = Membership { datacenter, node, servers, roots: self.tls.roots() };
-        Ok(MachineToken { membership, secret }.encode())
+        Ok(MachineToken { membership, secret, group }.encode())
     }
 
     fn seal_keys(&self) -> Vec<SealKey> {

@@ -39,9 +39,7 @@ pub enum InterpolationError {
 /// Validates a binding rule against the variables that its auth method provides.
 pub fn check(rule: &BindingRule, variables: &Verified) -> Result<(), BindingRuleError> {
     if !rule.selector.is_empty() {
-        weft_mesh::restrictions::check_filter_size("Selector", &rule.selector)
-            .map_err(|faults| BindingRuleError::SelectorTooLarge(faults.to_string()))?;
-        selector(rule, variables).map_err(BindingRuleError::Selector)?;
+        check_selector(&rule.selector, variables)?;
     }
 
     fill_in(&rule.bind_name, variables).map_err(BindingRuleError::BindName)?;
@@ -49,6 +47,13 @@ pub fn check(rule: &BindingRule, variables: &Verified) -> Result<(), BindingRule
         fill_in(variable, variables).map_err(BindingRuleError::BindVars)?;
     }
     Ok(())
+}
+
+/// Validates a selector against the variables that an auth method provides.
+pub fn check_selector(text: &str, variables: &Verified) -> Result<(), BindingRuleError> {
+    weft_mesh::restrictions::check_filter_size("Selector", text)
+        .map_err(|faults| BindingRuleError::SelectorTooLarge(faults.to_string()))?;
+    selector(text, variables).map(drop).map_err(BindingRuleError::Selector)
 }
 
 /// Adds the grants of a binding rule to a token. A rule whose selector does not match, or whose bound name is invalid
@@ -104,14 +109,19 @@ fn has_own_slashes(template: &str, name: &str) -> bool {
 }
 
 fn holds(rule: &BindingRule, verified: &Verified) -> bool {
-    rule.selector.is_empty() || selector(rule, verified).is_ok_and(|selector| selector.grants(&tree(verified)))
+    rule.selector.is_empty() || selects(&rule.selector, verified)
+}
+
+/// Whether a selector is valid and matches an identity.
+pub fn selects(text: &str, verified: &Verified) -> bool {
+    selector(text, verified).is_ok_and(|selector| selector.grants(&tree(verified)))
 }
 
 /// Parses the selector of a rule. It can only name the variables of this kind of identity: a negated condition on those of
 /// another kind would hold for everybody.
-fn selector(rule: &BindingRule, identity: &Verified) -> Result<Filter, String> {
+fn selector(text: &str, identity: &Verified) -> Result<Filter, String> {
     let is_account = identity.values.keys().any(|name| name.starts_with("serviceaccount."));
-    Ok(Filter::parse(&rule.selector, if is_account { &SERVICE_ACCOUNT } else { &CLAIMS })?)
+    Ok(Filter::parse(text, if is_account { &SERVICE_ACCOUNT } else { &CLAIMS })?)
 }
 
 /// The identity's variables as a JSON object, on which selectors are evaluated: `value.team` becomes a nested field.

@@ -19,7 +19,7 @@ pub(super) const GONE_AFTER: Duration = Duration::from_secs(72 * 3600);
 
 /// A longer pause between two calls of [`FailureDetector::poll`] means that this process was suspended and missed
 /// heartbeats.
-const STALL: Duration = Duration::from_secs(3);
+pub(super) const STALL: Duration = Duration::from_secs(3);
 
 /// The leader's failure detector for client agents. It remembers which agents have failed.
 #[derive(Debug, Default)]

@@ -4,6 +4,7 @@
 //! heartbeats ─> LastSeen ─> leader's LastSeen ─> FailureDetector ─> serfHealth
 //! ```
 
+mod ephemeral;
 mod failure_detector;
 mod last_seen;
 
@@ -11,12 +12,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use weft_calls::{Call, Empty, Handlers};
+use weft_model::acl::MachineOp;
 use weft_model::{Command, NodeName};
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
+use ephemeral::Absences;
 use failure_detector::{FAILED_AFTER, FailureDetector};
 pub use last_seen::LastSeen;
 
@@ -24,6 +28,9 @@ pub use last_seen::LastSeen;
 const REPORT_HEARTBEATS: Call<HeartbeatAges, Empty> = Call::new("clients/heard");
 
 const EVERY: Duration = Duration::from_millis(700);
+
+/// The most machines that one tick removes, so that it does not delay the next one.
+const REMOVALS_MAX: usize = 32;
 
 /// The time limit for reporting heartbeats to the leader.
 const REPORT_MAX: Duration = Duration::from_secs(2);
@@ -37,10 +44,12 @@ pub async fn run(store: Arc<Store>, raft: Arc<Raft>, last_seen: LastSeen) {
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut detector = None;
+    let mut absences = Absences::default();
     loop {
         ticks.tick().await;
         if !raft.leads() {
             detector = None;
+            absences = Absences::default();
             report(&raft, &last_seen).await;
             continue;
         }
@@ -54,6 +63,35 @@ pub async fn run(store: Arc<Store>, raft: Arc<Raft>, last_seen: LastSeen) {
                 tracing::warn!(%error, "cannot write the health of a client agent to the catalog");
             }
         }
+        retire_absent(&mut absences, started.elapsed(), &last_seen, &store).await;
+    }
+}
+
+/// Removes the ephemeral machines that have stayed away.
+async fn retire_absent(absences: &mut Absences, now: Duration, last_seen: &LastSeen, store: &Store) {
+    let state = store.current();
+    let machines = Vec::from_iter(StateView::new(&state).machines());
+    let heard = last_seen.seen_within(FAILED_AFTER);
+
+    let held_before = absences.held;
+    let due = absences.poll(now, &machines, |node| heard.contains_key(node));
+    if absences.held > held_before {
+        tracing::warn!(
+            machines = absences.held,
+            "ephemeral machines fell silent together, so they are kept: if they are gone, run `weft machine prune`"
+        );
+    }
+
+    let retire = |op: MachineOp| {
+        if let MachineOp::Retire { node, .. } = &op {
+            tracing::info!(target: "weft::audit", %node, "removing an ephemeral machine that has stayed away");
+        }
+        store.propose(op.into())
+    };
+    // If a removal fails, the next tick proposes it again.
+    let outcomes = join_all(due.into_iter().take(REMOVALS_MAX).map(retire)).await;
+    if let Some(error) = outcomes.into_iter().find_map(Result::err) {
+        tracing::warn!(%error, "cannot remove an ephemeral machine");
     }
 }
 

@@ -17,14 +17,11 @@ use weft_host::access::AgentToken;
 use weft_membership::agent_tls::MachineTls;
 use weft_model::acl::MachineRequest;
 use weft_model::secret::Secret;
-use weft_settings::machine::{CREDENTIALS_FILE, Credentials, MachineConfig};
+use weft_settings::machine::{CREDENTIALS_FILE, Credentials, JwtSource, MachineConfig, PENDING_FILE};
 use weft_settings::{Config, MachineToken, join_secret};
 use weft_state::secret_hash;
 
-use super::{ANSWER_MAX, files, held_tokens};
-
-/// The credentials of a join whose outcome is not known yet. With them, the agent can ask again after a crash.
-const PENDING_FILE: &str = "machine.pending.json";
+use super::{ANSWER_MAX, files, held_tokens, jwt};
 
 /// The first and the longest pause between two attempts to join.
 const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
@@ -32,8 +29,10 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_
 /// The machine's credentials: new ones if it has an unused join token, and else the saved ones.
 pub(super) async fn credentials(config: &Config, machine: &MachineConfig) -> anyhow::Result<Credentials> {
     let saved = machine.saved.clone();
-    let is_new =
-        |token: &&MachineToken| saved.as_ref().is_none_or(|saved| saved.join_token != secret_hash(&token.secret));
+    // The token of a group replaces no machine, not even this one.
+    let is_new = |token: &&MachineToken| {
+        saved.as_ref().is_none_or(|saved| token.group.is_none() && saved.join_token != secret_hash(&token.secret))
+    };
     let Some(token) = machine.token.as_ref().filter(is_new) else { return saved.context("there is no join token") };
     match (join(config, machine, token).await, saved) {
         (Err(error), Some(saved)) => {
@@ -50,15 +49,22 @@ async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) ->
     let join_token = secret_hash(&token.secret);
     // An interrupted join continues with the same secrets, because the servers may already have accepted them.
     let earlier_attempt = Credentials::read(&pending_file).with_context(|| pending_file.display().to_string())?;
-    let (key, agent_token) = match earlier_attempt.filter(|earlier_attempt| earlier_attempt.join_token == join_token) {
+    let is_continued = |earlier: &Credentials| token.group.is_some() || earlier.join_token == join_token;
+    let (key, agent_token) = match earlier_attempt.filter(is_continued) {
         Some(earlier_attempt) => (earlier_attempt.key, earlier_attempt.agent_token),
         None => (join_secret::generate().as_str().into(), Uuid::new_v4().to_string().as_str().into()),
     };
 
     let service_tokens = machine.saved.as_ref().map(|saved| saved.service_tokens.clone()).unwrap_or_default();
-    let credentials =
-        Credentials { membership: token.membership.clone(), join_token, key, agent_token, service_tokens };
-    let servers = servers(config, token, &credentials)?;
+    let credentials = Credentials {
+        membership: token.membership.clone(),
+        join_token,
+        key,
+        agent_token,
+        service_tokens,
+        is_ephemeral: token.is_ephemeral(),
+    };
+    let servers = servers(config, token, &credentials, defined_services(config), Some("a server of the join token"))?;
     files::save(&pending_file, &credentials)?;
 
     let mut backoff = Backoff::new(RETRY.0, RETRY.1);
@@ -78,28 +84,60 @@ async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) ->
 
     files::save(&machine.data_dir.join(CREDENTIALS_FILE), &credentials)?;
     weft_base::secret_file::remove(&pending_file)?;
-    tracing::info!("joined with the token, which is no longer needed");
+    if token.group.is_some() {
+        tracing::info!(node = %config.node.name, "joined the group");
+    } else {
+        tracing::info!("joined with the token, which is no longer needed");
+    }
     Ok(credentials)
 }
 
-/// The servers of a token. Connecting to one presents the token, after TLS has verified that server.
-fn servers(config: &Config, token: &MachineToken, credentials: &Credentials) -> anyhow::Result<Servers> {
-    let tls = MachineTls::new(config, credentials)?;
+/// Presents the token of a group once more, with the present credentials. This changes nothing if the servers know the machine.
+pub(super) async fn rejoin(config: &Config, token: &MachineToken, credentials: &Credentials) -> anyhow::Result<()> {
+    // A service that was granted to this machine alone must not keep the others out.
+    match servers(config, token, credentials, Vec::new(), None)?.connection().await {
+        // The agent's own connection reports unreachable servers.
+        Ok(_) | Err(RequestError::Unreachable(_) | RequestError::ConnectionLost(_)) => Ok(()),
+        Err(refusal @ RequestError::Refused(..)) => Err(refusal.into()),
+    }
+}
+
+/// The services that the agent registers with the machine's token.
+fn defined_services(config: &Config) -> Vec<String> {
     let has_other_token = config.acl.tokens.contains_key(&AgentToken::Registration);
     let defined = config.definitions.services.iter().filter(|service| service.token.is_empty() && !has_other_token);
+    defined.map(|service| service.full_name()).collect()
+}
+
+/// The servers of a token. Connecting to one presents the token, after TLS has verified that server.
+fn servers(
+    config: &Config,
+    token: &MachineToken,
+    credentials: &Credentials,
+    services: Vec<String>,
+    sought: Option<&str>,
+) -> anyhow::Result<Servers> {
+    let tls = MachineTls::new(config, credentials)?;
     let request = MachineRequest {
         node: config.node.name.clone(),
         root: tls.root()?,
         agent_token: secret_hash(&credentials.agent_token),
-        services: defined.map(|service| service.full_name()).collect(),
+        services,
         service_tokens: held_tokens(credentials),
     };
-    let greeting = Arc::new(TokenGreeting(JoinRequest { secret: token.secret.clone(), request }));
-    let seeds = config.cluster.retry_join.iter().chain(&token.membership.servers).cloned().collect();
-    Ok(Servers::new(tls.with_token()?, greeting, Arc::default(), seeds, Some("a server of the join token".to_owned())))
+    let greeting = Arc::new(TokenGreeting {
+        join: JoinRequest { secret: token.secret.clone(), request, group: token.group },
+        jwt: config.machine.as_ref().and_then(|machine| machine.jwt.clone()),
+    });
+
+    let seeds = config.cluster.retry_join.iter().chain(&credentials.membership.servers).cloned().collect();
+    Ok(Servers::new(tls.with_token()?, greeting, Arc::default(), seeds, sought.map(str::to_owned)))
 }
 
-struct TokenGreeting(JoinRequest);
+struct TokenGreeting {
+    join: JoinRequest,
+    jwt: Option<JwtSource>,
+}
 
 impl Greeting for TokenGreeting {
     fn pause(&self) -> Duration {
@@ -107,7 +145,16 @@ impl Greeting for TokenGreeting {
     }
 
     fn greet<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<BTreeSet<String>, RequestError>> {
-        async move { connection.ask(JOIN, &self.0, &Secret::default(), ANSWER_MAX).await.map(|()| BTreeSet::new()) }
-            .boxed()
+        async move {
+            let mut join = self.join.clone();
+            // Each attempt gets a fresh JWT. The platform may have none yet while the machine boots.
+            if let Some(source) = &self.jwt {
+                let fetched = jwt::fetch(source).await;
+                join.secret = fetched
+                    .map_err(|error| RequestError::Refused(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}")))?;
+            }
+            connection.ask(JOIN, &join, &Secret::default(), ANSWER_MAX).await.map(|()| BTreeSet::new())
+        }
+        .boxed()
     }
 }

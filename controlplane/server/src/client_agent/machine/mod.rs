@@ -6,11 +6,12 @@
 
 mod files;
 mod join;
+mod jwt;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use weft_access::Acl;
 use weft_agent_link::connection::Servers;
 use weft_agent_link::message::{HeldTokens, RENEW, Renewal};
@@ -83,12 +84,17 @@ impl Machine {
     }
 
     /// Runs forever.
-    pub(super) async fn keep_fresh(mut self, servers: Servers) {
+    pub(super) async fn keep_fresh(mut self, servers: Servers, config: Config) {
+        let mut rejoin_at = Instant::now();
         let mut connection = servers.connection_state();
         let mut clock = ClockJumps::subscribe();
         loop {
             if let Err(error) = self.tls.renew() {
                 tracing::error!("cannot renew this agent's certificate: {error:#}");
+            }
+            if servers.failure().is_some() && Instant::now() >= rejoin_at {
+                self.rejoin(&config).await;
+                rejoin_at = Instant::now() + EVERY;
             }
             if servers.is_connected()
                 && let Err(error) = self.renew(&servers).await
@@ -99,6 +105,16 @@ impl Machine {
             () = clock.sleep(EVERY) => {}
             _ = connection.changed() => {}
             }
+        }
+    }
+
+    /// Joins the group again: the servers may have removed this machine while it was away, or lost it in a rebuild.
+    async fn rejoin(&self, config: &Config) {
+        let token = config.machine.as_ref().and_then(|machine| machine.token.as_ref());
+        let Some(token) = token.filter(|token| token.group.is_some()) else { return };
+
+        if let Err(error) = join::rejoin(config, token, &self.credentials).await {
+            tracing::warn!("cannot join the group again: {error:#}");
         }
     }
 
