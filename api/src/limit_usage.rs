@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use weft_host::Host;
 use weft_host::canary::RUNNING_MAX;
 use weft_host::limits::{COPIED_SERVICES_MAX, PEER_BYTES_MAX, PEER_ROOTS_MAX, PEER_ROUTES_BYTES_MAX, UPDATE_BYTES_MAX};
-use weft_host::pool::Queue;
+use weft_host::pool::{self, Queue};
 use weft_mesh::plan::PEER_SERVICES_MAX;
 use weft_mesh::restrictions::{ALL_PERMISSIONS_MAX, COMPILED_BYTES_MAX, UPSTREAMS_MAX};
 use weft_mesh::{authz, exposed_checks};
@@ -36,7 +36,10 @@ use crate::limits::ENTRY_MAX_BYTES;
 
 /// The limits of this agent's process and node.
 pub(crate) async fn of_agent(host: &Host) -> Vec<Usage> {
-    Queue::Duties.run(|| agent_limits(&host.store.current(), &host.agent.node.name, host.agent.sidecar_ports)).await
+    // A queue moves the runtime's tasks to another thread, and each thread that has run them keeps a heap of about 1 MiB.
+    // Periodic metrics would do that to every thread of a client agent, which has little to measure.
+    let queue = host.server.is_some().then_some(Queue::Duties);
+    pool::run(queue, || agent_limits(&host.store.current(), &host.agent.node.name, host.agent.sidecar_ports)).await
 }
 
 /// Measures the limits of this process and of its node.
