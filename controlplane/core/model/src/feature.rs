@@ -330,7 +330,9 @@ pub const FEATURES: &[Feature] = &[
         name: "revocations without a limit",
         is_written_by: |command| {
             matches!(command, Command::Acl(op) if matches!(**op, AclOp::Revocation(_)))
-                || copies(command, |row| matches!(row, Row::Revocation(..) | Row::RevokedThrough(_)))
+                || copies(command, |row| {
+                    matches!(row, Row::Revocation(..) | Row::RevokedThrough(_) | Row::HistoryFloor(_))
+                })
         },
     },
     Feature {

@@ -15,7 +15,7 @@ use crate::health::Check;
 use crate::intention::DefaultPolicy;
 use crate::peering::PeerCluster;
 use crate::revocation::{Holder, RevokedHolder};
-use crate::{Datacenter, NodeName, ServiceId, ServiceName};
+use crate::{Datacenter, NodeName, ServiceId, ServiceName, Timestamp};
 
 /// The cluster in which imported instances run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -73,6 +73,8 @@ pub enum Row {
     Revocation(Holder, Arc<RevokedHolder>),
     /// The log index up to which a cluster peer has sent its revocations.
     RevokedThrough(u64),
+    /// The time of the newest revision that the primary's full history has dropped.
+    HistoryFloor(Timestamp),
 }
 
 /// Identifies a row within its feed.
@@ -89,6 +91,7 @@ pub enum RowKey {
     Peer,
     Revocation(Holder),
     RevokedThrough,
+    HistoryFloor,
 }
 
 impl Row {
@@ -104,6 +107,7 @@ impl Row {
             Self::Peer(_) => RowKey::Peer,
             Self::Revocation(holder, _) => RowKey::Revocation(*holder),
             Self::RevokedThrough(_) => RowKey::RevokedThrough,
+            Self::HistoryFloor(_) => RowKey::HistoryFloor,
             Self::Datacenter(other) => RowKey::Datacenter(other.name.clone()),
             Self::Instance(listing, instance) => {
                 RowKey::Instance(listing.clone(), instance.node.name.clone(), instance.service.id.clone())

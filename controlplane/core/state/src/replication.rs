@@ -156,6 +156,13 @@ impl State {
         changes.extend(
             self.revocations_since(older).map(|(holder, row)| Change::Set(Row::Revocation(holder, Arc::clone(row)))),
         );
+        if self.has_revocation_rows()
+            && let Some(floor) = self.floor_of_full_history()
+            && older.floor_of_full_history() != Some(floor)
+        {
+            changes.push(Change::Set(Row::HistoryFloor(floor)));
+        }
+
         changes.sort_by_key(|change| matches!(change, Change::Set(_)));
         changes
     }
@@ -165,6 +172,7 @@ impl State {
     #[must_use]
     pub fn primary_changes_with_list(&self, older: &Self) -> Vec<Change> {
         let mut changes = self.primary_changes(older);
+        changes.retain(|change| !matches!(change, Change::Set(Row::HistoryFloor(_))));
         let count = changes.len();
         changes.retain(|change| !matches!(change, Change::Set(Row::Revocation(..) | Row::Roots(_))));
 

@@ -46,20 +46,19 @@ impl Churn {
         let of_run = self.intentions * self.days;
         let missing = (weft_state::history::REVISIONS_MAX / 2).saturating_sub(of_run / 3);
         for number in 0..missing.min(2 * of_run) {
-            create_intention(mesh, name("old", 0, number), number).await;
-            delete_intention(mesh, name("old", 0, number), number).await;
+            let service = name("old", 0, number);
+            create_intention(mesh, &service, number).await;
+            until_copied(mesh, &service, 200).await;
+            delete_intention(mesh, &service, number).await;
+            until_copied(mesh, &service, 404).await;
         }
     }
 
     pub(super) async fn run_day(&self, mesh: &Mesh, day: usize) {
-        let intentions = async {
-            for number in 0..self.intentions {
-                create_intention(mesh, name("new", day, number), number).await;
-                if day > 1 {
-                    delete_intention(mesh, name("new", day - 1, number), number).await;
-                }
-            }
-        };
+        let intentions = each(self.intentions, |number| async move {
+            create_intention(mesh, &name("new", day, number), number).await;
+            delete_intention(mesh, &name("new", day - 1, number), number).await;
+        });
         tokio::join!(intentions, join_all(mesh.datacenters.iter().map(|datacenter| self.run_in(datacenter, day))));
     }
 
@@ -126,18 +125,16 @@ async fn each<F: Future<Output = ()>>(count: usize, task: impl FnMut(usize) -> F
     futures::stream::iter(0..count).for_each_concurrent(32, task).await;
 }
 
-async fn create_intention(mesh: &Mesh, service: String, turn: usize) {
-    allow(mesh.primary().server(turn), &[&format!("caller-{service}")], &service).await;
-    until_copied(mesh, &service, 200).await;
+async fn create_intention(mesh: &Mesh, service: &str, turn: usize) {
+    allow(mesh.primary().server(turn), &[&format!("caller-{service}")], service).await;
 }
 
-async fn delete_intention(mesh: &Mesh, service: String, turn: usize) {
+async fn delete_intention(mesh: &Mesh, service: &str, turn: usize) {
     send(mesh.primary().server(turn), "DELETE", &format!("/v1/config/service-intentions/{service}"), "").await;
-    until_copied(mesh, &service, 404).await;
 }
 
-/// Waits until the secondary answers for the intentions of a service with this status. In a real year, changes are minutes
-/// apart. The secondary would copy concurrent ones as one revision, and its history would then take years to fill.
+/// Waits until the secondary answers for the intentions of a service with this status. It would not record an entry that
+/// is deleted before it is copied.
 async fn until_copied(mesh: &Mesh, service: &str, status: u16) {
     let secondary = mesh.datacenters[1].server(0);
     let path = format!("/v1/config/service-intentions/{service}?stale&token={}", super::mesh::MANAGEMENT);

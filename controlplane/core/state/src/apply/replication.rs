@@ -103,7 +103,8 @@ impl Txn {
             | RowKey::Instance(..)
             | RowKey::Peer
             | RowKey::Revocation(_)
-            | RowKey::RevokedThrough => None,
+            | RowKey::RevokedThrough
+            | RowKey::HistoryFloor => None,
         };
         let Some(local) = local else { return };
 
@@ -163,10 +164,11 @@ impl Txn {
             Change::Set(Row::Revocation(holder, row)) => self.copy_revocation(*holder, row),
             // Nothing undoes a revocation. A primary that was rebuilt or promoted without it gets it from here.
             Change::Remove(RowKey::Revocation(holder)) => self.await_delivery(*holder),
+            Change::Set(Row::HistoryFloor(time)) => self.state.drop_copied_revisions(*time),
 
             // Ignore rows about this datacenter or the primary, and keep the last default policy and roots.
             Change::Set(Row::Datacenter(_))
-            | Change::Remove(RowKey::Datacenter(_) | RowKey::DefaultPolicy | RowKey::Roots) => {}
+            | Change::Remove(RowKey::Datacenter(_) | RowKey::DefaultPolicy | RowKey::Roots | RowKey::HistoryFloor) => {}
             Change::Set(Row::Instance(..) | Row::Peer(_) | Row::RevokedThrough(_))
             | Change::Remove(RowKey::Instance(..) | RowKey::Peer | RowKey::RevokedThrough) => {
                 return Err(foreign(change));

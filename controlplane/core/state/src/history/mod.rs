@@ -95,6 +95,20 @@ impl State {
         self.history.as_ref().map(|history| history.floor)
     }
 
+    /// The time at which the history begins, if it has the largest number of revisions.
+    pub(crate) fn floor_of_full_history(&self) -> Option<Timestamp> {
+        let history = self.history.as_ref().filter(|history| history.revisions.len() >= REVISIONS_MAX)?;
+        Some(history.floor.at)
+    }
+
+    /// Drops the revisions of a secondary that are older than its primary's history. A secondary copies concurrent writes as
+    /// one revision, so by its own count it would keep many times as many changes.
+    pub(crate) fn drop_copied_revisions(&mut self, before: Timestamp) {
+        if let Some(history) = &mut self.history {
+            history.drop_while(|_, oldest| oldest.at < before);
+        }
+    }
+
     /// The revisions in the history, newest first.
     pub fn revisions(&self) -> impl Iterator<Item = &Revision> {
         self.records().filter(|revision| !revision.changed.is_empty())
@@ -205,8 +219,12 @@ impl History {
     fn add(&mut self, revision: Revision) {
         self.bytes += revision.bytes;
         self.revisions.insert(revision.index, Arc::new(revision));
-        while (self.revisions.len() > REVISIONS_MAX || self.bytes > BYTES_MAX)
-            && let Some((_, oldest)) = self.revisions.get_min().cloned()
+        self.drop_while(|history, _| history.revisions.len() > REVISIONS_MAX || history.bytes > BYTES_MAX);
+    }
+
+    fn drop_while(&mut self, is_dropped: impl Fn(&Self, &Revision) -> bool) {
+        while let Some((_, oldest)) = self.revisions.get_min().cloned()
+            && is_dropped(self, &oldest)
         {
             self.remove(&oldest);
             self.floor = Floor { index: oldest.index, at: oldest.at };

@@ -9,7 +9,7 @@ use weft_model::config_entry::{ConfigEntry, KINDS, Kind};
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::feature::{self, CONDITIONS, REVISIONS};
 use weft_model::intention::DefaultPolicy;
-use weft_model::replication::{Feed, Replication};
+use weft_model::replication::{Feed, Replication, RowKey};
 use weft_model::{Author, Command, ConfigOp, Envelope, Reply, RequestId, Timestamp, Topic, TxnOp};
 use weft_state::history::{BYTES_MAX, Cause, LaterChanges, REVISIONS_MAX, RollbackError, Setting, Subject};
 use weft_state::{State, StateView, apply};
@@ -209,6 +209,41 @@ fn the_history_has_no_private_keys() {
     assert!(matches!(before, Some(Setting::CaConfig(config)) if config.config["LeafCertTTL"] == "1h"));
     assert_eq!(undo_last(&world.state), Err(RollbackError::CaConfig));
     assert!(!world.state.encode().windows(13).any(|word| word == b"former-secret"));
+}
+
+#[test]
+fn the_history_of_a_secondary_begins_with_that_of_its_primary() {
+    const CONCURRENT: usize = 100;
+    let mut primary = started();
+    let mut secondary = started();
+    let federation = Federation { own: "dc2".into(), primary: "dc1".into(), ..Federation::default() };
+    secondary.run(FederationOp::Set { federation, expected: None }.into()).unwrap();
+    for world in [&mut primary, &mut secondary] {
+        world.run(Command::Level(feature::LEVEL)).unwrap();
+    }
+
+    let mut sent = State::default();
+    for _ in 0..REVISIONS_MAX / CONCURRENT + 10 {
+        for _ in 0..CONCURRENT {
+            let name = primary.index().to_string();
+            primary.run(upsert(json!({ "Kind": "service-defaults", "Name": "web", "ExternalSNI": name }))).unwrap();
+        }
+        // The log entries of the test have their index as their time.
+        while secondary.index() < primary.index() {
+            secondary.run(Command::Mark).unwrap();
+        }
+
+        let feed = Feed::Primary("dc1".into());
+        let after = secondary.state.cursor(&feed).written_at;
+        let changes = primary.state.primary_changes(&sent);
+        let replication = Replication { feed, after, source_index: Some(primary.index()), changes };
+        secondary.run(FederationOp::Replicate(replication).into()).unwrap();
+        sent = primary.state.clone();
+    }
+
+    assert_eq!(secondary.state.revisions().count(), REVISIONS_MAX / CONCURRENT + 1);
+    let for_older_servers = primary.state.primary_changes_with_list(&State::default());
+    assert!(for_older_servers.iter().all(|change| change.key() != RowKey::HistoryFloor));
 }
 
 #[test]
