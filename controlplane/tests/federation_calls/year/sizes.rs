@@ -20,10 +20,12 @@ type Sample = [f64; 4];
 #[derive(Default)]
 pub(super) struct Sizes(BTreeMap<String, Vec<Sample>>);
 
-/// The peaks of the second and of the last quarter of the run. Sizes rise and fall in cycles of about 25 days, as logs are
+/// The peak of each quarter of the run; the second one is its middle. Sizes rise and fall in cycles of about 25 days, as logs are
 /// compacted and roots are replaced, so single days and means would depend on the phase.
 struct Trend {
+    first_quarter: f64,
     middle: f64,
+    third_quarter: f64,
     end: f64,
 }
 
@@ -55,7 +57,7 @@ impl Sizes {
         let mut grown = Vec::new();
         for (process, samples) in &self.0 {
             for (column, title) in COLUMNS.iter().enumerate() {
-                let Trend { middle, end } = Trend::of(samples, column);
+                let Trend { middle, end, .. } = Trend::of(samples, column);
                 if end > middle * (1.0 + GROWTH_MAX) {
                     grown.push(format!("{title} of {process}"));
                 }
@@ -67,7 +69,7 @@ impl Sizes {
 
 impl fmt::Display for Sizes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "| middle → end | {} |\n|---|---|---|---|---|", COLUMNS.join(" | "))?;
+        writeln!(f, "| quarters (middle to end) | {} |\n|---|---|---|---|---|", COLUMNS.join(" | "))?;
         for (process, samples) in &self.0 {
             let cells: Vec<_> = (0..COLUMNS.len()).map(|column| Trend::of(samples, column).to_string()).collect();
             writeln!(f, "| {process} | {} |", cells.join(" | "))?;
@@ -84,17 +86,26 @@ impl Trend {
             values.sort_by(f64::total_cmp);
             values[quarter.saturating_sub(1 + OUTLIERS)]
         };
-        Self { middle: peak(samples.len().div_ceil(2)), end: peak(samples.len()) }
+        Self {
+            first_quarter: peak(quarter),
+            middle: peak(samples.len().div_ceil(2)),
+            third_quarter: peak((3 * samples.len()).div_ceil(4)),
+            end: peak(samples.len()),
+        }
     }
 }
 
 impl fmt::Display for Trend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { middle, end } = self;
+        let Self { first_quarter, middle, third_quarter, end } = self;
         if middle + end == 0.0 {
             return Ok(());
         }
-        write!(f, "{middle:.0} → {end:.0} ({:+.1} %)", (end / middle - 1.0) * 100.0)
+        write!(
+            f,
+            "{first_quarter:.0}, {middle:.0}, {third_quarter:.0}, {end:.0} ({:+.1} %)",
+            (end / middle - 1.0) * 100.0
+        )
     }
 }
 
