@@ -105,6 +105,9 @@ pub struct Welcome {
     pub servers: BTreeSet<String>,
     /// Whether this server is in contact with the leader.
     pub in_touch: bool,
+    /// The cluster's setting `limit_log_files`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub limits_log_files: bool,
 }
 
 /// Reads a node's catalog entries. With an index, the answer waits until they have changed.

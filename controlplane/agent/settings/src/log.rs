@@ -33,6 +33,8 @@ pub struct LogFile {
 /// How many rotated log files are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeptFiles {
+    /// All, unless the cluster's setting `limit_log_files` limits their size.
+    Unset,
     All,
     Newest(usize),
 }
@@ -56,10 +58,11 @@ pub(super) fn settings(draft: &mut Draft) -> Log {
         draft.notes.push(format!("{keys}: have no effect without log_file"));
     }
 
-    let kept = match files_max.unwrap_or(0) {
-        0 => KeptFiles::All,
+    let kept = match *files_max {
+        None => KeptFiles::Unset,
+        Some(0) => KeptFiles::All,
         // As in Consul, a negative `log_rotate_max_files` keeps no rotated log file.
-        count => KeptFiles::Newest(usize::try_from(count).unwrap_or(0)),
+        Some(count) => KeptFiles::Newest(usize::try_from(count).unwrap_or(0)),
     };
 
     let file = file.clone().map(|path| LogFile {

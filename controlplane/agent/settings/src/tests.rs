@@ -39,9 +39,10 @@ fn dev() -> Flags {
 }
 
 #[test]
-fn by_default_no_log_file_is_deleted() {
-    let config = load_files(&[("a.hcl", "log_file = \"weft.log\"")], dev()).unwrap();
-    assert!(matches!(config.log.file.unwrap().kept, KeptFiles::All));
+fn only_an_unset_number_of_log_files_is_left_to_the_cluster() {
+    let kept = |text| load_files(&[("a.hcl", text)], dev()).unwrap().log.file.unwrap().kept;
+    assert_eq!(kept("log_file = \"weft.log\""), KeptFiles::Unset);
+    assert_eq!(kept("log_file = \"weft.log\"\nlog_rotate_max_files = 0"), KeptFiles::All);
 }
 
 #[test]

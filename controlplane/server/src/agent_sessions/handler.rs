@@ -21,6 +21,7 @@ use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::secret::Secret;
+use weft_model::settings::LIMIT_LOG_FILES;
 use weft_model::{ApplyError, CheckId, Command, Datacenter, ErrorCode, NodeName, ServiceName, Topic};
 use weft_raft::Raft;
 use weft_state::{ProposeError, State, StateView, Store};
@@ -72,7 +73,11 @@ impl AgentHandler {
     fn welcome(&self) -> Welcome {
         let members = self.raft.cluster_state().members.into_iter();
         let addresses = members.map(|member| member.server.address).filter(|address| !address.is_empty());
-        Welcome { servers: addresses.collect::<BTreeSet<_>>(), in_touch: self.last_seen.has_leader_contact(IN_TOUCH) }
+        Welcome {
+            servers: addresses.collect::<BTreeSet<_>>(),
+            in_touch: self.last_seen.has_leader_contact(IN_TOUCH),
+            limits_log_files: StateView::untracked(&self.store.current()).resolve(&LIMIT_LOG_FILES).value,
+        }
     }
 
     /// The catalog entries of an agent's node. Reading them needs `node:write`, because check definitions may hold

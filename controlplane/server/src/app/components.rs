@@ -12,12 +12,14 @@ use weft_federation::datacenters::{self, Datacenters, LocalRollouts, Registry, W
 use weft_federation::peering::Peerings;
 use weft_host::{Change, Enforcement, Host, OpenCluster, ServerParts};
 use weft_mesh::Mesh;
+use weft_model::settings::LIMIT_LOG_FILES;
 use weft_proxies::authority::{LocalAuthority, Secondaries};
 use weft_proxies::probers::Probers;
 use weft_proxies::rate_limits;
 use weft_proxies::rollout::Rollouts;
 use weft_proxies::streams::{LedgerView, Proxies};
 use weft_settings::Config;
+use weft_state::StateView;
 use weft_telemetry::access_logs::{self, LocalAccessLogs, TapSessions};
 use weft_telemetry::edges::{self, ClusterEdges, LocalEdges};
 use weft_telemetry::recorder::Recorder;
@@ -104,6 +106,10 @@ impl Components {
             sweeps::of(&mesh, |mesh| mesh.sweep()),
             sweeps::of(&authority, LocalAuthority::sweep),
             sweeps::of(&access_logs, LocalAccessLogs::sweep),
+            sweeps::of(&(common.log.clone(), Arc::clone(&store)), |(log, store)| {
+                log.set_limits_files(StateView::untracked(&store.current()).resolve(&LIMIT_LOG_FILES).value);
+                log.sweep();
+            }),
         ];
 
         // Calls from other servers. Those about proxies are answered on the proxies' runtime.

@@ -92,13 +92,15 @@ impl ClientAgent {
         let waiter = SyncWaiter { store, servers: servers.clone(), progress: progress.subscribe(), sync_now };
         let sync =
             StateSyncer { local, progress, node, servers: servers.clone(), tokens, acl: acl.clone(), output_every };
+        let sweeps = vec![sweeps::of(&host.mesh, |mesh| mesh.sweep()), sweeps::of(&common.log, Logging::sweep)];
+        let heartbeats = heartbeat::run(servers.clone(), common.log.clone());
         tasks.start([
             always("health checks", runner.with_remote_health(Arc::new(others)).run()),
             when(!is_registered, "definitions", definitions::register_later(common.clone())),
             always("reloads", reloader.run()),
-            always("sweeps", sweeps::run(vec![sweeps::of(&host.mesh, |mesh| mesh.sweep())])),
+            always("sweeps", sweeps::run(sweeps)),
             always("addresses", crate::own_addresses::follow(common.clone())),
-            always("heartbeats", while_staying(departure.clone(), heartbeat::run(servers.clone()))),
+            always("heartbeats", while_staying(departure.clone(), heartbeats)),
             when(config.tells_coordinates, "coordinates", while_staying(departure.clone(), coordinates)),
             always("limits", while_staying(departure.clone(), limit_reports::send(host.clone(), servers.clone()))),
             always("anti-entropy", while_staying(departure, sync.run())),

@@ -7,6 +7,8 @@ use weft_agent_link::connection::Servers;
 use weft_agent_link::message::{HEARTBEAT, Heartbeat};
 use weft_model::secret::Secret;
 
+use crate::log::Logging;
+
 /// The pause between heartbeats. After six seconds without one, the leader marks the agent as failed.
 const EVERY: Duration = Duration::from_millis(1500);
 
@@ -19,7 +21,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(1500);
 const OUT_OF_TOUCH: Duration = Duration::from_secs(3);
 
 /// Sends heartbeats to a server, and switches servers if it fails or loses contact with the leader. Runs forever.
-pub(super) async fn run(servers: Servers) {
+pub(super) async fn run(servers: Servers, log: Logging) {
     let mut in_touch = Instant::now();
     let beat = Heartbeat { node: servers.node().name.clone() };
 
@@ -30,7 +32,12 @@ pub(super) async fn run(servers: Servers) {
         };
 
         let answer = connection.ask(HEARTBEAT, &beat, &Secret::default(), ANSWER_MAX).await;
-        match answer.inspect(|welcome| servers.update_known(&welcome.servers)) {
+        if let Ok(welcome) = &answer {
+            servers.update_known(&welcome.servers);
+            log.set_limits_files(welcome.limits_log_files);
+        }
+
+        match answer {
             Ok(welcome) if welcome.in_touch => in_touch = Instant::now(),
             Ok(_) if in_touch.max(connection.since).elapsed() > OUT_OF_TOUCH => {
                 tracing::warn!(

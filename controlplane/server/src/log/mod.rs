@@ -5,17 +5,21 @@ mod rotation;
 
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::Level;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
-use weft_settings::Log;
+use weft_settings::{KeptFiles, Log, LogFile};
 
 pub(crate) use monitor::Monitors;
 use rotation::Files;
 pub(crate) use rotation::{directory, existing_files};
+
+/// The size of the rotated files that the setting `limit_log_files` keeps.
+const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// A log filter that can be changed at run time.
 type Filter = reload::Handle<Targets, Registry>;
@@ -25,9 +29,27 @@ type Filter = reload::Handle<Targets, Registry>;
 pub(crate) struct Logging {
     filters: Vec<Filter>,
     pub(crate) monitors: Monitors,
+    file: Option<LogFile>,
+    /// The cluster's setting `limit_log_files`; off until it is known.
+    limits_files: Arc<AtomicBool>,
 }
 
 impl Logging {
+    pub(crate) fn set_limits_files(&self, limits_files: bool) {
+        self.limits_files.store(limits_files, Ordering::Relaxed);
+    }
+
+    /// Deletes the oldest log files, if the cluster limits them and the agent has no limit of its own. Blocks.
+    pub(crate) fn sweep(&self) {
+        if let Some(file) = &self.file
+            && file.kept == KeptFiles::Unset
+            && self.limits_files.load(Ordering::Relaxed)
+            && let Err(error) = rotation::trim(file, FILE_BYTES_MAX)
+        {
+            tracing::warn!(%error, "cannot delete old log files");
+        }
+    }
+
     /// Changes the log level of standard error and of the log files.
     pub(crate) fn set(&self, level: Level) {
         for handle in &self.filters {
@@ -60,7 +82,7 @@ pub(crate) fn init(config: &Log, is_consul: bool) -> io::Result<Logging> {
     }
     // Setting the subscriber fails if the process already has one, for example in tests: keep that one.
     match tracing_subscriber::registry().with(layers).try_init() {
-        Ok(()) => Ok(Logging { filters, monitors }),
+        Ok(()) => Ok(Logging { filters, monitors, file: config.file.clone(), limits_files: Arc::default() }),
         Err(_) => Ok(Logging::default()),
     }
 }

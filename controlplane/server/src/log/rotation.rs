@@ -53,13 +53,26 @@ impl Files {
     /// Deletes the oldest log files beyond the configured number.
     fn prune(&self) -> io::Result<()> {
         let keep = match self.settings.kept {
-            KeptFiles::All => return Ok(()),
+            KeptFiles::Unset | KeptFiles::All => return Ok(()),
             KeptFiles::Newest(count) => count,
         };
         let files = list(&self.directory, &self.name)?;
         let stale = files.len().saturating_sub(keep);
         files.iter().take(stale).try_for_each(|(_, path)| fs::remove_file(path))
     }
+}
+
+/// Deletes the rotated log files beyond the newest `bytes_max`. The open file and the one before it always stay.
+pub(super) fn trim(settings: &LogFile, bytes_max: u64) -> io::Result<()> {
+    let mut newer_bytes = 0;
+    for path in existing_files(settings).iter().rev().skip(1) {
+        if newer_bytes >= bytes_max {
+            fs::remove_file(path)?;
+        } else {
+            newer_bytes += fs::metadata(path)?.len();
+        }
+    }
+    Ok(())
 }
 
 /// The directory in which the log files are created.
@@ -191,6 +204,19 @@ mod tests {
         assert_eq!(texts(&dir), ["one\n", "two\n", "three\n"]);
         let none = Files::open(&settings(dir.path().join("no/such.log"), None, KeptFiles::All));
         assert_eq!(none.err().unwrap().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_limit_in_bytes_keeps_the_newest_files() {
+        let dir = TempDir::new().unwrap();
+        let settings = settings(dir.path().to_owned(), Some(1), KeptFiles::Unset);
+        let files = Files::open(&settings).unwrap();
+        for line in ["one\n", "two\n", "three\n", "four\n"] {
+            (&files).write_all(line.as_bytes()).unwrap();
+        }
+
+        trim(&settings, 10).unwrap();
+        assert_eq!(texts(&dir), ["two\n", "three\n", "four\n"]);
     }
 
     #[test]

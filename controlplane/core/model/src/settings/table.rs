@@ -228,6 +228,35 @@ table! {
         protection: None,
     };
 
+    LIMIT_LOG_FILES: bool = Setting {
+        about: About {
+            key: "limit_log_files",
+            scope: Scope::Cluster,
+            summary: "Without log_rotate_max_files, an agent keeps only the newest 1 GiB of its rotated log files.",
+            page: "growth.md",
+            adoption: Adoption::Caution("Agents delete their older log files, unless they have log_rotate_max_files = 0."),
+        },
+        first_default: false,
+        later_defaults: &[(Release::V0_4, true)],
+        consul_default: Some(false),
+        protection: None,
+    };
+
+    GRPC_METHOD_METRICS: bool = Setting {
+        about: About {
+            key: "grpc_method_metrics",
+            scope: Scope::Cluster,
+            summary: "An Envoy sidecar keeps counters for each gRPC method name that it has ever seen, instead of one \
+                set for each service.",
+            page: "growth.md",
+            adoption: Adoption::Caution("Envoy closes its open HTTP connections, and stops counting single methods."),
+        },
+        first_default: true,
+        later_defaults: &[(Release::V0_4, false)],
+        consul_default: Some(true),
+        protection: None,
+    };
+
     ALLOW_LONG_RESPONSES: bool = Setting {
         about: About {
             key: "allow_long_responses",

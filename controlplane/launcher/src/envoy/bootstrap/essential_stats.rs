@@ -54,7 +54,7 @@ const SUFFIXES: &[&str] = &[
 ];
 
 /// The statistics of the mesh's clusters, without the copies below `.external.`, `.internal.` and `.canary.`.
-const OF_MESH: &str = r"(?:upstream_rq_(?:[1-5]xx|40[13]|429|time)|grpc\..*\.(?:success|failure|total))";
+const OF_MESH: &str = r"(?:upstream_rq_(?:[1-5]xx|40[13]|429|time)|grpc\.(?:.*\.)?(?:success|failure|total))";
 
 /// Other statistics with a variable part.
 const EXPRESSIONS: &[&str] = &[

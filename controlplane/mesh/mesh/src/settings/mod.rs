@@ -5,7 +5,7 @@ mod http;
 mod tls;
 
 use weft_model::config_entry::{Kind, MESH_NAME, TlsDirection};
-use weft_model::settings::CONNECT_RETRIES;
+use weft_model::settings::{CONNECT_RETRIES, GRPC_METHOD_METRICS};
 use weft_state::StateView;
 
 use crate::plan::ListenerForm;
@@ -27,6 +27,8 @@ pub struct Settings {
     pub access_log: Option<AccessLog>,
     /// See [`retries_connects`].
     pub retries_connects: bool,
+    /// Whether Envoy has counters for each gRPC method.
+    pub counts_grpc_methods: bool,
     pub notices: Vec<Notice>,
     /// The notices about settings with which no handshake between proxies can succeed.
     pub handshake_faults: Vec<Notice>,
@@ -44,6 +46,8 @@ impl Settings {
             }
             settings.http.drop_client_cert_header = false;
         }
+        // The built-in proxy ignores this option, so the setting need not change its listeners.
+        settings.counts_grpc_methods |= form == ListenerForm::BuiltInProxy;
         settings
     }
 }
@@ -91,6 +95,7 @@ pub fn settings(view: &StateView<'_>) -> Settings {
     let access_log = view.listener_defaults().access_logs.as_ref().and_then(AccessLog::read);
     Settings {
         retries_connects: retries_connects(view),
+        counts_grpc_methods: view.resolve(&GRPC_METHOD_METRICS).value,
         incoming,
         outgoing,
         http: HttpRules::read(&mesh),

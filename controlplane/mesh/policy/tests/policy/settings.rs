@@ -30,6 +30,8 @@ const RELEASED_DEFAULTS: &str = r#"
     report_interval_ms 5000 5000 "auto" "auto"
     edge_retention_days 90 90 90 90
     use_remembered_edges false false false true
+    limit_log_files false false false true
+    grpc_method_metrics true true true false
     allow_long_responses false false true true
     connect_retries false false true true
     keep_promoted_canaries false false true true

@@ -10,19 +10,25 @@ use crate::resources::common::boolean;
 
 pub(super) const NAME: &str = "envoy.filters.http.grpc_stats";
 
-/// Counts gRPC calls per service and method. The number of these metrics is limited, because only services of the mesh
-/// can call. The clients of a gateway can invent names, so it has one counter for all methods.
-pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
-    if let Listener::Edge(edge) = listener {
-        let config = FilterConfig {
-            per_method_stat_specifier: Some(PerMethodStatSpecifier::StatsForAllMethods(boolean(false))),
-            ..FilterConfig::default()
-        };
-        return edge.form.is_tolerant().then(|| FilterSettings::Fixed(any(&config)));
-    }
+/// Counts the calls of all methods together.
+pub(super) fn by_cluster(listener: &Listener<'_>) -> Option<FilterSettings> {
+    config(listener, false)
+}
+
+/// Counts the calls of each method, except at a gateway: its clients can invent names, and Envoy never drops a counter.
+pub(super) fn by_method(listener: &Listener<'_>) -> Option<FilterSettings> {
+    config(listener, !matches!(listener, Listener::Edge(_)))
+}
+
+fn config(listener: &Listener<'_>, counts_methods: bool) -> Option<FilterSettings> {
+    let has_filter = if let Listener::Edge(edge) = listener {
+        edge.form.is_tolerant()
+    } else {
+        listener.protocol() == Protocol::Grpc
+    };
     let config = FilterConfig {
-        per_method_stat_specifier: Some(PerMethodStatSpecifier::StatsForAllMethods(boolean(true))),
+        per_method_stat_specifier: Some(PerMethodStatSpecifier::StatsForAllMethods(boolean(counts_methods))),
         ..FilterConfig::default()
     };
-    (listener.protocol() == Protocol::Grpc).then(|| FilterSettings::Fixed(any(&config)))
+    has_filter.then(|| FilterSettings::Fixed(any(&config)))
 }

@@ -132,7 +132,7 @@ fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConn
         })),
         // Accept HTTP/1.1 and HTTP/2 from clients; the cluster uses the protocol of the service.
         codec_type: CodecType::Auto.into(),
-        http_filters: http_filters(&listener),
+        http_filters: http_filters(&listener, settings),
         // Keep the application's `server` header in responses.
         server_header_transformation: ServerHeaderTransformation::PassThrough.into(),
         upgrade_configs: vec![websocket],

@@ -105,17 +105,20 @@ const BEFORE_EXTENSIONS: [(&str, Configure); 7] = [
 
 /// Whether no request may pass without one of weft's own HTTP filters.
 pub(super) fn protects(filter: &HttpFilter) -> bool {
-    !filter.is_optional && !AFTER_EXTENSIONS.iter().any(|(known, _)| *known == filter.name)
+    !filter.is_optional && !after_extensions(false).iter().any(|(known, _)| *known == filter.name)
 }
 
 /// The HTTP filters after the extensions of the user, in order. The router must be the last filter.
-const AFTER_EXTENSIONS: [(&str, Configure); 5] = [
-    (websocket::NAME, websocket::config),
-    (fault::NAME, fault::config),
-    (grpc_http1_bridge::NAME, grpc_http1_bridge::config),
-    (grpc_stats::NAME, grpc_stats::config),
-    (router::NAME, router::config),
-];
+fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 5] {
+    let grpc_stats: Configure = if counts_grpc_methods { grpc_stats::by_method } else { grpc_stats::by_cluster };
+    [
+        (websocket::NAME, websocket::config),
+        (fault::NAME, fault::config),
+        (grpc_http1_bridge::NAME, grpc_http1_bridge::config),
+        (grpc_stats::NAME, grpc_stats),
+        (router::NAME, router::config),
+    ]
+}
 
 /// The network filters of the public listener `name`. Its route configuration has the same name.
 pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization, settings: &Settings) -> Vec<Filter> {
@@ -203,7 +206,7 @@ pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Vec<Filter> {
 }
 
 /// The HTTP filters of a listener, in the order in which they process requests.
-fn http_filters(listener: &Listener<'_>) -> Vec<HttpFilter> {
+fn http_filters(listener: &Listener<'_>, settings: &Settings) -> Vec<HttpFilter> {
     let configured = |(name, configure): &(&str, Configure)| {
         let config_type = match configure(listener)? {
             FilterSettings::Fixed(config) => http_filter::ConfigType::TypedConfig(config),
@@ -218,9 +221,9 @@ fn http_filters(listener: &Listener<'_>) -> Vec<HttpFilter> {
         Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled, ..HttpFilter::default() })
     };
     let first = BEFORE_EXTENSIONS.iter();
-    let last = AFTER_EXTENSIONS.iter();
+    let last = after_extensions(settings.counts_grpc_methods);
     let extensions = listener.extensions().iter().map(extension::filter);
-    first.filter_map(configured).chain(extensions).chain(last.filter_map(configured)).collect()
+    first.filter_map(configured).chain(extensions).chain(last.iter().filter_map(configured)).collect()
 }
 
 /// The statistics prefix of a public listener. A terminating gateway has one for each service.
