@@ -105,6 +105,14 @@ fn of_state(state: &State) -> Vec<Usage> {
     for (service, count) in controller_limits::endpoints(&view) {
         all.push(Limit::EndpointsOfService.usage(count, ENDPOINTS_MAX).of(service));
     }
+    for (cluster, usage) in controller_limits::webhooks(&view, weft_host::now()) {
+        let shares = [
+            (Limit::WebhookConnections, usage.connections),
+            (Limit::WebhookConnectionsOfClient, usage.connections_of_client),
+            (Limit::WebhookRequests, usage.requests),
+        ];
+        all.extend(shares.map(|(limit, share)| limit.usage(share.used, share.max).of(&cluster)));
+    }
 
     all.extend(of_remembered_edges(state));
     all.extend(of_config_entries(&view));

@@ -4,6 +4,7 @@
 mod admission;
 pub(crate) mod login;
 pub(crate) mod node;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -73,6 +74,13 @@ pub(crate) async fn serve(context: Context, listener: TcpListener) {
         logins: Semaphore::new(REQUESTS_MAX),
         clients: Mutex::default(),
     });
+    tokio::select! {
+        () = accept(Arc::clone(&server), listener) => {}
+        () = usage::report(&server) => {}
+    }
+}
+
+async fn accept(server: Arc<Server>, listener: TcpListener) {
     let mut tasks = JoinSet::new();
 
     loop {

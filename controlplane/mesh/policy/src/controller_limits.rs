@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
+use weft_model::Timestamp;
 use weft_model::config_entry::ServiceResolver;
 use weft_state::StateView;
 
@@ -14,6 +15,25 @@ pub const ENDPOINTS_MAX: usize = 2000;
 
 const KEYS: &str = "weft-k8s/";
 const NAMES: &str = "/names/";
+const WEBHOOK: &str = "/webhook-usage";
+
+/// The load on the webhooks of one replica, which it stores while it is near a limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WebhookUsage {
+    pub connections: Share,
+    pub connections_of_client: Share,
+    pub requests: Share,
+    /// When the figures are out of date.
+    pub until: Timestamp,
+}
+
+/// How much of a limit is in use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    pub used: usize,
+    pub max: usize,
+}
 
 /// The value of a name's key.
 #[derive(Deserialize)]
@@ -31,6 +51,27 @@ struct Claim {
 #[must_use]
 pub fn claims_prefix(cluster: &str) -> String {
     format!("{KEYS}{cluster}{NAMES}")
+}
+
+/// The key with the [`WebhookUsage`] of a Kubernetes cluster. Its replicas share it, so that none leaves a key behind.
+#[must_use]
+pub fn webhook_key(cluster: &str) -> String {
+    format!("{KEYS}{cluster}{WEBHOOK}")
+}
+
+/// The current load on the webhooks, by Kubernetes cluster.
+#[must_use]
+pub fn webhooks(view: &StateView<'_>, now: Timestamp) -> BTreeMap<String, WebhookUsage> {
+    let mut by_cluster = BTreeMap::new();
+    for (key, entry) in view.kv_list(KEYS) {
+        if let Some(cluster) = key[KEYS.len()..].strip_suffix(WEBHOOK)
+            && let Ok(usage) = serde_json::from_slice::<WebhookUsage>(&entry.value.value)
+            && usage.until > now
+        {
+            by_cluster.insert(cluster.to_owned(), usage);
+        }
+    }
+    by_cluster
 }
 
 /// The number of claimed names by `CLUSTER/NAMESPACE`.

@@ -115,6 +115,14 @@ limits! {
     EndpointsOfService "endpoints_of_service" Degradation "endpoints without a sidecar of one Kubernetes Service"
         "further ones get no calls. Add its pods to the mesh",
 
+    // Each replica of the Kubernetes controller.
+    WebhookConnections "webhook_connections" Refusal "connections to the webhooks of a Kubernetes controller"
+        "further ones are closed, and pods cannot start. Add replicas",
+    WebhookConnectionsOfClient "webhook_connections_of_client" Degradation "connections of one address to these webhooks"
+        "further ones are closed",
+    WebhookRequests "webhook_requests" Degradation "admission reviews, or logins of pods, in progress"
+        "further ones wait. Add replicas",
+
     // Each server.
     ServerConnections "server_connections" Refusal "connections of servers to the server port"
         "further ones are closed",
