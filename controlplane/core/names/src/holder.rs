@@ -9,6 +9,12 @@ pub const REVOKED_LIST: &str = "weft-revoked-list: ";
 /// The entry in `client_features` of a built-in proxy that reads [`REVOKED_LIST`], and needs only the holders that concern it.
 pub const REVOKED_LIST_FEATURE: &str = "weft.revoked_list";
 
+/// The extension with which Envoy searches revoked holders.
+pub const LUA_MATCHER: &str = "envoy.string_matcher.lua";
+
+/// The entry that a server adds to the `client_features` of an Envoy whose extensions lack [`LUA_MATCHER`].
+pub const NO_LUA_FEATURE: &str = "weft.no_lua_matcher";
+
 /// The number of leading digits by which proxies recognize a revoked holder.
 pub const SHORT_LENGTH: usize = 16;
 

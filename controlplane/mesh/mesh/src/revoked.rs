@@ -10,15 +10,15 @@ use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
 use weft_model::mutant::{self, Mutant};
 use weft_model::names::ALL;
-use weft_model::revocation::Holder;
+use weft_model::revocation::{Holder, RevokedHolder};
 use weft_names::holder::{REVOKED_LINE, REVOKED_LIST};
 use weft_state::StateView;
 use weft_state::revoked::Holders;
 
 use crate::authz::{Authorization, Principal};
-use crate::plan::{GatewayPart, Passthrough, TrustBundle};
+use crate::plan::{GatewayPart, Inbound, Passthrough, TrustBundle};
 use crate::trust::Trust;
-use crate::{Mesh, Part};
+use crate::{Mesh, Notice, Part};
 
 /// Revoked holders by trust domain and service. Those whose services are not known are listed for `*/*`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,6 +73,29 @@ impl Revoked {
         self.0.is_empty()
     }
 
+    /// The revocations. One that concerns several services appears once for each.
+    pub fn rows(&self) -> impl Iterator<Item = &Arc<RevokedHolder>> {
+        self.0.values().flat_map(BTreeMap::values).flat_map(Holders::values)
+    }
+
+    /// Warns if the versions of this list, which Envoy keeps for the open connections of a TCP service, are large.
+    #[must_use]
+    pub fn memory_notice(&self, inbound: &Inbound) -> Option<Notice> {
+        let most = match inbound.revoked_search {
+            RevokedSearch::Lua => 10_000,
+            RevokedSearch::Rules => 1000,
+        };
+        if inbound.protocol.is_http() || !inbound.form.is_surely_envoy() || self.rows().nth(most).is_none() {
+            return None;
+        }
+
+        let reason = format!(
+            "its callers have more than {most} revocations, and Envoy may keep a copy of them for each open connection: \
+             use the built-in proxy, or lower LeafCertTTL"
+        );
+        Some(Notice::new(format!("service {}", inbound.service), reason))
+    }
+
     /// The holders that may be among some callers. `own_domain` is the trust domain of this mesh.
     #[must_use]
     pub fn among(&self, callers: &Principal, own_domain: &str) -> Self {
@@ -119,6 +142,35 @@ fn includes(callers: &Principal, service: &ServiceName) -> bool {
             wildcard.covers(service) && !others.iter().any(|other| other.covers(service))
         }
         Principal::OfPeer(_, callers) => includes(callers, service),
+    }
+}
+
+/// How Envoy looks for a caller among the revoked holders.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum RevokedSearch {
+    #[default]
+    Lua,
+    /// With a tree of plain rules, which needs no extension but much more memory.
+    Rules,
+}
+
+impl RevokedSearch {
+    /// Makes the intentions in a part use this search.
+    pub fn apply_to(self, part: &mut Part) {
+        if let Part::Patched(patched) = part {
+            self.apply_to(&mut Arc::make_mut(patched).part);
+        } else if let Part::Inbound(inbound) = part {
+            Arc::make_mut(inbound).revoked_search = self;
+        } else if let Part::Gateway(part) = part {
+            let part = Arc::make_mut(part);
+            if let GatewayPart::LinkedRoutes(inbound) = part {
+                Arc::make_mut(inbound).revoked_search = self;
+            } else if let GatewayPart::Terminating(listener) = part {
+                for inbound in &mut listener.chains {
+                    Arc::make_mut(inbound).revoked_search = self;
+                }
+            }
+        }
     }
 }
 

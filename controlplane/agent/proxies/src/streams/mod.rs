@@ -40,7 +40,7 @@ use weft_host::PROXY_RESOURCES;
 use weft_host::access::{AccessControl, UnknownToken};
 use weft_host::forwarded::OnBehalf;
 use weft_mesh::plan::ListenerForm;
-use weft_mesh::revoked::RevokedForm;
+use weft_mesh::revoked::{RevokedForm, RevokedSearch};
 use weft_mesh::{Mesh, Notice, ProxyId};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Node;
@@ -376,8 +376,10 @@ fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
     };
     let revoked_form =
         if has_feature(weft_names::holder::REVOKED_LIST_FEATURE) { RevokedForm::List } else { RevokedForm::Lines };
+    let revoked_search =
+        if has_feature(weft_names::holder::NO_LUA_FEATURE) { RevokedSearch::Rules } else { RevokedSearch::Lua };
     let ignores_networks = listeners == ListenerForm::BuiltInProxy && !has_feature(weft_names::SOURCE_NETWORKS_FEATURE);
-    ProxyFeatures { key_holder, listeners, ignores_networks, reports_plain_callers, revoked_form }
+    ProxyFeatures { key_holder, listeners, ignores_networks, reports_plain_callers, revoked_form, revoked_search }
 }
 
 /// The form of the listeners for which a proxy asks.

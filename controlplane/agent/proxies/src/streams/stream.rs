@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use weft_mesh::plan::{Asked, ListenerForm};
-use weft_mesh::revoked::RevokedForm;
+use weft_mesh::revoked::{RevokedForm, RevokedSearch};
 use weft_mesh::{Notice, ProxyId, source_networks};
 use weft_model::secret::Secret;
 use weft_model::{ServiceName, Topic};
@@ -48,6 +48,7 @@ pub(super) struct ProxyFeatures {
     pub(super) ignores_networks: bool,
     pub(super) reports_plain_callers: bool,
     pub(super) revoked_form: RevokedForm,
+    pub(super) revoked_search: RevokedSearch,
 }
 
 /// The resources of one xDS stream: implements [`source::Subscription`].
@@ -104,13 +105,21 @@ impl ProxyStream {
         features: ProxyFeatures,
         tap: Tap,
     ) -> Result<Self, StreamRefused> {
-        let ProxyFeatures { key_holder, listeners, ignores_networks, reports_plain_callers, revoked_form } = features;
+        let ProxyFeatures {
+            key_holder,
+            listeners,
+            ignores_networks,
+            reports_plain_callers,
+            revoked_form,
+            revoked_search,
+        } = features;
         let has_revocable_leaves = shared.store.current().has_revocable_leaves();
 
         // A proxy with its own key gets its certificate from the certificate service, and not over xDS.
         let compiler = ProxyCompiler::new(Arc::clone(&shared.resources), proxy.clone())
             .with_listeners(listeners)
-            .with_revoked_form(revoked_form);
+            .with_revoked_form(revoked_form)
+            .with_revoked_search(revoked_search);
         let (compiler, leaf, held_leaf) = match key_holder {
             KeyHolder::Agent => (compiler, Some(watch_leaf(&shared, &service, &token)?), HeldLeaves::default()),
             KeyHolder::Proxy => (compiler.without_leaf(), None, shared.own_leaves.of(&proxy)),

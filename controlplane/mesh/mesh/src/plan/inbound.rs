@@ -25,6 +25,7 @@ use crate::defaults::Defaults;
 use crate::no_effect::EXACT;
 use crate::opaque::Opaque;
 use crate::restrictions::limits;
+use crate::revoked::RevokedSearch;
 use crate::routing::{HashPolicy, millis};
 use crate::{Notice, effective, names, source_networks};
 
@@ -76,6 +77,7 @@ pub struct Inbound {
     pub cut: u64,
     /// Whether the allowed callers of a TCP service may be resources of their own.
     pub has_separate_callers: bool,
+    pub revoked_search: RevokedSearch,
     /// `None` for a sidecar.
     pub linked: Option<Linked>,
 }
@@ -452,6 +454,7 @@ fn listener(
         tracing: None,
         cut: 0,
         has_separate_callers: false,
+        revoked_search: RevokedSearch::default(),
         linked: None,
     }
 }

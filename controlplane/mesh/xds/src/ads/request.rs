@@ -1,8 +1,10 @@
 //! Envoy's discovery requests with only the fields that weft reads. An Envoy lists its extensions in the node of a request,
-//! about 60 KB in 2,000 strings, and these types skip them.
+//! about 60 KB in 2,000 strings, and these types copy none of them.
 
 use std::collections::HashMap;
 
+use bytes::Bytes;
+use weft_names::holder::{LUA_MATCHER, NO_LUA_FEATURE};
 use weft_proto::envoy::core::{self, node::UserAgentVersionType};
 use weft_proto::google::protobuf::Struct;
 use weft_proto::google::rpc::Status;
@@ -53,13 +55,29 @@ pub(super) struct Node {
     user_agent_name: String,
     #[prost(oneof = "UserAgentVersionType", tags = "7, 8")]
     user_agent_version_type: Option<UserAgentVersionType>,
+    #[prost(message, repeated, tag = "9")]
+    extensions: Vec<Extension>,
     #[prost(string, repeated, tag = "10")]
     client_features: Vec<String>,
 }
 
+#[derive(prost::Message)]
+struct Extension {
+    #[prost(bytes = "bytes", tag = "1")]
+    name: Bytes,
+    #[prost(bool, tag = "5")]
+    disabled: bool,
+}
+
 impl From<Node> for core::Node {
     fn from(node: Node) -> Self {
-        let Node { id, cluster, metadata, user_agent_name, user_agent_version_type, client_features } = node;
+        let Node { id, cluster, metadata, user_agent_name, user_agent_version_type, extensions, mut client_features } =
+            node;
+        let has_lua = extensions.iter().any(|extension| extension.name == LUA_MATCHER && !extension.disabled);
+        if !extensions.is_empty() && !has_lua {
+            client_features.push(NO_LUA_FEATURE.to_owned());
+        }
+
         Self { id, cluster, metadata, user_agent_name, user_agent_version_type, client_features, ..Self::default() }
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn separate(
 
 /// Replaces the inline RBAC filter by a reference to a resource of its own, and returns that.
 fn separate_rules(chain: &mut FilterChain, name: String, inbound: &Inbound, authorization: &Authorization) -> Resource {
-    let rules = rbac::network(authorization, inbound.form);
+    let rules = rbac::network(authorization, inbound.form, inbound.revoked_search);
     let type_urls = vec![rules.type_url.clone()];
     let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..ExtensionConfigSource::default() };
     if let Some(filter) = chain.filters.iter_mut().find(|filter| filter.name == rbac::NETWORK) {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use weft_mesh::effective::is_transparent;
 use weft_mesh::memo::Derived;
 use weft_mesh::plan::{Asked, LeafRequest, ListenerForm, is_on_demand, is_on_demand_after_restart, plan_without};
-use weft_mesh::revoked::{RevokedForm, RootsWithRevoked};
+use weft_mesh::revoked::{RevokedForm, RevokedSearch, RootsWithRevoked};
 use weft_mesh::{Notice, Part, Plan, ProxyId};
 use weft_model::ca::Leaf;
 use weft_model::catalog::Service;
@@ -37,6 +37,7 @@ pub struct ProxyCompiler {
     proxy: ProxyId,
     listeners: ListenerForm,
     revoked_form: RevokedForm,
+    revoked_search: RevokedSearch,
     /// `None`: the proxy is no sidecar.
     group: Option<Arc<Derived<Group>>>,
     of_group: Arc<GroupResources>,
@@ -97,6 +98,7 @@ impl ProxyCompiler {
             proxy,
             listeners: ListenerForm::default(),
             revoked_form: RevokedForm::default(),
+            revoked_search: RevokedSearch::default(),
             group: None,
             of_group: Arc::default(),
             is_sharing: false,
@@ -134,6 +136,12 @@ impl ProxyCompiler {
     #[must_use]
     pub fn with_revoked_form(self, revoked_form: RevokedForm) -> Self {
         Self { revoked_form, ..self }
+    }
+
+    /// Changes the compiler to one for an Envoy that searches revoked holders in this way.
+    #[must_use]
+    pub fn with_revoked_search(self, revoked_search: RevokedSearch) -> Self {
+        Self { revoked_search, ..self }
     }
 
     /// Compiles those parts of the proxy's configuration from `state` that depend on `fired`, the topics that have
@@ -360,6 +368,12 @@ impl ProxyCompiler {
             let roots = RootsWithRevoked::replacing(all, self.revoked_form);
             parts.retain(|part| !matches!(part, Part::Roots | Part::TrustBundle(_)));
             parts.extend(roots);
+        }
+        if self.revoked_search != RevokedSearch::default() {
+            for mut part in std::mem::take(&mut parts) {
+                self.revoked_search.apply_to(&mut part);
+                parts.insert(part);
+            }
         }
         Planned { parts, topics: view.into_topics() }
     }

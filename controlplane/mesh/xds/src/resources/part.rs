@@ -132,7 +132,8 @@ fn public_listener(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Buil
     let is_http = inbound.protocol.is_http();
     let routes = is_http.then(|| route::inbound(&name, inbound, authorization, mesh.settings(view).value.http));
 
-    let notices = settings.notices.iter().chain(&authorization.notices).cloned().collect();
+    let of_memory = authorization.revoked.memory_notice(inbound);
+    let notices = settings.notices.iter().chain(&authorization.notices).cloned().chain(of_memory).collect();
     Built { notices, ..Built::of(std::iter::once(listener).chain(routes).chain(callers)) }
 }
 

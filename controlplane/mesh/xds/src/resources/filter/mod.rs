@@ -126,7 +126,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
         (None, network(hcm::NAME, hcm::inbound(name, spec, authorization, settings)))
     } else {
         let proxy = network(tcp_proxy::NAME, any(&tcp_proxy::inbound(spec, &spec.connection_filters, settings)));
-        (Some(network(rbac::NETWORK, rbac::network(authorization, spec.form))), proxy)
+        (Some(network(rbac::NETWORK, rbac::network(authorization, spec.form, spec.revoked_search))), proxy)
     };
     let first = intentions.into_iter().chain(spec.passes_caller.then(application::pass_caller));
     first.chain(connection::before(&spec.connection_filters, last)).collect()

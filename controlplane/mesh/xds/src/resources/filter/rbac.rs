@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, HashMap};
 
 use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
 use weft_mesh::plan::ListenerForm;
-use weft_mesh::revoked::Revoked;
+use weft_mesh::revoked::{Revoked, RevokedSearch};
 use weft_model::intention::{self, RequiredClaim};
 use weft_model::revocation::Holder;
+use weft_names::holder::{LUA_MATCHER, SHORT_LENGTH};
 use weft_names::spiffe;
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier;
@@ -60,10 +61,14 @@ pub(super) fn trial(listener: &Listener<'_>) -> Option<FilterSettings> {
 }
 
 /// The authorization rules of an HTTP service, as configuration of a virtual host.
-pub(in crate::resources) fn http_rules(authorization: &Authorization, form: ListenerForm) -> Any {
+pub(in crate::resources) fn http_rules(
+    authorization: &Authorization,
+    form: ListenerForm,
+    search: RevokedSearch,
+) -> Any {
     let rbac = http::rbac::Rbac {
-        rules: Some(rules(authorization, form)),
-        shadow_rules: authorization.audit.as_deref().map(|audit| rules(audit, form)),
+        rules: Some(rules(authorization, form, search)),
+        shadow_rules: authorization.audit.as_deref().map(|audit| rules(audit, form, search)),
         shadow_rules_stat_prefix: authorization.trial.map(agent_log::trial_prefix).unwrap_or_default(),
         ..http::rbac::Rbac::default()
     };
@@ -95,17 +100,17 @@ pub(super) fn of_any_client(condition: &Expr) -> Policy {
 }
 
 /// The RBAC filter for connections to a service whose protocol is TCP.
-pub(in crate::resources) fn network(authorization: &Authorization, form: ListenerForm) -> Any {
+pub(in crate::resources) fn network(authorization: &Authorization, form: ListenerForm, search: RevokedSearch) -> Any {
     any(&network::rbac::Rbac {
         stat_prefix: "connect_authz".to_owned(),
-        rules: Some(rules(authorization, form)),
+        rules: Some(rules(authorization, form, search)),
         ..network::rbac::Rbac::default()
     })
 }
 
 /// Converts compiled intentions and grants into RBAC policies. All policies have the same action, `listed`, and
 /// requests that match none get the opposite one.
-fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
+fn rules(authorization: &Authorization, form: ListenerForm, search: RevokedSearch) -> Rbac {
     let caller = |caller: &Caller| principal(caller, &authorization.trust_domain);
     let mut policies = HashMap::new();
     let mut callers_by_policy = HashMap::new();
@@ -142,8 +147,8 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     // match a certificate's subject.
     if !authorization.revoked.is_empty() && !matches!(form, ListenerForm::BuiltInProxy | ListenerForm::Proxyless) {
         match listed {
-            intention::Action::Deny => deny(&mut policies, REVOKED, listed, holders(&authorization.revoked)),
-            intention::Action::Allow => exclude_revoked(&mut policies, &callers_by_policy, authorization),
+            intention::Action::Deny => deny(&mut policies, REVOKED, listed, holders(&authorization.revoked, search)),
+            intention::Action::Allow => exclude_revoked(&mut policies, &callers_by_policy, authorization, search),
         }
     }
 
@@ -189,23 +194,46 @@ fn of_several_domains(domains: &[&str]) -> Option<Principal> {
 }
 
 /// The callers whose certificate names one of these holders. A rule matches the subject like the other names.
-///
-/// Envoy tries rules one by one, and its maps take a message for each key. A script searches one sorted string instead.
-fn holders(revoked: &Revoked) -> Principal {
-    let named = |pattern| {
-        let principal_name = Some(common::pattern(pattern));
-        identified(principal::Identifier::Authenticated(principal::Authenticated { principal_name }))
-    };
-
+fn holders(revoked: &Revoked, search: RevokedSearch) -> Principal {
     let mut by_domain = Vec::new();
     for (domain, holders) in revoked.by_domain() {
-        let script = search_script(&holders);
-        let code = DataSource { specifier: Some(Specifier::InlineBytes(script)), ..DataSource::default() };
-        let search = matcher::extension("envoy.string_matcher.lua", &Lua { source_code: Some(code) });
-        by_domain
-            .push(all_of(vec![named(TextPattern::Custom(search)), named(TextPattern::Prefix(spiffe::prefix(domain)))]));
+        let is_listed = match search {
+            RevokedSearch::Lua => search_by_script(&holders),
+            RevokedSearch::Rules => search_by_rules(&holders, 1),
+        };
+        by_domain.push(all_of(vec![is_listed, named(TextPattern::Prefix(spiffe::prefix(domain)))]));
     }
     any_of(by_domain)
+}
+
+fn named(pattern: TextPattern) -> Principal {
+    let principal_name = Some(common::pattern(pattern));
+    identified(principal::Identifier::Authenticated(principal::Authenticated { principal_name }))
+}
+
+/// Envoy tries rules one by one, so sorted holders are grouped by their first `digits`, and each group by one more.
+fn search_by_rules(holders: &[Holder], digits: usize) -> Principal {
+    const GROUP_MAX: usize = 32;
+    /// Envoy limits the nesting of messages.
+    const DEPTH_MAX: usize = 4;
+    let prefix = |holder: &Holder, digits: usize| format!("OU={}", &holder.to_string()[..digits]);
+    let begins_like = |holder: &Holder, digits| named(TextPattern::Contains(prefix(holder, digits)));
+
+    if holders.len() <= GROUP_MAX || digits > DEPTH_MAX {
+        return any_of(holders.iter().map(|holder| begins_like(holder, SHORT_LENGTH)).collect());
+    }
+
+    let leading = |holder: &Holder| holder.short() >> (4 * (SHORT_LENGTH - digits));
+    let groups = holders.chunk_by(|one, next| leading(one) == leading(next));
+    any_of(
+        groups.map(|group| all_of(vec![begins_like(&group[0], digits), search_by_rules(group, digits + 1)])).collect(),
+    )
+}
+
+/// Envoy's rules and maps take a message for each key. A script searches one sorted string instead.
+fn search_by_script(holders: &[Holder]) -> Principal {
+    let code = DataSource { specifier: Some(Specifier::InlineBytes(search_script(holders))), ..DataSource::default() };
+    named(TextPattern::Custom(matcher::extension(LUA_MATCHER, &Lua { source_code: Some(code) })))
 }
 
 /// The Lua script that searches sorted holders. They are raw bytes, because Envoy keeps several copies of each version of the
@@ -228,12 +256,17 @@ fn search_script(holders: &[Holder]) -> Vec<u8> {
 }
 
 /// Takes the revoked holders out of policies that allow. A policy that is named in `callers` needs only their holders.
-fn exclude_revoked(policies: &mut HashMap<String, Policy>, callers: &HashMap<String, &Caller>, rules: &Authorization) {
+fn exclude_revoked(
+    policies: &mut HashMap<String, Policy>,
+    callers: &HashMap<String, &Caller>,
+    rules: &Authorization,
+    search: RevokedSearch,
+) {
     for (name, policy) in policies {
         let selected = callers.get(name).map(|callers| rules.revoked.among(callers, &rules.trust_domain));
         let revoked = selected.as_ref().unwrap_or(&rules.revoked);
         if !revoked.is_empty() {
-            exclude(policy, holders(revoked));
+            exclude(policy, holders(revoked, search));
         }
     }
 }

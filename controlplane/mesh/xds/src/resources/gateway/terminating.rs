@@ -34,6 +34,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         let Some(authorization) = &authorization.value else { continue };
         let Some(linked) = &inbound.linked else { continue };
         notices.extend(authorization.notices.iter().cloned());
+        notices.extend(authorization.revoked.memory_notice(inbound));
 
         // Also accept the form of the name in which labels that are invalid in DNS are replaced by hashes.
         let name = linked.server_name.to_ascii_lowercase();

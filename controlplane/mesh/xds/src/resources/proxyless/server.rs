@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use weft_mesh::Mesh;
 use weft_mesh::authz::Authorization;
 use weft_mesh::plan::{GrpcServer, ListenerForm};
+use weft_mesh::revoked::RevokedSearch;
 use weft_model::config_entry::Protocol;
 use weft_proto::any;
 use weft_proto::envoy::extension::tls::DownstreamTlsContext;
@@ -77,7 +78,7 @@ fn routes(server: &GrpcServer, authorization: &Authorization) -> Resource {
     let precondition = rbac::of_callers(&authorization.callers(Protocol::Grpc), &server.precondition());
     let rules = [
         (PRECONDITION.to_owned(), precondition),
-        (rbac::HTTP.to_owned(), rbac::http_rules(authorization, ListenerForm::Proxyless)),
+        (rbac::HTTP.to_owned(), rbac::http_rules(authorization, ListenerForm::Proxyless, RevokedSearch::default())),
     ];
     let host = VirtualHost { typed_per_filter_config: rules.into(), ..route::host("public_listener", vec![all]) };
     let name = server_name(server.address);

@@ -26,7 +26,8 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         ..Route::default()
     };
     let mut host = host("public_listener", vec![route]);
-    host.typed_per_filter_config.insert(rbac::HTTP.to_owned(), rbac::http_rules(authorization, inbound.form));
+    host.typed_per_filter_config
+        .insert(rbac::HTTP.to_owned(), rbac::http_rules(authorization, inbound.form, inbound.revoked_search));
 
     // A refusal names its rule in a header, which the application must not set. The built-in proxy removes it from the
     // application's responses without a setting.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
-use weft_mesh::revoked::RevokedForm;
+use weft_mesh::revoked::{RevokedForm, RevokedSearch};
 use weft_model::config_entry::Protocol;
 use weft_model::intention::DefaultPolicy::{Allow, Deny};
 use weft_model::revocation::{Closes, Holder, RevocationOp, RevokedHolder};
@@ -28,9 +28,10 @@ proptest! {
     fn a_proxy_has_the_holders_of_the_callers_that_it_admits(
         form in prop::sample::select(vec![ListenerForm::LATEST, ListenerForm::AsNeeded, ListenerForm::BuiltInProxy]),
         protocol in prop::sample::select(vec![Protocol::Tcp, Protocol::Http]),
+        search in prop::sample::select(vec![RevokedSearch::Lua, RevokedSearch::Rules]),
         steps in prop::collection::vec((write(), prop::sample::select(CALLERS.to_vec())), 8),
     ) {
-        let mut api = Sidecar::new(form, protocol);
+        let mut api = Sidecar::new(form, protocol, search);
         let mut revoked = Vec::new();
         for (number, (command, service)) in steps.into_iter().enumerate() {
             revoked.push((number, service));
@@ -48,7 +49,7 @@ proptest! {
 #[test]
 fn envoy_closes_only_the_connections_that_a_revocation_asks_for() {
     for (protocol, expected) in [(Protocol::Tcp, [false, true, true]), (Protocol::Http, [false, false, true])] {
-        let mut api = Sidecar::new(ListenerForm::LATEST, protocol);
+        let mut api = Sidecar::new(ListenerForm::LATEST, protocol, RevokedSearch::Lua);
         assert!(!api.apply(revoke(0, "web", Closes::All)), "web may not call");
 
         api.apply(Command::DefaultPolicySet { policy: Allow, cas: None });
@@ -59,18 +60,33 @@ fn envoy_closes_only_the_connections_that_a_revocation_asks_for() {
     }
 }
 
+#[test]
+fn a_long_list_at_a_tcp_service_gets_a_notice() {
+    let mut api = Sidecar::new(ListenerForm::LATEST, Protocol::Tcp, RevokedSearch::Rules);
+    for number in 0..1000 {
+        api.apply(revoke(number, "web", Closes::Nothing));
+    }
+    api.apply(Command::DefaultPolicySet { policy: Allow, cas: None });
+    assert!(api.compiler.notices().is_empty());
+
+    api.apply(revoke(1000, "web", Closes::Nothing));
+    assert!(api.compiler.notices()[0].reason.contains("more than 1000 revocations"));
+}
+
 struct Sidecar {
     state: State,
     compiler: ProxyCompiler,
 }
 
 impl Sidecar {
-    fn new(form: ListenerForm, protocol: Protocol) -> Self {
+    fn new(form: ListenerForm, protocol: Protocol, search: RevokedSearch) -> Self {
         let state =
             Single { default: Deny, protocol, entries: Vec::new(), port: 21000, app: 80 }.state(&authority::fixed());
         let proxy = ProxyId { node: "n1".into(), id: "api-sidecar-proxy".into() };
-        let compiler =
-            ProxyCompiler::new(shared(Deny), proxy).with_listeners(form).with_revoked_form(RevokedForm::List);
+        let compiler = ProxyCompiler::new(shared(Deny), proxy)
+            .with_listeners(form)
+            .with_revoked_form(RevokedForm::List)
+            .with_revoked_search(search);
 
         let mut sidecar = Self { state, compiler };
         sidecar.apply(Command::DefaultPolicySet { policy: Deny, cas: None });
