@@ -20,6 +20,7 @@ use weft_model::{NodeName, ServiceName, rfc3339};
 use weft_policy::observed::proxies::{AllProxies, ProxyResources, ProxyRow, SyncState, UpstreamRow};
 use weft_state::{State, StateView};
 
+use super::connect::revocation::revoked_among;
 use super::health::worst;
 use super::stream;
 use crate::answer::{Answer, ApiResult};
@@ -56,6 +57,7 @@ pub(super) async fn all(call: &ApiCall, state: Arc<State>, query: StreamsQuery) 
     };
     let mut proxies = registered(call, &StateView::untracked(&state), query.services.as_ref())?;
     let other_datacenters = state.other_members();
+    let is_selection = query.services.is_some();
     drop(state);
 
     let (servers, streams) = call.host.server()?.proxies.streams(StreamsQuery { index: revision, ..query }).await;
@@ -65,6 +67,13 @@ pub(super) async fn all(call: &ApiCall, state: Arc<State>, query: StreamsQuery) 
     }
     for row in &mut proxies {
         add_streams(row, by_proxy.remove(&(row.node.clone(), row.id.clone())).unwrap_or_default());
+    }
+
+    let suspects = proxies.iter().filter(|row| is_selection || row.state.is(SyncState::Away));
+    let suspects: Vec<_> = suspects.map(|row| (row.node.clone(), row.id.clone())).collect();
+    let revoked = revoked_among(call, suspects).await;
+    for row in &mut proxies {
+        row.revoked = revoked.contains_key(&(row.node.clone(), row.id.clone()));
     }
 
     let in_force = proxies.iter().filter(|row| row.in_force).count();

@@ -1,6 +1,6 @@
 //! Revoked certificates.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -23,6 +23,9 @@ pub struct RevocationRequest {
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevocationRow {
     pub holder: String,
+    /// The token that held the certificates, if it is known.
+    #[serde(rename = "AccessorID", skip_serializing_if = "Option::is_none")]
+    pub accessor_id: Option<Uuid>,
     pub subject: String,
     pub services: BTreeSet<ServiceName>,
     pub until: String,
@@ -37,6 +40,12 @@ pub struct Revocations {
     pub enforced: usize,
     /// The number of revocations for which Envoy was not asked to close all open connections.
     pub keep_connections: usize,
+    /// The Envoys at which the holders of these revocations may still have open connections or streams.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keep_connections_at: Vec<String>,
+    /// The proxies that confirm nothing because their own token is deleted, and that admit no newly revoked caller.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub revoked_proxies: Vec<String>,
     /// The peers of the primary datacenter that have confirmed the same for their proxies.
     pub peers: Vec<String>,
     /// Each proxy, program, datacenter and peer for which that is not known, with the reason.
@@ -58,6 +67,12 @@ pub struct LocalCertificates {
     pub not_enforcing: Vec<String>,
     /// The proxies that may still have a certificate of a former root.
     pub not_replaced: Vec<String>,
+    /// The Envoys at which revoked callers may still have open connections or streams.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keep_connections_at: Vec<String>,
+    /// The disconnected proxies whose own certificate is revoked, each with whether it may accept a revoked caller.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub revoked_proxies: BTreeMap<String, bool>,
     /// The Envoys that call other services. Envoy cannot check whether the certificate of a server is revoked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub accept_revoked_servers: Vec<String>,

@@ -4,7 +4,10 @@ use std::net::SocketAddr;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use weft_testkit::{Datacenter, Federation, Handshake, Identity, Protocol, ProxyKind, SECOND, Upstream, until_ok};
+use weft_testkit::{
+    Backend, Datacenter, Federation, Handshake, Identity, Protocol, ProxyKind, SECOND, Scratch, Sidecar, Upstream,
+    binary, free_port, until_ok,
+};
 
 const ROOT: &str = "8f6a1c52-4a3e-4c0b-9d55-6f1f0a7b3c21";
 const REVOCATIONS: &str = "/v1/weft/ca/revocations";
@@ -37,6 +40,8 @@ async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
     let report = until_enforced(&dc1).await;
     assert_eq!(report["Revocations"].as_array().unwrap().len(), keys.len());
     assert_eq!(report["KeepConnections"], keys.len());
+    let envoys = ["api", "db", "front"].map(|service| format!("{service}-sidecar-proxy on s2 in dc2"));
+    assert_eq!(report["KeepConnectionsAt"], json!(envoys));
     assert_eq!(report["AcceptRevokedServers"], json!(["front-sidecar-proxy on s2 in dc2"]));
     assert!(api.call(&mut of_deleted[0]).await.is_err() && shop.call(&mut of_deleted[1]).await.is_err());
     for (called, connection) in [&api, &db, &shop].into_iter().zip(&mut of_other) {
@@ -79,13 +84,65 @@ async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
     shop.call(&mut of_other[2]).await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_envoy_without_lua_refuses_a_revoked_proxy_and_commands_name_that() {
+    let federation = Federation::new().await;
+    let scratch = Scratch::new();
+    let tokens = format!(r#"tokens {{ initial_management = "{ROOT}", default = "{ROOT}" }}"#);
+    let dc1 = federation.datacenter(1, &format!(r#"acl {{ enabled = true, default_policy = "deny", {tokens} }}"#));
+    dc1.server.get("/v1/agent/connect/ca/leaf/web").await;
+    assert_eq!(dc1.weft("intention create web db").await.0, 0);
+
+    let backend = Backend::tcp("db").await;
+    let db = Called { address: format!("{}:{}", dc1.address, free_port()).parse().unwrap(), protocol: Protocol::Tcp };
+    let to_db = json!([{"DestinationName": "db", "LocalBindPort": free_port()}]);
+    for (name, port, upstreams) in [("db", db.address.port(), json!([])), ("web", free_port(), to_db)] {
+        let config = json!({"bind_address": dc1.address});
+        let proxy = json!({"LocalServiceAddress": "127.0.0.1", "Upstreams": upstreams, "Config": config});
+        let sidecar = json!({"SidecarService": {"Port": port, "Proxy": proxy}});
+        dc1.put("/v1/agent/service/register", &json!({"Name": name, "Port": backend.port, "Connect": sidecar})).await;
+    }
+
+    let agent = dc1.server.setup.http_address();
+    let no_lua = ["--disable-extensions", "envoy.string_matcher/envoy.string_matcher.lua"];
+    let flags = ["--sidecar-for", "db", "--http-addr", &agent];
+    let _envoy = Sidecar::envoy_with_arguments(&binary(), scratch.path(), "db", &flags, &no_lua);
+
+    // So many holders need groups of rules.
+    let item =
+        |number: u32| json!({"AccessorID": format!("00000000-0000-4000-8000-{number:012}"), "Services": ["web"]});
+    dc1.put(REVOCATIONS, &Value::from_iter((0..600).map(item))).await;
+
+    for (expected_code, expected) in
+        [(0, "revoked certificate themselves: web-sidecar"), (2, "its own token is revoked")]
+    {
+        let key = Key::issue(&dc1, true).await;
+        let flags = ["--sidecar-for", "web", "--http-addr", &agent, "--token", &key.secret, "--state-dir", ""];
+        let web = Sidecar::own(scratch.path(), "web", free_port(), &flags);
+        web.wait_live().await;
+        db.open(&key).await;
+
+        let timeout = if expected_code == 0 { "60s" } else { "2s" };
+        let (code, report) =
+            dc1.weft(&format!("acl token delete --id {} --wait --timeout {timeout}", key.accessor)).await;
+        assert!(code == expected_code && report.contains(expected), "{report}");
+        assert!(code != 0 || db.try_open(&key).await.is_err());
+        let (_, diagnosis) = dc1.weft("troubleshoot web db").await;
+        assert!(diagnosis.contains("has a revoked certificate"), "{diagnosis}");
+
+        // The next proxy admits its own service, and never learns of the revocation.
+        assert_eq!(dc1.weft("intention create --replace web web").await.0, 0);
+    }
+}
+
 async fn until_enforced(datacenter: &Datacenter) -> Value {
     datacenter.server.until(&format!("{REVOCATIONS}?wait=1s"), |report| report["NotKnown"] == json!([])).await
 }
 
-/// A key of the service `web`, and the accessor ID of its token.
+/// A key of the service `web`, and its token.
 struct Key {
     accessor: String,
+    secret: String,
     identity: Identity,
 }
 
@@ -97,7 +154,7 @@ impl Key {
         let leaf =
             datacenter.server.get(&format!("/v1/agent/connect/ca/leaf/web?token={}", text(&token["SecretID"]))).await;
         let identity = Identity { chain: text(&leaf["CertPEM"]), key: text(&leaf["PrivateKeyPEM"]) };
-        Self { accessor: text(&token["AccessorID"]), identity }
+        Self { accessor: text(&token["AccessorID"]), secret: text(&token["SecretID"]), identity }
     }
 
     async fn delete(&self, datacenter: &Datacenter) {

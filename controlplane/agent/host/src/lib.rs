@@ -56,8 +56,9 @@ pub use peerings::{
 pub use permits::{ChangeWaits, EventStreams, STREAMS_MAX, WAITS_MAX};
 pub use provers::{ProvenWrite, Provers};
 pub use proxies::{
-    Change, Enforcement, PROBE, PROBE_MAX, PROXY_RESOURCES, PlanRefused, ProbeQuery, ProxyLedger, ProxyStream,
-    ResourcesQuery, ServiceImpact, StreamsQuery, UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement,
+    Change, Enforcement, PROBE, PROBE_MAX, PROXY_HOLDERS, PROXY_RESOURCES, PlanRefused, ProbeQuery, ProxyHolder,
+    ProxyLedger, ProxyStream, ResourcesQuery, ServiceImpact, StreamsQuery, UnconfirmedProxy, UnconfirmedReason,
+    VisibleEnforcement,
 };
 pub use reports::{Edges, OUTCOMES, OUTSIDE_CALLS, PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS, Taps, TooManyTaps};
 pub use seal_key::SealKey;

@@ -10,6 +10,7 @@ use serde_json::Value;
 use weft_calls::ServersAsked;
 use weft_metrics::Gauge;
 use weft_model::acl::{AccessLevel, Permission, permission};
+use weft_model::revocation::Holder;
 use weft_model::{NodeName, ServiceId, ServiceName, Timestamp};
 use weft_policy::observed::proxies::{ProxyRefusal, SyncState};
 use weft_probe::task::{Reply, Task};
@@ -214,6 +215,20 @@ pub struct ResourcesQuery {
     pub node: String,
     pub id: String,
     pub bodies: bool,
+}
+
+/// Asks a server with which token each of these proxies has last opened a stream there.
+pub const PROXY_HOLDERS: weft_calls::Call<Vec<(NodeName, ServiceId)>, Vec<Option<ProxyHolder>>> =
+    weft_calls::Call::new("proxy-holders");
+
+/// The token of an xDS stream, as the holder of the proxy's certificates.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ProxyHolder {
+    pub holder: Holder,
+    /// The Raft index at which the stream began.
+    pub opened_at: u64,
+    /// When the server has ended the stream because its token was no longer accepted.
+    pub refused_at: Option<Timestamp>,
 }
 
 /// Lets a proxy run a task of `weft verify`. `None`: the server has no stream to the proxy's prober.

@@ -173,6 +173,12 @@ impl State {
         stored.is_some_and(|stored| stored.until >= row.until && stored.closes >= row.closes)
     }
 
+    /// The row of a holder of this mesh.
+    #[must_use]
+    pub fn revocation(&self, holder: Holder) -> Option<&RevokedHolder> {
+        self.revoked_holders.rows.get(&holder).map(|row| &**row)
+    }
+
     /// Whether proxies refuse the certificates of a holder.
     #[must_use]
     pub fn is_revoked(&self, holder: Holder) -> bool {

@@ -207,10 +207,15 @@ impl Sidecar {
 impl Sidecar {
     /// Starts `weft connect envoy` with these flags.
     pub fn envoy(weft: &Path, dir: &Path, name: &str, flags: &[&str]) -> Self {
+        Self::envoy_with_arguments(weft, dir, name, flags, &[])
+    }
+
+    /// The same, with `arguments` for Envoy itself.
+    pub fn envoy_with_arguments(weft: &Path, dir: &Path, name: &str, flags: &[&str], arguments: &[&str]) -> Self {
         let admin = free_port();
         let mut command = Command::new(weft);
         command.args(["connect", "envoy", "--admin-bind", &format!("127.0.0.1:{admin}")]).args(flags);
-        command.arg("--envoy-binary").arg(envoy_binary()).arg("--").args(SMALL_ENVOY);
+        command.arg("--envoy-binary").arg(envoy_binary()).arg("--").args(SMALL_ENVOY).args(arguments);
         Self { process: Process::start(&format!("envoy-{name}"), &mut command, dir), admin: Api::of(admin) }
     }
 

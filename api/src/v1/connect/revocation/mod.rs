@@ -5,6 +5,7 @@
 //! ```
 
 mod ca_list;
+mod proxies;
 mod report;
 
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::wire::revocation::RevocationRequest;
+pub(crate) use proxies::revoked_among;
 pub(crate) use report::{in_all_datacenters, list, local};
 
 const PATH: &str = "/v1/weft/ca/revocations";

@@ -4,26 +4,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
-use weft_host::{Change, DatacenterError, StreamsQuery};
+use weft_host::{Change, DatacenterError, StreamsQuery, UnconfirmedReason};
 use weft_model::ca::Revocation;
 use weft_model::catalog::{Service, ServiceKind};
+use weft_model::revocation::{Closes, Holder};
 use weft_model::{Topic, rfc3339};
 use weft_policy::observed::proxies::SyncState;
 use weft_state::holders::revocations_id;
 use weft_state::{State, StateView};
 
 use super::ca_list::held;
+use super::proxies::{admits, lacks_revocation, revoked_among};
 use super::{DISTRUST, LOCAL, REVOCABLE_KEY};
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::members;
 use crate::v1::changes::Wait;
-use crate::wire::changes::ChangeReport;
+use crate::wire::changes::{ChangeReport, OpenRow};
 use crate::wire::revocation::{LocalCertificates, RevocationRow, Revocations};
 
 /// How long Envoy keeps the connections of a listener that it has replaced.
 const DRAIN: Duration = Duration::from_millis(1200);
+
+/// After this time, a wait finds out whether the missing proxies can confirm at all.
+const FIRST_WAIT: Duration = Duration::from_secs(1);
 
 /// The number of proxies that an answer names for each reason.
 const NAMED_MAX: usize = 1000;
@@ -52,7 +57,8 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
     }
 
     for (holder, Revocation { services, subject, until }) in state.revocation_list(limit) {
-        answer.revocations.push(RevocationRow { holder, subject, services, until: rfc3339(until) });
+        let accessor_id = Holder::parse(&holder).and_then(|holder| state.revocation(holder)?.accessor);
+        answer.revocations.push(RevocationRow { holder, accessor_id, subject, services, until: rfc3339(until) });
     }
     answer.keep_connections = state.revocations_keeping_connections();
 
@@ -66,6 +72,7 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
         answer.not_known.extend(certificates.not_enforcing);
         if has_revocations {
             answer.accept_revoked_servers = certificates.accept_revoked_servers;
+            answer.keep_connections_at = certificates.keep_connections_at;
         }
     }
 
@@ -119,7 +126,13 @@ async fn add_enforcement(
 ) -> Result<(), ApiError> {
     let server = call.host.server()?;
     let deadline = Instant::now() + max_wait;
-    let report = ChangeReport::of(call, Change::at(state.trust_changed_at()), max_wait).await;
+    let change = Change::at(state.trust_changed_at());
+    let mut report = ChangeReport::of(call, change, max_wait.min(FIRST_WAIT)).await;
+    answer.revoked_proxies = excuse_revoked(call, &mut report).await?;
+    if max_wait > FIRST_WAIT && !unconfirmed_proxies(&report).is_empty() {
+        report = ChangeReport::of(call, change, deadline.saturating_duration_since(Instant::now())).await;
+        answer.revoked_proxies = excuse_revoked(call, &mut report).await?;
+    }
     answer.enforced = report.enforced;
     answer.not_known.extend(unconfirmed_proxies(&report));
 
@@ -156,12 +169,45 @@ async fn add_enforcement(
     Ok(())
 }
 
+/// Takes the proxies out of a report that have lost their own token and need no further revocation, and returns their names.
+async fn excuse_revoked(call: &ApiCall, report: &mut ChangeReport) -> Result<Vec<String>, ApiError> {
+    let mut excused = Vec::new();
+    // Such a proxy would still trust a former root.
+    let state = call.host.store.current();
+    let has_distrusted_root = StateView::untracked(&state).revoked().keys().any(|key| Holder::parse(key).is_none());
+    if has_distrusted_root || !report.open.iter().any(|open| open.standing.is(UnconfirmedReason::Away)) {
+        return Ok(excused);
+    }
+
+    let revoked = in_all_datacenters(call).await?.revoked_proxies;
+    for mut open in std::mem::take(&mut report.open) {
+        let name = placed(&open);
+        if open.standing.is(UnconfirmedReason::Away)
+            && let Some(accepts_revoked) = revoked.get(&name)
+        {
+            if !accepts_revoked {
+                report.concerned -= 1;
+                excused.push(name);
+                continue;
+            }
+            "its own token is revoked, so it gets no updates and may accept revoked callers. Stop and deregister it"
+                .clone_into(&mut open.why);
+        }
+        report.open.push(open);
+    }
+    Ok(excused)
+}
+
+fn placed(open: &OpenRow) -> String {
+    let place = open.datacenter.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
+    format!("{} on {}{place}", open.proxy, open.node)
+}
+
 /// Describes the proxies and datacenters that have not confirmed a change.
 fn unconfirmed_proxies(report: &ChangeReport) -> Vec<String> {
     let mut lines = Vec::new();
     for open in &report.open {
-        let place = open.datacenter.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
-        lines.push(format!("the proxy {} on {}{place}: {}", open.proxy, open.node, open.why));
+        lines.push(format!("the proxy {}: {}", placed(open), open.why));
     }
 
     let unnamed = report.concerned - report.enforced - report.open.len();
@@ -186,8 +232,13 @@ pub(crate) async fn in_all_datacenters(call: &ApiCall) -> Result<LocalCertificat
             Ok(certificates) => {
                 all.not_enforcing.extend(certificates.not_enforcing.into_iter().map(placed));
                 all.not_replaced.extend(certificates.not_replaced.into_iter().map(placed));
-                all.accept_revoked_servers
-                    .extend(certificates.accept_revoked_servers.iter().map(|proxy| format!("{proxy} in {name}")));
+
+                let there = |proxy: String| format!("{proxy} in {name}");
+                all.accept_revoked_servers.extend(certificates.accept_revoked_servers.into_iter().map(there));
+                all.keep_connections_at.extend(certificates.keep_connections_at.into_iter().map(there));
+                for (proxy, accepts_revoked) in certificates.revoked_proxies {
+                    all.revoked_proxies.insert(there(proxy), accepts_revoked);
+                }
             }
             Err(why) => {
                 let line = format!("the datacenter {name}: {why}");
@@ -210,13 +261,21 @@ pub(crate) async fn local(call: ApiCall) -> ApiResult {
 async fn here(call: &ApiCall) -> Result<LocalCertificates, ApiError> {
     let state = call.caught_up().await?;
     let lacking = undelivered(call, DELIVERY).await;
-    let view = StateView::untracked(&state);
     let query = StreamsQuery { index: state.touched_at(&Topic::Ca), ..StreamsQuery::default() };
     let (servers, streams) = call.host.server()?.proxies.streams(query).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
     for stream in &streams {
         by_proxy.entry((&stream.node, &stream.id)).or_default().push(stream);
     }
+
+    let mut absent = Vec::new();
+    for (node, proxy) in StateView::untracked(&state).proxies_of(None) {
+        if proxy.proxy_identity().is_some() && !by_proxy.contains_key(&(node, &proxy.id)) {
+            absent.push((node.clone(), proxy.id.clone()));
+        }
+    }
+    let revoked = revoked_among(call, absent).await;
+    let view = StateView::untracked(&state);
 
     // A secondary signs with a former root until it has the intermediate of the new one.
     let primary_roots = if state.is_secondary() { view.primary_roots() } else { None };
@@ -233,6 +292,13 @@ async fn here(call: &ApiCall) -> Result<LocalCertificates, ApiError> {
         ));
     }
 
+    for ((node, id), stream) in revoked.iter().take(NAMED_MAX) {
+        let accepts_revoked =
+            view.own_service(node, id).is_none_or(|proxy| lacks_revocation(call, &state, &proxy.value, stream));
+        certificates.revoked_proxies.insert(format!("{id} on {node}"), accepts_revoked);
+    }
+
+    let keeps_connections = state.revocations_keeping_connections() > 0;
     for (node, service) in view.registrations() {
         let streams = by_proxy.remove(&(node, &service.id)).unwrap_or_default();
         let name = format!("{} on {node}", service.id);
@@ -245,7 +311,11 @@ async fn here(call: &ApiCall) -> Result<LocalCertificates, ApiError> {
             .not_enforcing
             .extend(obstacle.map(|why| format!("{name}: {why}, and does not check for revocations")));
 
-        if streams.iter().any(|stream| stream.agent.starts_with("envoy")) && calls_services(&view, service) {
+        let is_envoy = streams.iter().any(|stream| stream.agent.starts_with("envoy"));
+        if is_envoy && keeps_connections && admits(&call.host.mesh, &state, service, |row| row.closes != Closes::All) {
+            certificates.keep_connections_at.push(name.clone());
+        }
+        if is_envoy && calls_services(&view, service) {
             certificates.accept_revoked_servers.push(name.clone());
         }
 
@@ -265,6 +335,7 @@ async fn here(call: &ApiCall) -> Result<LocalCertificates, ApiError> {
 
     certificates.not_enforcing.truncate(NAMED_MAX);
     certificates.accept_revoked_servers.truncate(NAMED_MAX);
+    certificates.keep_connections_at.truncate(NAMED_MAX);
     certificates.not_replaced.truncate(NAMED_MAX);
     Ok(certificates)
 }

@@ -20,6 +20,7 @@ mod certificates;
 mod freshness;
 mod gateway_leaves;
 mod held_leaves;
+mod holders;
 mod impact;
 pub(crate) mod ledger;
 mod notices;
@@ -36,9 +37,9 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Extensions;
 use weft_calls::Handlers;
-use weft_host::PROXY_RESOURCES;
-use weft_host::access::{AccessControl, UnknownToken};
+use weft_host::access::{AccessControl, BearerName, UnknownToken};
 use weft_host::forwarded::OnBehalf;
+use weft_host::{PROXY_HOLDERS, PROXY_RESOURCES};
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::revoked::{RevokedForm, RevokedSearch};
 use weft_mesh::{Mesh, Notice, ProxyId};
@@ -63,6 +64,7 @@ use crate::rollout::acknowledgements;
 use crate::rollout::deregistered::Deregistered;
 pub use certificates::Certificates;
 use held_leaves::OwnLeaves;
+use holders::Holders;
 pub use ledger::LedgerView;
 use notices::LoggedNotices;
 use stream::{KeyHolder, ProxyFeatures, ProxyStream};
@@ -103,6 +105,7 @@ struct Shared {
     logged_notices: LoggedNotices,
     deregistered: Deregistered,
     own_leaves: OwnLeaves,
+    holders: Holders,
     /// This agent's node.
     node: NodeName,
     /// A weak reference, because open xDS streams must not keep the Raft of a stopped server alive.
@@ -131,6 +134,7 @@ impl Proxies {
             logged_notices: LoggedNotices::default(),
             deregistered: Deregistered::default(),
             own_leaves: OwnLeaves::default(),
+            holders: Holders::default(),
             node: node.name.clone(),
             raft: Arc::downgrade(raft),
         };
@@ -156,6 +160,7 @@ impl Proxies {
     /// Tells other servers about the proxies of this one, whose streams are in `ledger`.
     pub fn serve(&self, member: &mut Handlers, ledger: &Ledger) {
         member.add(PROXY_RESOURCES, ledger, resources::answer);
+        member.add(PROXY_HOLDERS, &self.shared.holders, async |holders, proxies| Ok(holders.of(proxies)));
         member.add(sync_state::PROXY_STREAMS, ledger, async |ledger, query| Ok(sync_state::answer(&ledger, query)));
         let Shared { raft, store, deregistered, .. } = &*self.shared;
         let parts = (raft.clone(), Arc::clone(store), ledger.clone(), deregistered.clone());
@@ -201,6 +206,7 @@ impl ResourceSource for Proxies {
         }
         // Refuses an unregistered proxy, and a token without `service:write` for the proxy's service.
         let service = shared.admit(&shared.store.current(), &token, &proxy)?;
+        shared.record_holder(&proxy, &token);
 
         // While the cluster is being rebuilt, a running proxy may have newer roots and endpoints than the state.
         while opening.resumes && shared.lags_behind_proxies() {
@@ -313,6 +319,16 @@ impl Shared {
         true
     }
 
+    fn record_holder(&self, proxy: &ProxyId, token: &Secret) {
+        let state = self.store.current();
+        if self.acl.enabled()
+            && let Ok(bearer) = self.acl.bearer(token, &state)
+            && let BearerName::Token(accessor) = bearer.name
+        {
+            self.holders.opened(proxy, weft_state::holders::holder(accessor), &state);
+        }
+    }
+
     /// Logs the notices about a proxy's ignored settings that were not logged before.
     fn log_notices(&self, state: &State, proxy: &ProxyId, notices: Vec<Notice>) {
         let view = StateView::new(state);
@@ -418,6 +434,7 @@ mod tests {
 
     #[test]
     fn calls_keep_their_wire_format() {
+        PROXY_HOLDERS.assert_wire_format();
         PROXY_RESOURCES.assert_wire_format();
         sync_state::PROXY_STREAMS.assert_wire_format();
         acknowledgements::PROXY_ACKS.assert_wire_format();

@@ -221,7 +221,7 @@ impl ProxyStream {
     /// Checks that the stream may continue: the token may have been deleted or lost permissions, the proxy may have
     /// another service, and revocable certificates may have been switched on.
     fn reauthorize(&mut self, state: &State) -> Result<(), StreamRefused> {
-        self.shared.admit(state, &self.token, &self.proxy)?;
+        self.shared.admit(state, &self.token, &self.proxy).inspect_err(|_| self.shared.holders.refused(&self.proxy))?;
 
         if state.has_revocable_leaves() && !self.has_revocable_leaves {
             return Err(StreamRefused::Unavailable("the proxy needs a certificate that names its holder".to_owned()));

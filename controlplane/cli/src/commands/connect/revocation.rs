@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use weft_api::wire::revocation::{RevocationRow, Revocations};
 use weft_client::env::Env;
-use weft_client::failure::{CommandResult, Context, DONE};
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, HttpFlags};
 use weft_model::GoDuration;
 
@@ -14,7 +14,7 @@ use crate::view::FOUND_FAULT;
 
 const PATH: &str = "/v1/weft/ca/revocations";
 
-/// The number of calling Envoys that the text names. JSON has more.
+/// The number of proxies that a line of the text names. JSON has more.
 const NAMED_MAX: usize = 20;
 
 #[derive(Debug, clap::Args)]
@@ -46,8 +46,11 @@ pub(crate) struct RevocationWait {
 #[command(after_help = "Examples:\n  weft connect ca revoke --accessor-id 59f86a9b-d3b6-166c-32a0-be4ab2f94caa --wait")]
 pub(crate) struct Revoke {
     /// Accessor ID of the token
-    #[arg(long, value_name = "UUID")]
-    accessor_id: uuid::Uuid,
+    #[arg(long, value_name = "UUID", required_unless_present = "machine")]
+    accessor_id: Option<uuid::Uuid>,
+    /// Name of a removed or replaced machine, to close the connections that Envoy has kept for its tokens
+    #[arg(long, value_name = "NAME", conflicts_with = "accessor_id")]
+    machine: Option<String>,
     #[command(flatten)]
     wait: RevocationWait,
     #[command(flatten)]
@@ -79,15 +82,33 @@ impl RevocationWait {
 impl Revoke {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.wait.add_to(self.http.client(env)?);
-        client
-            .put(PATH)
-            .json(json!([{ "AccessorID": self.accessor_id }]))
-            .send()
-            .await
-            .context("Error revoking the certificates")?;
-        output::print(&format!("Revoked the certificates of the token {}.", self.accessor_id))?;
+        let accessors = match &self.machine {
+            Some(name) => revoked_tokens_of(&client, name).await?,
+            None => Vec::from_iter(self.accessor_id),
+        };
+
+        let requests = Vec::from_iter(accessors.iter().map(|accessor| json!({ "AccessorID": accessor })));
+        client.put(PATH).json(json!(requests)).send().await.context("Error revoking the certificates")?;
+        for accessor in accessors {
+            output::print(&format!("Revoked the certificates of the token {accessor}."))?;
+        }
         self.wait.finish(&client).await
     }
+}
+
+/// The accessor IDs that the removal of a machine has revoked. Nothing else remembers them.
+async fn revoked_tokens_of(client: &Client, machine: &str) -> Result<Vec<uuid::Uuid>, Failure> {
+    let answer: Revocations = client.get(PATH).read().await.context("Error listing the revocations")?;
+    let subject = format!("machine {machine}");
+    let rows = answer.revocations.iter().filter(|row| row.subject.eq_ignore_ascii_case(&subject));
+
+    let accessors = Vec::from_iter(rows.filter_map(|row| row.accessor_id));
+    if accessors.is_empty() {
+        return Err(Failure::new(format!(
+            "No revocation names the machine {machine}. If it still exists, run `weft machine remove {machine} --wait`."
+        )));
+    }
+    Ok(accessors)
 }
 
 /// Waits until all proxies and peers refuse what is revoked, or with `only_roots` the distrusted roots.
@@ -127,33 +148,45 @@ fn enforcement(answer: &Revocations) -> String {
     };
     let peers = answer.peers.iter().map(|name| format!("The peer {} has confirmed that for its own.", printable(name)));
     Vec::from_iter(
-        std::iter::once(first).chain(peers).chain(kept_connections(answer)).chain(calling_envoys(answer)).chain(open),
+        std::iter::once(first)
+            .chain(peers)
+            .chain(kept_connections(answer))
+            .chain(calling_envoys(answer))
+            .chain(revoked_proxies(answer))
+            .chain(open),
     )
     .join("\n")
 }
 
 fn kept_connections(answer: &Revocations) -> Option<String> {
-    let count = answer.keep_connections;
-    (count > 0).then(|| {
-        format!(
-            "For {count} of the revocations, such as those of plain deletions, Envoy may have kept open connections or streams. \
-             `weft connect ca revoke` closes those of a token."
-        )
-    })
+    let envoys = names(&answer.keep_connections_at)?;
+    Some(format!(
+        "These Envoys may have kept open connections or streams of revoked callers, as they do after a plain deletion: \
+         {envoys}. `weft connect ca revoke` closes them, together with those of other callers."
+    ))
 }
 
 fn calling_envoys(answer: &Revocations) -> Option<String> {
-    let envoys = &answer.accept_revoked_servers;
-    if envoys.is_empty() {
+    let envoys = names(&answer.accept_revoked_servers)?;
+    Some(format!(
+        "Envoy checks only its callers. These proxies still call a registered address that presents a revoked certificate: {envoys}."
+    ))
+}
+
+fn revoked_proxies(answer: &Revocations) -> Option<String> {
+    let proxies = names(&answer.revoked_proxies)?;
+    Some(format!(
+        "These proxies have a revoked certificate themselves: {proxies}. Deregister them, or give them a new token."
+    ))
+}
+
+/// The first names of a list; `None` if it is empty.
+fn names(proxies: &[String]) -> Option<String> {
+    if proxies.is_empty() {
         return None;
     }
 
-    let mut names = envoys[..envoys.len().min(NAMED_MAX)].join(", ");
-    if envoys.len() > NAMED_MAX {
-        names.push_str(", and more");
-    }
-    Some(format!(
-        "Envoy checks only its callers. These proxies still call a registered address that presents a revoked certificate: {}.",
-        printable(&names)
-    ))
+    let first = proxies[..proxies.len().min(NAMED_MAX)].join(", ");
+    let rest = if proxies.len() > NAMED_MAX { ", and more" } else { "" };
+    Some(format!("{}{rest}", printable(&first)))
 }

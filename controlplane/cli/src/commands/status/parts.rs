@@ -258,7 +258,9 @@ pub(super) fn proxies(all: &AllProxies) -> Option<Part> {
 
     let behind = all.proxies.iter().filter(|proxy| !proxy.state.is(SyncState::InStep));
     let behind = Vec::from_iter(behind.map(|proxy| {
-        if proxy.state.is(SyncState::Away) {
+        if proxy.revoked {
+            format!("{} (revoked)", proxy.id)
+        } else if proxy.state.is(SyncState::Away) {
             format!("{} (disconnected)", proxy.id)
         } else {
             format!("{} ({})", proxy.id, proxy.state)

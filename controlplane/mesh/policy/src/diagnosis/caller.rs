@@ -58,9 +58,9 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     // The names of the xDS resources that this call depends on.
     let is_needed = |resource: &str| resource.contains(&format!("{to}:")) || resource.contains("outbound_listener");
     let mut steps = instances::streams(case, from, &proxies, &is_needed);
-    if !proxies.iter().all(|proxy| case.is_away(proxy)) {
-        // A disconnected proxy is not certainly the cause, because the call may come from a connected one.
-        for step in steps.iter_mut().filter(|step| step.has_cause(Cause::ProxyAway)) {
+    if !proxies.iter().all(|proxy| case.is_away(proxy) || case.stream(proxy).is_some_and(|row| row.revoked)) {
+        // A disconnected or revoked proxy is not certainly the cause, because the call may come from another one.
+        for step in steps.iter_mut().filter(|step| step.has_cause(Cause::ProxyAway) || step.has_cause(Cause::Revoked)) {
             step.outcome = StepStatus::Unknown;
         }
     }

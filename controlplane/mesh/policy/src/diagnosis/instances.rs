@@ -214,6 +214,9 @@ fn stream(case: &Case<'_>, proxy: &Instance, is_needed: &dyn Fn(&str) -> bool) -
     };
     let name = placed(proxy);
 
+    if row.revoked {
+        return Some(super::proxy::revoked(&name));
+    }
     // Every server has answered, and none has a stream. The check of `Away` below covers missing answers.
     if case.is_away(proxy) {
         let advice = "Start it. If it runs, it keeps its last configuration, and its log says why it cannot connect.";

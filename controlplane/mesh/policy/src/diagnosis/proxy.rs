@@ -13,6 +13,9 @@ use crate::observed::proxies::{ProxyRow, ResourceRow, SyncState, UpstreamRow};
 pub fn connection(proxy: &ProxyRow) -> Vec<Step> {
     let id = &proxy.id;
     let server = proxy.server.as_deref().unwrap_or_default();
+    if proxy.revoked {
+        return vec![revoked(&format!("Proxy {id}"))];
+    }
     if proxy.state.is(SyncState::Away) {
         let advice = "Start the proxy. If it runs, its log says why it cannot reach the gRPC port of its agent.";
         return vec![Step::failed(
@@ -41,6 +44,17 @@ pub fn connection(proxy: &ProxyRow) -> Vec<Step> {
     };
 
     vec![Step::passed(format!("Proxy {id} is connected to the server {server}")), accepted]
+}
+
+/// A proxy whose own certificate is revoked.
+pub(super) fn revoked(name: &str) -> Step {
+    let advice =
+        "Restart it with a new token, or deregister it. \"weft connect ca revocations\" lists the revoked tokens.";
+    Step::failed(
+        Cause::Revoked,
+        format!("{name} has a revoked certificate, because its token was deleted or revoked"),
+        advice,
+    )
 }
 
 /// The fault that a proxy's server has found in its certificates.

@@ -46,6 +46,9 @@ pub struct ProxyRow {
     /// Why a certificate of the proxy cannot be used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_fault: Option<String>,
+    /// Whether the proxy's own certificate is known to be revoked. A connected proxy has this only in the list of a service.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub revoked: bool,
     /// The IDs of the roots that have issued its certificates.
     #[serde(skip)]
     pub leaf_roots: BTreeSet<String>,

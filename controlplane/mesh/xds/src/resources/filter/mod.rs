@@ -1,5 +1,5 @@
 //! The filters of Envoy listeners, one per file. HTTP filters also have a row in [`BEFORE_EXTENSIONS`] or
-//! [`AFTER_EXTENSIONS`], in the order in which they process requests.
+//! [`after_extensions`], in the order in which they process requests.
 
 pub(super) mod connection;
 pub(super) mod denied;
