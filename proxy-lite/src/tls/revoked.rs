@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use weft_names::holder::{REVOKED_LINE, REVOKED_LIST, SHORT_LENGTH};
 
 /// How long a holder stays refused after it has left a bundle.
 const KEPT: Duration = Duration::from_secs(3600);
+/// The same if the system clock has skipped that time, as after a suspend.
+const KEPT_MIN: Duration = Duration::from_secs(30);
 
 /// The flags of the endpoints that have a connection, by their trust domain and holder.
 static ENDPOINTS: Mutex<BTreeMap<String, Weak<AtomicBool>>> = Mutex::new(BTreeMap::new());
@@ -23,8 +25,37 @@ static ENDPOINTS: Mutex<BTreeMap<String, Weak<AtomicBool>>> = Mutex::new(BTreeMa
 pub(super) struct Revoked {
     /// Sorted.
     listed: BTreeMap<String, Vec<u64>>,
-    /// Those that only former versions of the bundle had, each with the time until which it is refused.
-    former: BTreeMap<String, BTreeMap<u64, Instant>>,
+    /// Those that only former versions of the bundle had. Connections keep their version, so all versions share these.
+    former: Vec<Arc<Departed>>,
+}
+
+/// The holders of a trust domain that one update has removed.
+#[derive(Debug)]
+struct Departed {
+    domain: String,
+    /// Sorted.
+    holders: Vec<u64>,
+    at: Moment,
+}
+
+/// A reading of both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moment {
+    monotonic: Instant,
+    system: SystemTime,
+}
+
+impl Moment {
+    pub(super) fn now() -> Self {
+        Self { monotonic: Instant::now(), system: SystemTime::now() }
+    }
+}
+
+impl Departed {
+    fn is_refused(&self, now: Moment) -> bool {
+        let kept = if now.system < self.at.system + KEPT { KEPT } else { KEPT_MIN };
+        now.monotonic < self.at.monotonic + kept
+    }
 }
 
 impl Revoked {
@@ -42,7 +73,7 @@ impl Revoked {
             holders.sort_unstable();
         }
 
-        let now = Instant::now();
+        let now = Moment::now();
         for (holder, flag) in ENDPOINTS.lock().iter() {
             if self.contains(holder, now)
                 && let Some(flag) = flag.upgrade()
@@ -53,25 +84,22 @@ impl Revoked {
     }
 
     /// Keeps refusing the holders of the bundle that this one replaces.
-    pub(super) fn inherit(&mut self, replaced: &Self, now: Instant) {
-        let mut former = replaced.former.clone();
-        for (domain, holders) in &replaced.listed {
-            let gone = holders.iter().filter(|holder| !self.lists(domain, **holder));
-            former.entry(domain.clone()).or_default().extend(gone.map(|holder| (*holder, now + KEPT)));
-        }
+    pub(super) fn inherit(&mut self, replaced: &Self, now: Moment) {
+        self.former = replaced.former.iter().filter(|departed| departed.is_refused(now)).cloned().collect();
 
-        former.retain(|_, holders| {
-            holders.retain(|_, until| *until > now);
-            !holders.is_empty()
-        });
-        self.former = former;
+        for (domain, holders) in &replaced.listed {
+            let holders: Vec<u64> = holders.iter().copied().filter(|holder| !self.lists(domain, *holder)).collect();
+            if !holders.is_empty() {
+                self.former.push(Arc::new(Departed { domain: domain.clone(), holders, at: now }));
+            }
+        }
     }
 
     /// Whether a holder, which follows its trust domain and a space, is refused.
-    pub(super) fn contains(&self, holder: &str, now: Instant) -> bool {
+    pub(super) fn contains(&self, holder: &str, now: Moment) -> bool {
         let Some((domain, holder)) = split(holder) else { return false };
-        let kept_until = self.former.get(domain).and_then(|holders| holders.get(&holder));
-        self.lists(domain, holder) || kept_until.is_some_and(|until| *until > now)
+        let mut former = self.former.iter().filter(|departed| departed.domain == domain && departed.is_refused(now));
+        self.lists(domain, holder) || former.any(|departed| departed.holders.binary_search(&holder).is_ok())
     }
 
     fn lists(&self, domain: &str, holder: u64) -> bool {
@@ -122,7 +150,7 @@ mod tests {
         let holder = |digit: &str| format!("t.consul {}", digit.repeat(32));
         let text =
             format!("{REVOKED_LIST}t.consul {}{}\n{REVOKED_LINE}{}\n", "b".repeat(16), "c".repeat(16), holder("a"));
-        let now = Instant::now();
+        let now = Moment::now();
         let mut bundle = Revoked::default();
         bundle.read(text.as_bytes());
 
@@ -137,8 +165,14 @@ mod tests {
             bundle.inherit(&replaced, now);
         }
 
-        let mut last = Revoked::default();
-        last.inherit(&bundle, now + KEPT);
-        assert!(!bundle.contains(&holder("a"), now + KEPT) && last.former.is_empty());
+        let none = Duration::ZERO;
+        for (monotonic, system, is_kept) in
+            [(KEPT_MIN, KEPT_MIN, true), (none, KEPT, true), (KEPT_MIN, KEPT, false), (KEPT, none, false)]
+        {
+            let later = Moment { monotonic: now.monotonic + monotonic, system: now.system + system };
+            let mut last = Revoked::default();
+            last.inherit(&bundle, later);
+            assert_eq!([bundle.contains(&holder("a"), later), !last.former.is_empty()], [is_kept; 2]);
+        }
     }
 }

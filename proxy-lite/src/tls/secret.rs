@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Instant;
 
 use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
@@ -21,7 +20,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::der;
 use super::pem::{self, Bundle};
-use super::revoked::Revoked;
+use super::revoked::{Moment, Revoked};
 use crate::decode::refuse::only;
 use crate::decode::{Fault, unpack};
 
@@ -192,11 +191,11 @@ impl Roots {
 
     /// Keeps refusing, for a while, the revoked holders of the roots that these replace.
     pub(crate) fn inherit_revoked(&mut self, replaced: &Self) {
-        self.revoked.inherit(&replaced.revoked, Instant::now());
+        self.revoked.inherit(&replaced.revoked, Moment::now());
     }
 
     pub(super) fn has_revoked(&self, peer: &super::Peer) -> bool {
-        peer.holder.as_ref().is_some_and(|holder| self.revoked.contains(holder, Instant::now()))
+        peer.holder.as_ref().is_some_and(|holder| self.revoked.contains(holder, Moment::now()))
     }
 
     /// Whether each root vouches only for the identities of its trust domain.
