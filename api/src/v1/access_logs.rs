@@ -9,7 +9,7 @@ use axum::body::Body;
 use futures::StreamExt as _;
 use futures::future::{join_all, ready};
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 use weft_host::{PLAIN_CALLERS, REFUSALS};
 use weft_mesh::plan::is_permissive;
 use weft_model::acl::AccessLevel;
@@ -27,7 +27,7 @@ use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::members;
 use crate::wire::access_logs::{
-    PlainCallerRow, PlainCallersAnswer, RefusalCountRow, RefusalsAnswer, TapLine, TappedRow,
+    PlainCallerRow, PlainCallersAnswer, RefusalCountRow, RefusalRow, RefusalsAnswer, TapLine, TappedRow,
 };
 
 const ANSWER_MAX: Duration = Duration::from_millis(500);
@@ -142,15 +142,22 @@ fn count_row(row: &RefusalCount) -> RefusalCountRow {
     RefusalCountRow { from, peer, to, rule, revision, count, last: rfc3339(last), datacenter: None }
 }
 
-fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refusal, with_path: bool) -> Value {
-    let path = if with_path { request.as_ref().map(|request| &request.path) } else { None };
-    json!({
-        "Time": rfc3339(*time), "From": pair.from, "Peer": pair.peer, "Address": address, "To": pair.to,
-        "Node": proxy.node, "Proxy": proxy.id, "Protocol": if request.is_some() { "http" } else { "tcp" },
-        "Method": request.as_ref().map(|request| &request.method),
-        "Path": path,
-        "Rule": pair.rule, "Revision": revision,
-    })
+fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refusal, with_path: bool) -> RefusalRow {
+    let RefusedPair { to, from, peer, rule } = pair.clone();
+    RefusalRow {
+        time: rfc3339(*time),
+        from,
+        peer,
+        address: address.clone(),
+        to,
+        node: proxy.node.clone(),
+        proxy: proxy.id.clone(),
+        protocol: if request.is_some() { "http" } else { "tcp" },
+        method: request.as_ref().map(|request| request.method.clone()),
+        path: if with_path { request.as_ref().map(|request| request.path.clone()) } else { None },
+        rule,
+        revision: *revision,
+    }
 }
 
 /// Streams the requests of a service's proxies. It needs the permission with which a proxy of the service runs, because

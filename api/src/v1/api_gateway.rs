@@ -1,50 +1,53 @@
 //! What `/v1/config` computes for API gateways: the `Status` of gateways and routes, and `bound-api-gateway`.
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
 use weft_mesh::Mesh;
 use weft_mesh::gateway::{self, BOUND, BoundListener, Condition};
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ApiGateway, ConfigEntry};
 use weft_state::StateView;
 
+use crate::wire::api_gateway::{BoundApiGateway, BoundListenerRow, BoundRoute, GatewayCondition, GatewayStatus};
+
 /// The `Status` of a config entry; `None` if its kind has none.
-pub(super) fn status(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Option<Value> {
-    let condition = |condition: Condition| {
-        let status = if condition.holds { "True" } else { "False" };
-        json!({
-            "Type": condition.kind, "Status": status, "Reason": condition.reason, "Message": condition.message,
-            "Resource": condition.resource,
-        })
+pub(super) fn status(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Option<GatewayStatus> {
+    let condition = |Condition { kind, holds, reason, message, resource }| {
+        let status = if holds { "True" } else { "False" };
+        GatewayCondition { kind, status, reason, message, resource }
     };
-    let conditions: Vec<Value> = gateway::conditions(mesh, view, entry).into_iter().map(condition).collect();
-    (!conditions.is_empty()).then(|| json!({ "Conditions": conditions }))
+    let conditions: Vec<_> = gateway::conditions(mesh, view, entry).into_iter().map(condition).collect();
+    if conditions.is_empty() { None } else { Some(GatewayStatus { conditions }) }
 }
 
 /// The `bound-api-gateway` for an `api-gateway` entry.
-pub(super) fn bound(mesh: &Mesh, view: &StateView<'_>, entry: &Indexed<ConfigEntry>) -> Value {
-    let reference = |route: &ConfigEntry| json!({ "Kind": route.kind().as_str(), "Name": route.name() });
+pub(super) fn bound(mesh: &Mesh, view: &StateView<'_>, entry: &Indexed<ConfigEntry>) -> BoundApiGateway {
+    let reference = |route: &ConfigEntry| BoundRoute { kind: route.kind().as_str(), name: route.name().to_owned() };
     let listeners = entry.value.document::<ApiGateway>().map(|document| gateway::bind(mesh, view, document));
     let listeners = listeners.unwrap_or_default();
 
     // For each service, the routes that lead to it.
-    let mut services = Map::new();
+    let mut services = BTreeMap::<_, Vec<_>>::new();
     for route in listeners.iter().flat_map(|bound| &bound.routes) {
         for service in gateway::route_services(route) {
-            let routes = services.entry(service.to_string()).or_insert_with(|| json!([])).as_array_mut();
-            if let Some(routes) = routes
-                && !routes.contains(&reference(route))
-            {
+            let routes = services.entry(service).or_default();
+            if !routes.contains(&reference(route)) {
                 routes.push(reference(route));
             }
         }
     }
 
-    let listener = |bound: &BoundListener<'_>| {
-        let routes: Vec<Value> = bound.routes.iter().map(|route| reference(route)).collect();
-        json!({ "Name": bound.listener.name, "Routes": routes, "Certificates": bound.certificates })
+    let listener = |bound: &BoundListener<'_>| BoundListenerRow {
+        name: bound.listener.name.clone(),
+        routes: bound.routes.iter().map(|route| reference(route)).collect(),
+        certificates: bound.certificates.iter().copied().cloned().collect(),
     };
-    json!({
-        "Kind": BOUND, "Name": entry.value.name(), "Listeners": listeners.iter().map(listener).collect::<Vec<_>>(),
-        "Services": services, "CreateIndex": entry.create_index, "ModifyIndex": entry.modify_index,
-    })
+    BoundApiGateway {
+        kind: BOUND,
+        name: entry.value.name().to_owned(),
+        listeners: listeners.iter().map(listener).collect(),
+        services,
+        create_index: entry.create_index,
+        modify_index: entry.modify_index,
+    }
 }

@@ -1,11 +1,12 @@
 //! `/v1/discovery-chain`: compiled discovery chains.
 
-use serde::Deserialize;
-use serde_json::json;
+use std::net::{IpAddr, Ipv4Addr};
+
+use serde::{Deserialize, Serialize};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::MeshGateway;
-use weft_model::discovery_chain::Overrides;
+use weft_model::discovery_chain::{CompiledChain, Overrides};
 use weft_model::time::GoDuration;
 use weft_state::StateView;
 
@@ -27,6 +28,27 @@ struct Customization {
 }
 
 const KNOWN: [&str; 3] = ["OverrideConnectTimeout", "OverrideProtocol", "OverrideMeshGateway"];
+
+/// The discovery chain of a service.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ChainAnswer {
+    chain: ChainRow,
+}
+
+/// The routers, splitters and resolvers that a call passes, and the virtual IPs of its service.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ChainRow {
+    #[serde(flatten)]
+    compiled: CompiledChain,
+    /// The address that the servers have assigned.
+    #[serde(rename = "AutoVirtualIPs", skip_serializing_if = "Vec::is_empty")]
+    automatic: Vec<Ipv4Addr>,
+    /// The addresses that were assigned through the API.
+    #[serde(rename = "ManualVirtualIPs", skip_serializing_if = "Vec::is_empty")]
+    chosen: Vec<IpAddr>,
+}
 
 /// Returns the discovery chain of a service. A service without config entries has a default chain.
 pub(crate) fn chain(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
@@ -54,16 +76,10 @@ fn compiled(call: &ApiCall, view: &StateView<'_>, overrides: Overrides) -> ApiRe
     let overrides = Overrides { caller_datacenter, ..overrides };
     let chain = weft_mesh::chain::compiled(view, &service, &datacenter, overrides).map_err(ApiError::failed)?;
 
-    let mut shown = json!({"Chain": chain});
+    let automatic = Vec::from_iter(view.virtual_ip(&service));
+    let chain = ChainRow { compiled: chain, automatic, chosen: view.chosen_ips(&service).to_vec() };
+    let mut shown = weft_codec::json::value(&ChainAnswer { chain });
     go_types::convert_chain(&mut shown["Chain"]);
-    let automatic = view.virtual_ip(&service);
-    let chosen = view.chosen_ips(&service);
-    if let Some(automatic) = automatic {
-        shown["Chain"]["AutoVirtualIPs"] = json!([automatic]);
-    }
-    if !chosen.is_empty() {
-        shown["Chain"]["ManualVirtualIPs"] = weft_codec::json::value(&chosen);
-    }
     Ok(Answer::json(shown))
 }
 

@@ -1,10 +1,10 @@
 //! `/v1/weft/edges`: who has called whom in the last hour, how fast, and how often it failed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Serialize;
-use serde_json::json;
+use weft_calls::ServersAsked;
 use weft_mesh::call::{CallView, Caller, Ruling};
 use weft_mesh::peers;
 use weft_model::acl::{AccessLevel, Permission};
@@ -32,6 +32,19 @@ const WINDOW_MIN: Duration = Duration::from_secs(10);
 const WINDOW_USUAL: Duration = Duration::from_secs(300);
 /// All that the servers keep.
 pub(super) const WINDOW_MAX: Duration = Duration::from_secs(3600);
+
+/// The sum of the selected edges for each step of a window.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct EdgeHistoryAnswer {
+    /// The length of a step in milliseconds.
+    step: u64,
+    servers: ServersAsked,
+    points: Vec<PointRow>,
+    /// The datacenters whose calls are missing, each with the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    not_known: BTreeMap<Datacenter, String>,
+}
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -95,11 +108,8 @@ pub(crate) async fn history(call: ApiCall) -> ApiResult {
     let history = call.host.server()?.edges.history(query).await;
     let row = |EdgePoint { time, stats }| PointRow { time: rfc3339(time), gap: stats.is_none(), stats };
     let points: Vec<_> = history.points.into_iter().map(row).collect();
-    let mut answer = json!({ "Step": history.step.as_secs() * 1000, "Servers": history.servers, "Points": points });
-    if !history.not_known.is_empty() {
-        answer["NotKnown"] = json!(history.not_known);
-    }
-    Ok(Answer::json(answer))
+    let step = history.step.as_secs() * 1000;
+    Ok(Answer::json(EdgeHistoryAnswer { step, servers: history.servers, points, not_known: history.not_known }))
 }
 
 /// Returns the counts of the edges to another datacenter.

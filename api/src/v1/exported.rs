@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
+use serde::Serialize;
 use weft_model::config_entry::{ExportedServices, Kind};
 use weft_model::names::namespace;
 use weft_state::StateView;
@@ -10,12 +10,37 @@ use weft_state::StateView;
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 
+/// A service that a cluster peer exports to this cluster.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ImportedService {
+    service: String,
+    source_peer: String,
+}
+
+/// A service that this cluster exports.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ResolvedExport {
+    service: String,
+    consumers: ExportConsumers,
+}
+
+/// The cluster peers that get an exported service.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ExportConsumers {
+    peers: BTreeSet<String>,
+}
+
 /// Lists the services that peers export to this cluster, sorted by service and peer.
 pub(crate) fn imported(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let peers = view.peers();
     let all = peers.iter().flat_map(|(name, peer)| peer.services.keys().map(move |service| (service, name)));
-    let rows = all.collect::<BTreeSet<_>>().into_iter();
-    Ok(Answer::json(rows.map(|(service, peer)| json!({"Service": service, "SourcePeer": peer})).collect::<Vec<_>>()))
+    let sorted = all.collect::<BTreeSet<_>>().into_iter();
+    let rows = sorted
+        .map(|(service, peer)| ImportedService { service: service.to_string(), source_peer: String::clone(peer) });
+    Ok(Answer::json(rows.collect::<Vec<_>>()))
 }
 
 /// Lists the exported services with their consumers. `*` expands to all services.
@@ -35,6 +60,7 @@ pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
         }
     }
 
-    let rows = peers.into_iter().map(|(service, peers)| json!({"Service": service, "Consumers": {"Peers": peers}}));
+    let rows =
+        peers.into_iter().map(|(service, peers)| ResolvedExport { service, consumers: ExportConsumers { peers } });
     Ok(Answer::json(rows.collect::<Vec<_>>()))
 }

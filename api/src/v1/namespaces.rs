@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::KINDS;
 use weft_model::names::namespace::{self, DEFAULT};
@@ -14,6 +14,13 @@ use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::defaults;
+
+/// A namespace that has instances or config entries.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct NamespaceRow {
+    name: String,
+}
 
 /// Lists `default`, and the namespaces in which the token may read something.
 pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
@@ -46,5 +53,5 @@ pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
             }
         }
     }
-    Ok(Answer::json(names.into_iter().map(|name| json!({ "Name": name })).collect::<Value>()))
+    Ok(Answer::json(names.into_iter().map(|name| NamespaceRow { name }).collect::<Vec<_>>()))
 }

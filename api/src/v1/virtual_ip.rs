@@ -2,8 +2,7 @@
 
 use std::net::IpAddr;
 
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use weft_model::{Command, Reply, ServiceName};
 
 use crate::answer::{Answer, ApiResult};
@@ -19,6 +18,31 @@ struct Assignment {
     service: String,
     #[serde(rename = "ManualVIPs")]
     manual_vips: Vec<String>,
+}
+
+/// The result of an assignment of virtual IPs.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Assigned {
+    /// Whether the service exists.
+    found: bool,
+    unassigned_from: Option<Vec<FormerOwner>>,
+}
+
+/// A service that has lost a virtual IP.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct FormerOwner {
+    service_name: OwnerName,
+    /// Always empty.
+    peer: &'static str,
+}
+
+/// The name of a service that has lost a virtual IP.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct OwnerName {
+    name: ServiceName,
 }
 
 /// Replaces the manual virtual IPs of a service. An IP that another service has is taken from it.
@@ -47,8 +71,8 @@ pub(crate) async fn assign(call: ApiCall) -> ApiResult {
 }
 
 /// `owners` are the services that lost a virtual IP; `None` means that the assigned service does not exist.
-fn assigned(owners: Option<Vec<ServiceName>>) -> Value {
-    let row = |name: &ServiceName| json!({ "ServiceName": { "Name": name }, "Peer": "" });
+fn assigned(owners: Option<Vec<ServiceName>>) -> Assigned {
+    let row = |name: &ServiceName| FormerOwner { service_name: OwnerName { name: name.clone() }, peer: "" };
     let rows: Vec<_> = owners.iter().flatten().map(row).collect();
-    json!({ "Found": owners.is_some(), "UnassignedFrom": (!rows.is_empty()).then_some(rows) })
+    Assigned { found: owners.is_some(), unassigned_from: (!rows.is_empty()).then_some(rows) }
 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use weft_calls::ServersAsked;
 use weft_model::{Datacenter, NodeName, ServiceName};
 use weft_policy::observed::TapStatus;
@@ -16,7 +15,7 @@ pub struct RefusalsAnswer {
     pub omitted: u64,
     pub pairs: Vec<RefusalCountRow>,
     #[serde(skip_deserializing)]
-    pub(crate) recent: Vec<Value>,
+    pub(crate) recent: Vec<RefusalRow>,
     /// What the proxies of other datacenters have refused to the services that call them from this one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outgoing: Vec<RefusalCountRow>,
@@ -130,4 +129,34 @@ pub struct TappedRow {
     pub details: String,
     pub rule: Option<String>,
     pub revision: Option<u64>,
+}
+
+/// One refused request or connection.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct RefusalRow {
+    /// When the proxy has refused it.
+    pub(crate) time: String,
+    /// The calling service, if it has an identity.
+    pub(crate) from: Option<ServiceName>,
+    /// The caller's cluster peer.
+    pub(crate) peer: Option<String>,
+    /// The caller's address.
+    pub(crate) address: String,
+    /// The called service.
+    pub(crate) to: ServiceName,
+    /// The node of the refusing proxy.
+    pub(crate) node: NodeName,
+    /// The ID of the refusing proxy.
+    pub(crate) proxy: String,
+    /// `http` or `tcp`.
+    pub(crate) protocol: &'static str,
+    /// The method of an HTTP request.
+    pub(crate) method: Option<String>,
+    /// The path of an HTTP request; needs `service:write` on either service.
+    pub(crate) path: Option<String>,
+    /// The rule that has refused it.
+    pub(crate) rule: String,
+    /// The revision of that rule.
+    pub(crate) revision: Option<u64>,
 }

@@ -75,7 +75,7 @@ pub struct DebugPorts {
 #[serde(rename_all = "PascalCase", default)]
 pub struct XdsRow {
     #[serde(skip_deserializing)]
-    pub(crate) supported_proxies: Value,
+    pub(crate) supported_proxies: BTreeMap<&'static str, Vec<String>>,
     pub port: Option<i32>,
     pub ports: XdsPorts,
 }
@@ -163,8 +163,8 @@ impl Serialize for ServiceHealth {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let shown = Verdict {
             aggregated_status: self.aggregated_status,
-            service: AgentService::from(&*self.service),
-            checks: self.checks.iter().map(|check| CheckRow::from(&**check)).collect(),
+            service: Some(AgentService::from(&*self.service)),
+            checks: Some(self.checks.iter().map(|check| CheckRow::from(&**check)).collect()),
         };
         shown.serialize(serializer)
     }
@@ -172,8 +172,30 @@ impl Serialize for ServiceHealth {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Verdict<'a> {
+pub(crate) struct Verdict<'a> {
     aggregated_status: &'static str,
-    service: AgentService<'a>,
-    checks: Vec<CheckRow<'a>>,
+    service: Option<AgentService<'a>>,
+    checks: Option<Vec<CheckRow<'a>>>,
+}
+
+impl Verdict<'_> {
+    pub(crate) const NOT_FOUND: Self = Self { aggregated_status: "critical", service: None, checks: None };
+}
+
+/// The agent's version.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct VersionAnswer {
+    /// The commit of the build.
+    #[serde(rename = "SHA")]
+    pub(crate) sha: String,
+    /// A constant, because builds are reproducible.
+    pub(crate) build_date: &'static str,
+    /// The version of Consul whose API the agent has.
+    pub(crate) human_version: String,
+    /// The version of weft.
+    pub(crate) weft_version: String,
+    /// Always empty.
+    #[serde(rename = "FIPS")]
+    pub(crate) fips: &'static str,
 }

@@ -116,7 +116,7 @@ pub(crate) enum Form {
 
 impl Serialize for NodeServices {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let node = NodeRow::from(&self.node);
+        let node = Some(NodeRow::from(&self.node));
         let rows = self.services.iter().map(ServiceRow::from);
         match self.form {
             Form::ById => {
@@ -132,6 +132,6 @@ impl Serialize for NodeServices {
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeServicesRow<'a, T> {
     #[serde(skip_deserializing)]
-    node: NodeRow<'a>,
+    node: Option<NodeRow<'a>>,
     pub services: T,
 }

@@ -9,6 +9,7 @@ use weft_model::intention::{Action, JwtRequirement, Permission};
 use weft_model::{ServiceName, rfc3339};
 use weft_policy::policy_document::HIDDEN_KEY;
 
+use super::api_gateway::GatewayStatus;
 use super::{OpenEnum, go_types, or_default};
 
 /// A config entry. `D` is its document, or the part of it that a client reads.
@@ -19,7 +20,7 @@ pub struct EntryRow<'a, D = CommonFields> {
     #[serde(flatten)]
     pub document: D,
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
-    status: Option<&'a serde_json::Value>,
+    status: Option<&'a GatewayStatus>,
     pub create_index: u64,
     pub modify_index: u64,
 }
@@ -62,7 +63,7 @@ impl<'a> From<&'a Indexed<ConfigEntry>> for EntryRow<'a, Document<'a>> {
 /// One config entry, with its `Status` if its kind has one.
 pub(crate) struct Entry {
     pub(crate) stored: Indexed<ConfigEntry>,
-    pub(crate) status: Option<serde_json::Value>,
+    pub(crate) status: Option<GatewayStatus>,
     /// Whether an `inline-certificate` is shown with its private key.
     pub(crate) reveals_key: bool,
 }

@@ -6,6 +6,7 @@
 pub mod access_logs;
 pub mod acl;
 pub mod agent;
+pub(crate) mod api_gateway;
 pub(crate) mod arrival;
 pub mod backups;
 pub(crate) mod ca;

@@ -232,3 +232,11 @@ pub(crate) struct Usage {
     pub(crate) connect_service_instances: BTreeMap<&'static str, usize>,
     pub(crate) billable_service_instances: usize,
 }
+
+/// The result of a transfer of leadership.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct TransferAnswer {
+    /// Always true; a failure is an error.
+    pub(crate) success: bool,
+}

@@ -107,22 +107,8 @@ pub(crate) struct Execution {
 
 impl Serialize for Execution {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Row<'a> {
-            service: &'a ServiceName,
-            nodes: Vec<HealthRow<'a>>,
-            #[serde(rename = "DNS")]
-            dns: &'a DnsOptions,
-            datacenter: &'a Datacenter,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            peer_name: Option<&'a str>,
-            failovers: u32,
-            #[serde(flatten)]
-            meta: QueryMeta,
-        }
         let query = &self.query.value;
-        Row {
+        ExecutionRow {
             service: &query.service.service,
             nodes: self.instances.iter().map(|instance| HealthRow::from(instance).with_nulls()).collect(),
             dns: &query.dns,
@@ -143,13 +129,31 @@ pub(crate) struct Explanation {
 
 impl Serialize for Explanation {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Row<'a> {
-            query: QueryRow<'a>,
-            #[serde(flatten)]
-            meta: QueryMeta,
-        }
-        Row { query: (&self.query).into(), meta: self.meta }.serialize(serializer)
+        ExplanationRow { query: (&self.query).into(), meta: self.meta }.serialize(serializer)
     }
+}
+
+/// The instances that a prepared query has found.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ExecutionRow<'a> {
+    service: &'a ServiceName,
+    nodes: Vec<HealthRow<'a>>,
+    #[serde(rename = "DNS")]
+    dns: &'a DnsOptions,
+    datacenter: &'a Datacenter,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peer_name: Option<&'a str>,
+    failovers: u32,
+    #[serde(flatten)]
+    meta: QueryMeta,
+}
+
+/// A prepared query with its template filled in.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ExplanationRow<'a> {
+    query: QueryRow<'a>,
+    #[serde(flatten)]
+    meta: QueryMeta,
 }

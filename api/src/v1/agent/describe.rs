@@ -14,7 +14,7 @@ use super::member::own_member;
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
-use crate::wire::agent::{AgentNode, Config, SelfRow, XdsAnswer, XdsPorts, XdsRow};
+use crate::wire::agent::{AgentNode, Config, SelfRow, VersionAnswer, XdsAnswer, XdsPorts, XdsRow};
 use crate::wire::coordinate::CoordinateRow;
 
 const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
@@ -61,7 +61,8 @@ pub(crate) fn xds(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 
 fn xds_ports(agent: &AgentInfo) -> XdsRow {
     let ports = XdsPorts { plaintext: Some(port(agent.grpc_port)), tls: Some(port(agent.grpc_tls_port)) };
-    XdsRow { supported_proxies: json!({"envoy": agent.envoy_versions}), port: ports.plaintext, ports }
+    let supported_proxies = BTreeMap::from([("envoy", agent.envoy_versions.clone())]);
+    XdsRow { supported_proxies, port: ports.plaintext, ports }
 }
 
 /// The cluster's statistics, and whether ACLs are enabled.
@@ -143,11 +144,11 @@ fn port(port: u16) -> i32 {
 /// Returns the agent's version.
 pub(crate) fn version(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
     let agent = &call.host.agent;
-    Ok(Answer::json(json!({
-        "SHA": agent.revision,
-        "BuildDate": BUILD_DATE,
-        "HumanVersion": agent.version,
-        "WeftVersion": agent.weft_version,
-        "FIPS": "",
-    })))
+    Ok(Answer::json(VersionAnswer {
+        sha: agent.revision.clone(),
+        build_date: BUILD_DATE,
+        human_version: agent.version.clone(),
+        weft_version: agent.weft_version.clone(),
+        fips: "",
+    }))
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::HeaderName;
-use serde_json::json;
 use weft_model::ServiceId;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Service};
@@ -17,7 +16,7 @@ use crate::access;
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
-use crate::wire::agent::ServiceHealth;
+use crate::wire::agent::{ServiceHealth, Verdict};
 
 const REASON: HeaderName = HeaderName::from_static("x-consul-reason");
 
@@ -27,8 +26,7 @@ pub(crate) fn health_by_id(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     call.mark_authorized();
     let Some(service) = local::service(call, view, &id) else {
         let reason = format!("ServiceId {id} not found");
-        let health = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
-        return Ok(not_found(call, &reason, Answer::json(health)));
+        return Ok(not_found(call, &reason, Answer::json(Verdict::NOT_FOUND)));
     };
     call.require(view.state(), &access::service(service.value.name.as_str(), AccessLevel::Read))?;
     let health = health(service, &local::checks(call, view));

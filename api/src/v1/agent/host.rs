@@ -1,6 +1,9 @@
 //! `/v1/agent/host`: the host of the agent, as far as `/proc` describes it.
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
 
 use super::processor::processors;
 use crate::answer::{Answer, ApiResult};
@@ -9,44 +12,88 @@ use crate::call::ApiCall;
 /// The mount point of the file system whose usage is reported, as in Consul.
 const ROOT: &str = "/";
 
+/// The agent's machine.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct HostAnswer {
+    /// The `total`, `available` and `free` bytes.
+    memory: BTreeMap<String, u64>,
+    /// An object for each processor, with the fields that `/proc/cpuinfo` has on this architecture.
+    #[serde(rename = "CPU")]
+    cpu: Vec<Value>,
+    host: OperatingSystem,
+    disk: Option<DiskUsage>,
+    /// Nanoseconds since the Unix epoch.
+    collection_time: u64,
+    /// Always null.
+    errors: Option<Vec<String>>,
+}
+
+/// The name and the kernel of a machine.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct OperatingSystem {
+    hostname: String,
+    os: &'static str,
+    kernel_arch: &'static str,
+    kernel_version: String,
+    /// Seconds since the boot.
+    uptime: u64,
+}
+
+/// The bytes and inodes of the root file system.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct DiskUsage {
+    path: &'static str,
+    total: u64,
+    free: u64,
+    used: u64,
+    used_percent: f64,
+    inodes_total: u64,
+    inodes_used: u64,
+    inodes_free: u64,
+    inodes_used_percent: f64,
+}
+
 /// Returns memory, CPUs, operating system and disk usage.
 pub(crate) async fn host(_: ApiCall) -> ApiResult {
     let now = weft_host::now();
     let uptime = read("/proc/uptime").await;
-    Ok(Answer::json(json!({
-        "Memory": memory(&read("/proc/meminfo").await),
-        "CPU": processors(&read("/proc/cpuinfo").await),
-        "Host": {
-            "hostname": read("/proc/sys/kernel/hostname").await.trim(),
-            "os": std::env::consts::OS,
-            "kernelArch": std::env::consts::ARCH,
-            "kernelVersion": read("/proc/sys/kernel/osrelease").await.trim(),
-            "uptime": uptime.split('.').next().and_then(|seconds| seconds.parse::<u64>().ok()).unwrap_or(0),
+    Ok(Answer::json(HostAnswer {
+        memory: memory(&read("/proc/meminfo").await),
+        cpu: processors(&read("/proc/cpuinfo").await),
+        host: OperatingSystem {
+            hostname: read("/proc/sys/kernel/hostname").await.trim().to_owned(),
+            os: std::env::consts::OS,
+            kernel_arch: std::env::consts::ARCH,
+            kernel_version: read("/proc/sys/kernel/osrelease").await.trim().to_owned(),
+            uptime: uptime.split('.').next().and_then(|seconds| seconds.parse::<u64>().ok()).unwrap_or(0),
         },
-        "Disk": disk(ROOT),
-        "CollectionTime": u64::try_from(now.0).unwrap_or(0),
-        "Errors": Value::Null,
-    })))
+        disk: disk(ROOT),
+        collection_time: u64::try_from(now.0).unwrap_or(0),
+        errors: None,
+    }))
 }
 
-/// The usage of the file system at `path`; null if `statvfs` fails.
+/// The usage of the file system at `path`; `None` if `statvfs` fails.
 // Not in a blocking task: `statvfs` on a local disk reads from memory.
-fn disk(path: &str) -> Value {
-    let Ok(found) = rustix::fs::statvfs(path) else { return Value::Null };
+fn disk(path: &'static str) -> Option<DiskUsage> {
+    let found = rustix::fs::statvfs(path).ok()?;
     let total = found.f_blocks.saturating_mul(found.f_frsize);
     let free = found.f_bavail.saturating_mul(found.f_frsize);
     let used = found.f_blocks.saturating_sub(found.f_bfree).saturating_mul(found.f_frsize);
     let inodes_used = found.f_files.saturating_sub(found.f_ffree);
-    json!({
-        "path": path,
-        "total": total,
-        "free": free,
-        "used": used,
-        "usedPercent": percent(used, used.saturating_add(free)),
-        "inodesTotal": found.f_files,
-        "inodesUsed": inodes_used,
-        "inodesFree": found.f_ffree,
-        "inodesUsedPercent": percent(inodes_used, found.f_files),
+    Some(DiskUsage {
+        path,
+        total,
+        free,
+        used,
+        used_percent: percent(used, used.saturating_add(free)),
+        inodes_total: found.f_files,
+        inodes_used,
+        inodes_free: found.f_ffree,
+        inodes_used_percent: percent(inodes_used, found.f_files),
     })
 }
 
@@ -61,13 +108,13 @@ async fn read(path: &str) -> String {
     tokio::fs::read_to_string(path).await.unwrap_or_default()
 }
 
-fn memory(meminfo: &str) -> Map<String, Value> {
+fn memory(meminfo: &str) -> BTreeMap<String, u64> {
     let kibibytes = |name: &str| {
         let line = meminfo.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
         line.split_whitespace().next()?.parse::<u64>().ok()
     };
     [("total", "MemTotal"), ("available", "MemAvailable"), ("free", "MemFree")]
         .into_iter()
-        .filter_map(|(shown, name)| Some((shown.to_owned(), (kibibytes(name)? * 1024).into())))
+        .filter_map(|(shown, name)| Some((shown.to_owned(), kibibytes(name)? * 1024)))
         .collect()
 }

@@ -1,6 +1,5 @@
 //! Reads of the catalog.
 
-use serde_json::json;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Node};
 use weft_model::{NodeName, ServiceName};
@@ -12,7 +11,7 @@ use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::filter::{CATALOG_ROW, NODE, SERVICE, retain};
 use crate::v1::select::{node_fits, sort_near, tags_fit};
-use crate::wire::catalog::{CatalogRows, Form, NodeServices, catalog_value};
+use crate::wire::catalog::{CatalogRows, Form, NodeServices, NodeServicesRow, catalog_value};
 use crate::wire::node::{NodeRows, node_value};
 use crate::wire::service::service_value;
 
@@ -86,7 +85,7 @@ pub(crate) fn node(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 pub(crate) fn node_services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     match on_node(call, view, Form::List)? {
         Some(found) => Ok(Catalog::of(call, view).answer(found)),
-        None => Ok(Answer::json(json!({ "Node": null, "Services": null }))),
+        None => Ok(Answer::json(NodeServicesRow::<()>::default())),
     }
 }
 

@@ -1,13 +1,12 @@
 //! The Raft configuration.
 
-use serde_json::json;
 use weft_host::PeerRef;
 
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::options;
-use crate::wire::operator::RaftAnswer;
+use crate::wire::operator::{RaftAnswer, TransferAnswer};
 
 /// Lists the Raft peers. With `stale`, as known to this server, which works without a leader.
 pub(crate) async fn raft_configuration(call: ApiCall) -> ApiResult {
@@ -35,5 +34,5 @@ pub(crate) async fn remove_peer(call: ApiCall) -> ApiResult {
 pub(crate) async fn transfer_leader(call: ApiCall) -> ApiResult {
     let to = Some(call.query.text("id").to_owned()).filter(|id| !id.is_empty());
     call.host.server()?.cluster.transfer_leader(to).await?;
-    Ok(Answer::json(json!({"Success": true})))
+    Ok(Answer::json(TransferAnswer { success: true }))
 }

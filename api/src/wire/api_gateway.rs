@@ -1,0 +1,67 @@
+//! The JSON that `/v1/config` computes for API gateways and their routes.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use weft_model::ServiceName;
+use weft_model::config_entry::ResourceReference;
+
+/// Whether an API gateway or a route is in effect.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct GatewayStatus {
+    pub(crate) conditions: Vec<GatewayCondition>,
+}
+
+/// One statement about an API gateway or a route.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct GatewayCondition {
+    /// `Accepted`, `ResolvedRefs`, `Conflicted` or `Bound`.
+    #[serde(rename = "Type")]
+    pub(crate) kind: &'static str,
+    /// `True` or `False`.
+    pub(crate) status: &'static str,
+    /// The cause, as one word for programs.
+    pub(crate) reason: &'static str,
+    /// The cause, for people.
+    pub(crate) message: String,
+    /// The certificate, listener or parent that the condition is about; null for the entry itself.
+    pub(crate) resource: Option<ResourceReference>,
+}
+
+/// The routes that are bound to an API gateway. Servers compute this kind, so it cannot be written.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct BoundApiGateway {
+    pub(crate) kind: &'static str,
+    /// The name of the gateway.
+    pub(crate) name: String,
+    pub(crate) listeners: Vec<BoundListenerRow>,
+    /// For each service, the routes that lead to it.
+    pub(crate) services: BTreeMap<ServiceName, Vec<BoundRoute>>,
+    pub(crate) create_index: u64,
+    pub(crate) modify_index: u64,
+}
+
+/// A listener of an API gateway, with what is bound to it.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct BoundListenerRow {
+    /// The name of the listener.
+    pub(crate) name: String,
+    /// The oldest route is first.
+    pub(crate) routes: Vec<BoundRoute>,
+    /// The listener's certificates that exist.
+    pub(crate) certificates: Vec<ResourceReference>,
+}
+
+/// A route that is bound to a listener.
+#[derive(PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct BoundRoute {
+    /// `http-route` or `tcp-route`.
+    pub(crate) kind: &'static str,
+    /// The name of the route.
+    pub(crate) name: String,
+}
