@@ -58,6 +58,7 @@ pub use forward::client_router;
 pub use gauges::gauges;
 pub use http_config::with_http_config;
 pub use limit_usage::agent_limits;
+pub use openapi::policy_schema;
 pub use router::router;
 pub use routes::openapi_document;
 pub use serve::{

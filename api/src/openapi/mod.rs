@@ -1,13 +1,23 @@
-//! The OpenAPI 3.1 document of the REST API, built from the route table and `schemas.json`.
+//! The OpenAPI 3.1 document of the REST API, built from the route table and `components.json`, which the tests in
+//! `derived/` write from the types.
 
+#[cfg(test)]
+mod derived;
 mod parameter;
+mod policy_files;
+mod walk;
 
 use serde_json::{Map, Value, json};
 
 use crate::as_of;
 use crate::route::{Access, Options, Payload, Route, Run, Shape};
 
-const SCHEMAS: &str = include_str!("schemas.json");
+pub use policy_files::policy_schema;
+
+const SCHEMAS: &str = include_str!("components.json");
+
+const DESCRIPTION: &str = "A field that a request omits is empty, 0 or false, unless its schema says otherwise. \
+    `x-weft-access` is the permission that an operation needs while access control is on.";
 
 /// The complete OpenAPI document.
 pub(crate) fn of(routes: impl Iterator<Item = &'static Route>, version: &str) -> Value {
@@ -21,16 +31,27 @@ pub(crate) fn of(routes: impl Iterator<Item = &'static Route>, version: &str) ->
         "info": {
             "title": "weft",
             "summary": "The HTTP API of a weft agent, compatible with Consul's.",
+            "description": DESCRIPTION,
             "version": version,
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "paths": paths,
-        "components": {"schemas": schemas()},
+        // A request without a token has the permissions of the agent's default token, or of the anonymous one.
+        "security": [{"BearerToken": []}, {"ConsulToken": []}, {}],
+        "components": {"schemas": schemas(), "securitySchemes": security_schemes()},
+    })
+}
+
+fn security_schemes() -> Value {
+    let description = "The secret of an ACL token.";
+    json!({
+        "BearerToken": {"type": "http", "scheme": "bearer", "description": description},
+        "ConsulToken": {"type": "apiKey", "in": "header", "name": "X-Consul-Token", "description": description},
     })
 }
 
 fn schemas() -> Value {
-    // `schemas.json` is compiled in, and a test checks that it parses, so the default is never used.
+    // `components.json` is compiled in, and a test checks that it parses, so the default is never used.
     serde_json::from_str(SCHEMAS).unwrap_or_default()
 }
 
@@ -124,7 +145,7 @@ fn success(route: &Route) -> Value {
             "X-Consul-Index": {"schema": {"type": "integer", "minimum": 1}},
             "X-Consul-KnownLeader": {"schema": {"type": "boolean"}},
             "X-Consul-LastContact": {"schema": {"type": "integer", "minimum": 0}},
-            "X-Consul-Effective-Consistency": {"schema": {"enum": ["leader", "consistent", "stale"]}},
+            "X-Consul-Effective-Consistency": {"schema": {"type": "string", "enum": ["leader", "consistent", "stale"]}},
         });
     } else if blocks {
         response["headers"] = json!({"X-Consul-Index": {"schema": {"type": "integer", "minimum": 1}}});

@@ -37,7 +37,7 @@ const CACHED: Param =
     param("cached", Form::Flag, "Allow a response from the agent's cache. Cannot be combined with `consistent`.");
 
 pub(super) fn of(route: &Route) -> Vec<Value> {
-    let mut parameters: Vec<Value> = in_path(route.path).map(path_parameter).collect();
+    let mut parameters: Vec<Value> = in_path(route.path).map(|name| path_parameter(route, name)).collect();
     parameters.extend(route.params.iter().map(query_parameter));
     parameters.extend(options(route).iter().map(query_parameter));
     parameters
@@ -47,11 +47,11 @@ fn in_path(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'))
 }
 
-fn path_parameter(name: &str) -> Value {
+fn path_parameter(route: &Route, name: &str) -> Value {
     let schema = match name {
         "intention_id" | "session_id" | "query_id" => json!({"type": "string", "format": "uuid"}),
-        "index" | "revision" => json!({"type": "integer", "minimum": 1}),
-        "kind" => json!({"$ref": "#/components/schemas/ConfigKind"}),
+        "index" | "revision" => json!({"type": "integer", "format": "int64", "minimum": 1}),
+        "kind" if route.path.starts_with("/v1/config/") => json!({"$ref": "#/components/schemas/ConfigKind"}),
         _ => json!({"type": "string", "minLength": 1, "pattern": TEXT}),
     };
     json!({"name": name, "in": "path", "required": true, "schema": schema})
@@ -92,11 +92,11 @@ fn query_parameter(param: &Param) -> Value {
         ),
         // Only the presence of a flag parameter matters, not its value.
         Form::Flag => (false, json!({"type": "string", "pattern": TEXT})),
-        Form::Bool => (false, json!({"enum": ["", "true", "false", "1", "0"]})),
-        Form::RequiredBool => (true, json!({"enum": ["true", "false", "1", "0"]})),
-        Form::OneOf(values) => (false, json!({"enum": values})),
-        Form::RequiredOneOf(values) => (true, json!({"enum": values})),
-        Form::Number => (false, json!({"type": "integer", "minimum": 0})),
+        Form::Bool => (false, json!({"type": "string", "enum": ["", "true", "false", "1", "0"]})),
+        Form::RequiredBool => (true, json!({"type": "string", "enum": ["true", "false", "1", "0"]})),
+        Form::OneOf(values) => (false, json!({"type": "string", "enum": values})),
+        Form::RequiredOneOf(values) => (true, json!({"type": "string", "enum": values})),
+        Form::Number => (false, json!({"type": "integer", "format": "int64", "minimum": 0})),
         Form::Integer => (false, json!({"type": "integer", "format": "int64"})),
         Form::Uuid => (false, json!({"type": "string", "format": "uuid"})),
         Form::Duration => (false, json!({"type": "string", "pattern": DURATION})),

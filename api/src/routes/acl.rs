@@ -27,7 +27,7 @@ pub(super) const ROUTES: &[Route] = &[
         .params(&[super::REVOKE])
         .about("Log out: delete the request's token, which a login created"),
     Route::look("/v1/acl/replication", Open, Refused, replication::replication)
-        .answers("Anything")
+        .answers("AclReplication")
         .about("Show the status of ACL replication; always disabled, as there is one datacenter"),
     Route::local_act(Post, "/v1/acl/rules/translate", AclRead, Refused, task!(translate::translate))
         .bytes("text/plain")
@@ -154,10 +154,10 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("True")
         .about("Delete a binding rule"),
     Route::look("/v1/acl/templated-policies", AclRead, Refused, templated_policy::list)
-        .answers("Anything")
+        .answers("AclTemplates")
         .about("List the templated policies by name"),
     Route::look("/v1/acl/templated-policy/name/{template}", AclRead, Refused, templated_policy::get)
-        .answers("Anything")
+        .answers("AclTemplate")
         .about("Show a templated policy"),
     Route::act(Post, "/v1/acl/templated-policy/preview/{template}", AclRead, Refused, task!(templated_policy::preview))
         .optional_body("AclVariables")
@@ -165,7 +165,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Preview the policy that a templated policy generates"),
     Route::local_act(Post, "/v1/internal/acl/authorize", Own, FullNames, task!(authorize::authorize))
         .body("AclQuestions")
-        .answers("Anything")
+        .answers("AclVerdicts")
         .about("Check which of several permissions the request's token has"),
     Route::local_act(Put, "/v1/agent/token/{kind}", AgentWrite, FullNames, task!(agent::set_token))
         .body("AgentTokenRequest")

@@ -23,7 +23,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::local_look("/v1/agent/self", AgentRead, FullNames, agent::itself)
         .answers("AgentSelf")
         .about("Show this agent's configuration, cluster member and statistics"),
-    Route::local_look("/v1/agent/xds", ServiceWrite, FullNames, agent::xds).answers("Anything").about(
+    Route::local_look("/v1/agent/xds", ServiceWrite, FullNames, agent::xds).answers("AgentXds").about(
         "Show this agent's node, xDS ports and DNS address, for starting a sidecar; needs service:write for any service",
     ),
     Route::local_look("/v1/agent/version", Open, FullNames, agent::version)
@@ -52,7 +52,7 @@ pub(super) const ROUTES: &[Route] = &[
         .params(&[WAN, param("prune", Form::Flag, "Also remove the member from the list of members.")])
         .about("Mark a failed member as left"),
     Route::local_act(Get, "/v1/agent/limits", AgentRead, FullNames, task!(limits::of_agent))
-        .answers("Anything")
+        .answers("LimitUsages")
         .about("Show how much of its limits this agent uses"),
     Route::local_act(Get, "/v1/agent/metrics", AgentRead, FullNames, task!(agent::metrics))
         .params(&[param("format", Form::Text, "`prometheus`: the Prometheus text format.")])
@@ -80,7 +80,7 @@ pub(super) const ROUTES: &[Route] = &[
             param("hash", Form::Text, "The last ContentHash seen: wait until the instance has a different one."),
             param("wait", Form::Duration, "The longest time to wait for a change."),
         ])
-        .answers("AgentServiceWithHash")
+        .answers("AgentService")
         .statuses(&[404])
         .about("Show one service instance registered with this agent"),
     Route::local_act(Put, "/v1/agent/service/register", ServiceWrite, Catalog, task!(agent::register_service))

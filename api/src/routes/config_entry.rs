@@ -27,7 +27,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about("List the config entries of one kind"),
     Route::read("/v1/config/{kind}/{name}", ConfigRead, Entries, config_entry::get)
         .params(&[AS_OF])
-        .answers("ConfigEntryShown")
+        .answers("ConfigEntry")
         .statuses(&[404])
         .about("Show a config entry"),
     Route::act(Delete, "/v1/config/{kind}/{name}", ConfigWrite, Entries, task!(config_entry::delete))

@@ -21,13 +21,13 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404])
         .about("Show a datacenter and its mesh gateways"),
     Route::look("/v1/weft/datacenters", OperatorRead, FullNames, datacenters::list)
-        .answers("Anything")
+        .answers("Datacenters")
         .about("List the datacenters with their roles and servers, the age of the copy, and what fails"),
     Route::act(Get, "/v1/weft/limits", OperatorRead, FullNames, task!(limits::of_cluster))
-        .answers("Anything")
+        .answers("LimitUsages")
         .about("Show how much of their limits the replicated state and each server use"),
     Route::act(Get, "/v1/weft/links", OperatorRead, FullNames, task!(links::links))
-        .answers("Anything")
+        .answers("Links")
         .about("Show the link, lag, mesh gateways and trust of each datacenter, and with peering:read of each peer"),
     Route::act(Delete, "/v1/weft/datacenters/{datacenter}", OperatorWrite, FullNames, task!(datacenters::forget))
         .answers("Bool")
@@ -49,7 +49,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Make this datacenter the primary; also needs acl:write"),
     Route::look("/v1/weft/federation/set-aside", Management, FullNames, datacenters::set_aside)
         .scans_all(Rows::Config)
-        .answers("Anything")
+        .answers("SetAside")
         .about("List the config entries and ACLs of this datacenter that a new primary has replaced"),
     Route::act(Delete, "/v1/weft/federation/set-aside", Management, FullNames, task!(datacenters::drop_set_aside))
         .answers("Bool")

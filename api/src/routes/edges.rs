@@ -45,7 +45,7 @@ pub(super) const ROUTES: &[Route] = &[
             TO,
             SUBSET,
         ])
-        .answers("Anything")
+        .answers("InternalData")
         .about("Return the raw counts of the calls to another datacenter, which adds them to its own"),
     Route::act(Get, "/v1/weft/edges/remembered", ServiceRead, FullNames, task!(remembered::list))
         .scans_all(Rows::Mesh)
@@ -64,6 +64,6 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Forget remembered edges of a service; false if it has none"),
     Route::act(Get, "/v1/weft/edges/remembered/raw", ServiceRead, FullNames, task!(remembered::raw))
         .scans_all(Rows::Mesh)
-        .answers("Anything")
+        .answers("LocalEdges")
         .about("Return the remembered edges for another datacenter, which adds them to its own"),
 ];

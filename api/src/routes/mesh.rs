@@ -27,16 +27,16 @@ pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/weft/nodes", NodeRead, FullNames, nodes::nodes)
         .scans_all(Rows::Mesh)
         .shared()
-        .answers("Anything")
+        .answers("NodeSummaries")
         .about("List all nodes with the numbers of their instances, proxies and checks"),
     Route::read("/v1/weft/topology", ServiceRead, FullNames, topology::topology)
         .scans_all(Rows::Mesh)
         .shared()
         .params(&[super::NEEDS])
-        .answers("Anything")
+        .answers("Topology")
         .about("List all services, and the calls that upstreams and intentions declare, each with its decision"),
     Route::look("/v1/weft/report-interval", ServiceWrite, FullNames, proxies::report_interval)
-        .answers("Anything")
+        .answers("ReportInterval")
         .about("Show the interval of reports that the size of the mesh needs; needs service:write for any service"),
     Route::act(Get, "/v1/weft/proxies", ServiceRead, FullNames, task!(proxies::proxies))
         .scans_all(Rows::Mesh)
@@ -46,14 +46,14 @@ pub(super) const ROUTES: &[Route] = &[
             param("service", Form::Text, "With `all`: only the proxies of this service.").names(Named::Service),
             param("detailed", Form::Flag, "With `all`: add the xDS versions of each stream; needs `operator:read`."),
         ])
-        .answers("Anything")
+        .answers("Proxies")
         .about(
             "Show the xDS versions that the proxies of this server accepted or rejected, or the state of all proxies",
         ),
     Route::act(Get, "/v1/weft/proxies/{node}/{id}/resources", ServiceWrite, FullNames, task!(proxies::resources))
         .scans_all(Rows::Mesh)
         .params(&[param("full", Form::Flag, "Add the bodies of the resources, without secrets.")])
-        .answers("Anything")
+        .answers("ProxyResources")
         .statuses(&[404])
         .about("List the xDS resources that a proxy was sent, and the versions that it holds"),
     Route::act(Get, "/v1/weft/changes/{index}", ServiceRead, FullNames, task!(changes::get))
@@ -65,17 +65,17 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404])
         .about("Show which of the proxies that a change of policy concerns enforce it"),
     Route::act(Get, "/v1/weft/lint", ServiceRead, FullNames, task!(lint::lint))
-        .answers("Anything")
+        .answers("Findings")
         .about("List likely mistakes in config entries and registrations"),
     Route::look("/v1/weft/lint/services", ServiceRead, FullNames, lint::services)
         .scans_all(Rows::Mesh)
-        .answers("Anything")
+        .answers("LintCatalog")
         .about("List the names of the services, for the lint of another datacenter"),
     Route::act(Post, "/v1/weft/lint", ConfigRead, FullNames, task!(lint::lint_entries))
         .params(&[param("override", Form::Texts, "An invariant that the entries may break.")])
-        .body("Anything")
+        .body("ProposedChanges")
         .body_max(BodyLimit::Transaction)
-        .answers("Anything")
+        .answers("Findings")
         .statuses(&[409])
         .about("List the likely mistakes in a list of config entries, without writing them"),
 ];

@@ -14,7 +14,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Generate a token with which another cluster establishes a peering once"),
     Route::act(Post, "/v1/peering/establish", PeeringWrite, FullNames, task!(peering::establish))
         .body("PeeringEstablishRequest")
-        .answers("Anything")
+        .answers("Empty")
         .about("Establish a peering with the cluster that has generated a token"),
     Route::read("/v1/peering/{peer}", PeeringRead, FullNames, peering::read)
         .answers("ClusterPeering")

@@ -32,7 +32,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Prove that intentions never or always allow a set of calls, or show a counterexample"),
     Route::act(Post, "/v1/weft/prove", IntentionRead, FullNames, task!(prove::with_entries))
         .params(ASSERTION)
-        .body("Anything")
+        .body("ProposedChanges")
         .body_max(BodyLimit::Transaction)
         .answers("Proofs")
         .statuses(&[409])

@@ -12,7 +12,7 @@ use crate::v1::{impact, revived};
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/impact/calls", OperatorRead, FullNames, task!(impact::calls))
         .scans_all(Rows::Mesh)
-        .answers("Anything")
+        .answers("KnownCalls")
         .about("List the allowed calls of this datacenter that dry runs judge"),
     Route::act(Get, "/v1/weft/impact/promote", OperatorRead, FullNames, task!(impact::promote))
         .scans_all(Rows::Mesh)

@@ -42,7 +42,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Put, "/v1/weft/rollback/{revision}", ConfigWrite, FullNames, task!(rollback::rollback))
         .policy()
         .params(&[param("force", Form::Bool, "Also overwrite the changes of later revisions."), DRY_RUN])
-        .answers("Plan")
+        .answers("Rollback")
         .statuses(&[404, 409, 410, 503])
         .about("Undo a revision with a new one"),
 ];

@@ -29,7 +29,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("SnapshotReport")
         .about("Check a snapshot archive, and list the calls that a restore stops and what it takes from a snapshot of Consul"),
     Route::act(Get, "/v1/weft/backups", OperatorRead, FullNames, task!(backups::list))
-        .answers("Anything")
+        .answers("Backups")
         .about("List the backup jobs with the age of their last backup"),
     // A report needs the same permission as a snapshot, so that each token that saves one can report it.
     Route::act(Put, "/v1/weft/backups/{job}", Management, FullNames, task!(backups::report))

@@ -24,7 +24,7 @@ pub(super) const ROUTES: &[Route] = &[
         param("primary-only", Form::Bool, "Start the trial although it judges no call in secondary datacenters."),
     ])
     .body("DefaultPolicy")
-    .answers("Trial")
+    .answers("StartedTrial")
     .about("Start a trial of a default intention policy; also needs intentions:write for all services"),
     Route::act(Get, "/v1/weft/trial/{id}", IntentionRead, FullNames, task!(trial::get))
         .scans_all(Rows::Mesh)

@@ -13,34 +13,34 @@ pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/internal/ui/nodes", NodeRead, Catalog, internal_ui::nodes)
         .scans_all(Rows::Mesh)
         .params(&[FILTER])
-        .answers("Anything")
+        .answers("NodeDumps")
         .about("List all nodes with their service instances and checks"),
     Route::read("/v1/internal/ui/node/{node}", NodeRead, Catalog, internal_ui::node)
         .scans(Scans::Node)
-        .answers("Anything")
+        .answers("NodeDump")
         .statuses(&[404])
         .about("Show a node with its service instances and checks"),
     Route::read("/v1/internal/ui/services", ServiceRead, Summaries, internal_ui::services)
         .scans_all(Rows::Mesh)
         .params(&[FILTER, PEER])
-        .answers("Anything")
+        .answers("ServiceSummaries")
         .about("Summarize all services: instances, checks, gateways and external sources"),
     Route::read("/v1/internal/ui/exported-services", OperatorRead, Catalog, internal_ui::exported)
         .scans_all(Rows::Mesh)
         .params(&[FILTER, param("peer", Form::Text, "Only services exported to this peer.")])
-        .answers("Anything")
+        .answers("ServiceSummaries")
         .about("Summarize the services exported to a peer"),
     Route::read("/v1/internal/ui/catalog-overview", OperatorRead, Catalog, internal_ui::overview)
         .scans_all(Rows::Mesh)
-        .answers("Anything")
+        .answers("CatalogOverview")
         .about("Count nodes, services and checks by status"),
     Route::read("/v1/internal/ui/gateway-services-nodes/{gateway}", ServiceRead, Gateway, internal_ui::behind)
         .scans_all(Rows::Mesh)
-        .answers("Anything")
+        .answers("ServiceSummaries")
         .about("Summarize the services of a gateway"),
     Route::read("/v1/internal/ui/gateway-intentions/{gateway}", ServiceRead, Catalog, internal_ui::intentions)
         .scans_all(Rows::Mesh)
-        .answers("Anything")
+        .answers("Intentions")
         .about("List the intentions whose destination is a service of a gateway"),
     Route::read("/v1/internal/ui/service-topology/{service}", ServiceRead, Catalog, internal_ui::topology)
         .scans_all(Rows::Mesh)
@@ -49,7 +49,7 @@ pub(super) const ROUTES: &[Route] = &[
             Form::RequiredOneOf(internal_ui::KINDS),
             "The service's kind; empty: an ordinary service.",
         )])
-        .answers("Anything")
+        .answers("ServiceTopology")
         .about("Show the upstreams and downstreams of a service, derived from registrations and intentions"),
     Route::local_act(Get, "/v1/internal/ui/metrics-proxy/{path}", OperatorRead, Catalog, task!(internal_ui::metrics))
         .statuses(&[404])

@@ -97,7 +97,7 @@ pub(super) const ROUTES: &[Route] = &[
             HEADER,
             CLAIM,
         ])
-        .answers("Anything")
+        .answers("Arrival")
         .about("Explain the end of a call in this datacenter, after the caller's routes; also needs service:read"),
     Route::look("/v1/weft/operator/default-policy", OperatorRead, FullNames, weft::default_policy)
         .answers("DefaultPolicy")
@@ -152,14 +152,14 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Rotation")
         .about("Replace the CA root by the certificate that an outside CA has signed, once all proxies trust that"),
     Route::local_look("/v1/weft/debug/raft", OperatorRead, FullNames, weft::debug_raft)
-        .answers("Anything")
+        .answers("InternalData")
         .statuses(&[403])
         .about("Show this server's internal Raft state, for tests; only for clients on this host"),
     Route::local_look("/v1/weft/openapi.json", Open, FullNames, describe)
-        .answers("Anything")
+        .answers("OpenApiDocument")
         .about("Show this OpenAPI document"),
     Route::local_look("/v1/openapi.json", Open, FullNames, describe)
-        .answers("Anything")
+        .answers("OpenApiDocument")
         .about("Show this OpenAPI document"),
 ];
 

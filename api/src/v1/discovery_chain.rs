@@ -20,8 +20,9 @@ const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 
 /// Settings of an upstream that override those of the discovery chain. As in Consul, unknown fields are ignored here.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
-struct Customization {
+pub(crate) struct Customization {
     override_connect_timeout: GoDuration,
     override_protocol: String,
     override_mesh_gateway: MeshGateway,
@@ -31,6 +32,7 @@ const KNOWN: [&str; 3] = ["OverrideConnectTimeout", "OverrideProtocol", "Overrid
 
 /// The discovery chain of a service.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ChainAnswer {
     chain: ChainRow,
@@ -38,6 +40,7 @@ pub(crate) struct ChainAnswer {
 
 /// The routers, splitters and resolvers that a call passes, and the virtual IPs of its service.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CompiledChain"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ChainRow {
     #[serde(flatten)]

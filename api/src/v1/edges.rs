@@ -35,6 +35,7 @@ pub(super) const WINDOW_MAX: Duration = Duration::from_secs(3600);
 
 /// The sum of the selected edges for each step of a window.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct EdgeHistoryAnswer {
     /// The length of a step in milliseconds.
@@ -46,7 +47,9 @@ pub(crate) struct EdgeHistoryAnswer {
     not_known: BTreeMap<Datacenter, String>,
 }
 
+/// The calls of one step.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "EdgePoint"))]
 #[serde(rename_all = "PascalCase")]
 struct PointRow {
     time: String,

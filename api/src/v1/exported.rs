@@ -12,6 +12,7 @@ use crate::call::ApiCall;
 
 /// A service that a cluster peer exports to this cluster.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ImportedService {
     service: String,
@@ -20,6 +21,7 @@ pub(crate) struct ImportedService {
 
 /// A service that this cluster exports.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ResolvedExport {
     service: String,
@@ -28,6 +30,7 @@ pub(crate) struct ResolvedExport {
 
 /// The cluster peers that get an exported service.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ExportConsumers {
     peers: BTreeSet<String>,

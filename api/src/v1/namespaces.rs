@@ -17,6 +17,7 @@ use crate::v1::defaults;
 
 /// A namespace that has instances or config entries.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ListedNamespace"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NamespaceRow {
     name: String,

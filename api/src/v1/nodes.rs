@@ -11,9 +11,11 @@ use crate::access::{self, AclFilter};
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 
+/// A node, with the counts of its instances and checks.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NodeSummary"))]
 #[serde(rename_all = "PascalCase")]
-struct NodeRow {
+pub(crate) struct NodeRow {
     node: NodeName,
     #[serde(rename = "ID")]
     id: String,

@@ -12,9 +12,11 @@ use crate::error::ApiError;
 /// The largest number of manual virtual IPs per service.
 const MOST: usize = 8;
 
+/// The virtual IPs that a service gets besides its automatic one.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
-struct Assignment {
+pub(crate) struct Assignment {
     service: String,
     #[serde(rename = "ManualVIPs")]
     manual_vips: Vec<String>,
@@ -22,6 +24,7 @@ struct Assignment {
 
 /// The result of an assignment of virtual IPs.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Assigned {
     /// Whether the service exists.
@@ -31,6 +34,7 @@ pub(crate) struct Assigned {
 
 /// A service that has lost a virtual IP.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct FormerOwner {
     service_name: OwnerName,
@@ -40,6 +44,7 @@ pub(crate) struct FormerOwner {
 
 /// The name of a service that has lost a virtual IP.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct OwnerName {
     name: ServiceName,

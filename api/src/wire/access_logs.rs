@@ -9,6 +9,7 @@ use weft_policy::observed::TapStatus;
 
 /// The response of `/v1/weft/refusals`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RefusalsAnswer {
     pub servers: ServersAsked,
@@ -26,6 +27,7 @@ pub struct RefusalsAnswer {
 
 /// How often a caller was refused by a rule.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RefusalCountRow {
     pub from: Option<ServiceName>,
@@ -42,6 +44,7 @@ pub struct RefusalCountRow {
 
 /// The response of `/v1/weft/plain-callers`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PlainCallersAnswer {
     pub servers: ServersAsked,
@@ -50,7 +53,9 @@ pub struct PlainCallersAnswer {
     pub other_datacenters: Vec<Datacenter>,
 }
 
+/// An address that calls a service without TLS.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PlainCallerRow {
     pub address: Option<std::net::IpAddr>,
@@ -62,6 +67,7 @@ pub struct PlainCallerRow {
 
 /// The response of `/v1/weft/outside`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OutsideAnswer {
     pub servers: ServersAsked,
@@ -71,7 +77,9 @@ pub struct OutsideAnswer {
     pub other_datacenters: Vec<Datacenter>,
 }
 
+/// The connections of a service to a port of a host outside the mesh.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "OutsideCall"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OutsideRow {
     pub from: ServiceName,
@@ -133,6 +141,7 @@ pub struct TappedRow {
 
 /// One refused request or connection.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct RefusalRow {
     /// When the proxy has refused it.
@@ -150,6 +159,7 @@ pub(crate) struct RefusalRow {
     /// The ID of the refusing proxy.
     pub(crate) proxy: String,
     /// `http` or `tcp`.
+    #[cfg_attr(test, schemars(extend("enum" = ["http", "tcp"])))]
     pub(crate) protocol: &'static str,
     /// The method of an HTTP request.
     pub(crate) method: Option<String>,

@@ -20,6 +20,7 @@ pub(crate) const HIDDEN: &str = "<hidden>";
 
 /// The service identities, node identities and templated policies of a token or role.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IdentityRows {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -59,6 +60,7 @@ impl From<&Identities> for IdentityRows {
 
 /// A token.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TokenRow {
     /// The token's secret under its former name, for old clients; only in the response to an ACL bootstrap.
@@ -92,6 +94,7 @@ pub struct TokenRow {
 
 /// The policies and roles of a token in full.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Expanded {
     #[serde(deserialize_with = "or_default")]
@@ -140,6 +143,7 @@ fn hash(value: &impl Serialize) -> String {
 
 /// A policy.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PolicyRow {
     #[serde(rename = "ID")]
@@ -182,6 +186,7 @@ impl PolicyRow {
 
 /// A role.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RoleRow {
     #[serde(rename = "ID")]
@@ -216,6 +221,7 @@ impl RoleRow {
 
 /// An auth method.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MethodRow {
     pub name: String,
@@ -228,9 +234,11 @@ pub struct MethodRow {
     #[serde(rename = "MaxTokenTTL", skip_serializing_if = "GoDuration::is_zero")]
     pub max_token_ttl: GoDuration,
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(test, schemars(with = "weft_model::acl::TokenLocality"))]
     pub token_locality: String,
     /// `None` in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<serde_json::Map<String, Value>>"))]
     pub config: Option<Value>,
     pub create_index: u64,
     pub modify_index: u64,
@@ -265,6 +273,7 @@ impl MethodRow {
 
 /// A binding rule.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RuleRow {
     #[serde(rename = "ID")]
@@ -272,6 +281,7 @@ pub struct RuleRow {
     pub description: String,
     pub auth_method: String,
     pub selector: String,
+    #[cfg_attr(test, schemars(with = "weft_model::acl::BindType"))]
     pub bind_type: String,
     pub bind_name: String,
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
@@ -299,6 +309,7 @@ impl From<&Indexed<BindingRule>> for RuleRow {
 
 /// A templated policy.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TemplateRow {
     pub template_name: Cow<'static, str>,
@@ -310,6 +321,7 @@ pub struct TemplateRow {
 
 /// The result of one ACL permission check.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AclVerdict"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Allowed {
     pub(crate) resource: String,
@@ -321,6 +333,7 @@ pub(crate) struct Allowed {
 
 /// The status of ACL replication.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Replication {
     pub(crate) enabled: bool,
@@ -331,8 +344,10 @@ pub(crate) struct Replication {
     pub(crate) replicated_role_index: u64,
     pub(crate) replicated_token_index: u64,
     #[serde(serialize_with = "time_or_never")]
+    #[cfg_attr(test, schemars(with = "String"))]
     pub(crate) last_success: Option<weft_model::Timestamp>,
     #[serde(serialize_with = "time_or_never")]
+    #[cfg_attr(test, schemars(with = "String"))]
     pub(crate) last_error: Option<weft_model::Timestamp>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) last_error_message: String,

@@ -15,13 +15,16 @@ use super::service::AgentService;
 
 /// The response of `/v1/agent/self`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct SelfRow {
     #[serde(rename = "Config")]
     pub config: Config,
     #[serde(rename = "DebugConfig", skip_deserializing)]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, Value>"))]
     pub(crate) debug_config: Value,
     #[serde(rename = "Coord", skip_deserializing)]
+    #[cfg_attr(test, schemars(with = "super::coordinate::CoordinateRow"))]
     pub(crate) coord: Value,
     #[serde(rename = "Member", skip_deserializing)]
     pub(crate) member: Member,
@@ -35,6 +38,7 @@ pub struct SelfRow {
 
 /// The response of `/v1/weft/report-interval`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReportInterval {
     /// `None`: the proxies keep their default.
@@ -43,11 +47,13 @@ pub struct ReportInterval {
 
 /// The response of `/v1/agent/xds`. That of `/v1/agent/self` has the same fields among others.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct XdsAnswer {
     pub config: AgentNode,
     /// Where earlier versions of Consul return their ports.
     #[serde(skip_serializing, deserialize_with = "or_default")]
+    #[cfg_attr(test, schemars(skip))]
     pub debug_config: DebugPorts,
     #[serde(rename = "xDS", deserialize_with = "or_default")]
     pub xds: XdsRow,
@@ -55,7 +61,9 @@ pub struct XdsAnswer {
     pub machine: MachineAddresses,
 }
 
+/// The node of an agent.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentNode {
     pub datacenter: String,
@@ -72,6 +80,7 @@ pub struct DebugPorts {
 
 /// The gRPC ports of an agent; -1 if one is disabled.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "XdsServer"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct XdsRow {
     #[serde(skip_deserializing)]
@@ -80,7 +89,9 @@ pub struct XdsRow {
     pub ports: XdsPorts,
 }
 
+/// The ports of the xDS server; -1 for a disabled one.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct XdsPorts {
     #[serde(rename = "Plaintext")]
     pub plaintext: Option<i32>,
@@ -88,7 +99,9 @@ pub struct XdsPorts {
     pub tls: Option<i32>,
 }
 
+/// The name, datacenter and version of an agent.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AgentIdentity"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Config {
     pub datacenter: String,
@@ -111,6 +124,7 @@ pub struct Config {
 
 /// A member of the cluster.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Member {
     pub name: String,
@@ -170,9 +184,12 @@ impl Serialize for ServiceHealth {
     }
 }
 
+/// The aggregated health of a service instance.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Verdict<'a> {
+    #[cfg_attr(test, schemars(extend("enum" = ["passing", "warning", "critical", "maintenance"])))]
     aggregated_status: &'static str,
     service: Option<AgentService<'a>>,
     checks: Option<Vec<CheckRow<'a>>>,
@@ -184,6 +201,7 @@ impl Verdict<'_> {
 
 /// The agent's version.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct VersionAnswer {
     /// The commit of the build.

@@ -8,6 +8,7 @@ use weft_model::config_entry::ResourceReference;
 
 /// Whether an API gateway or a route is in effect.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct GatewayStatus {
     pub(crate) conditions: Vec<GatewayCondition>,
@@ -15,6 +16,7 @@ pub(crate) struct GatewayStatus {
 
 /// One statement about an API gateway or a route.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct GatewayCondition {
     /// `Accepted`, `ResolvedRefs`, `Conflicted` or `Bound`.
@@ -32,6 +34,7 @@ pub(crate) struct GatewayCondition {
 
 /// The routes that are bound to an API gateway. Servers compute this kind, so it cannot be written.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct BoundApiGateway {
     pub(crate) kind: &'static str,
@@ -46,6 +49,7 @@ pub(crate) struct BoundApiGateway {
 
 /// A listener of an API gateway, with what is bound to it.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct BoundListenerRow {
     /// The name of the listener.
@@ -58,6 +62,7 @@ pub(crate) struct BoundListenerRow {
 
 /// A route that is bound to a listener.
 #[derive(PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct BoundRoute {
     /// `http-route` or `tcp-route`.

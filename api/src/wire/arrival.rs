@@ -10,7 +10,9 @@ use weft_policy::explain::{Arrival, Obstacle, Outage};
 use super::OpenEnum;
 use super::explain::{InForce, RuleRow};
 
+/// What happens to a call when it arrives in this datacenter.
 #[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct ArrivalRow {
     endpoints: InstanceCount,

@@ -16,6 +16,7 @@ const EXPECTED_EVERY: Duration = Duration::from_hours(25);
 
 /// The outcome of an attempt to save a backup.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BackupReport {
     /// Empty after a success.
@@ -24,7 +25,9 @@ pub struct BackupReport {
     pub max_age: GoDuration,
 }
 
+/// The jobs that save snapshots of this datacenter.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Backups {
     pub jobs: Vec<JobRow>,
@@ -32,7 +35,9 @@ pub struct Backups {
     pub missing: bool,
 }
 
+/// A job that saves snapshots, with its last result.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "BackupJob"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobRow {
     pub name: String,

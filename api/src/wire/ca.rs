@@ -10,7 +10,9 @@ use weft_model::catalog::Indexed;
 
 use super::time;
 
+/// The trusted root certificates of the mesh.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Roots<'a> {
     #[serde(rename = "ActiveRootID")]
@@ -19,7 +21,9 @@ pub(crate) struct Roots<'a> {
     roots: Vec<Root<'a>>,
 }
 
+/// A root certificate of the mesh.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 struct Root<'a> {
     #[serde(rename = "ID")]
@@ -30,8 +34,10 @@ struct Root<'a> {
     signing_key_id: &'a str,
     external_trust_domain: &'a str,
     #[serde(serialize_with = "time")]
+    #[cfg_attr(test, schemars(with = "String"))]
     not_before: Timestamp,
     #[serde(serialize_with = "time")]
+    #[cfg_attr(test, schemars(with = "String"))]
     not_after: Timestamp,
     root_cert: &'a str,
     intermediate_certs: Option<&'a [String]>,
@@ -81,11 +87,14 @@ impl Serialize for RootList {
     }
 }
 
+/// The provider of the CA and its settings.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Configuration {
     provider: String,
     config: Map<String, Value>,
+    #[cfg_attr(test, schemars(with = "Value"))]
     state: (),
     force_without_cross_signing: bool,
     create_index: u64,
@@ -132,7 +141,9 @@ fn is_secret(key: &str) -> bool {
     ["privatekey", "token", "secretkey", "password", "signingkey"].iter().any(|secret| folded == *secret)
 }
 
+/// A certificate of a service, with its private key.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct LeafRow {
     serial_number: String,
@@ -144,8 +155,10 @@ pub(crate) struct LeafRow {
     #[serde(rename = "ServiceURI")]
     service_uri: String,
     #[serde(serialize_with = "time")]
+    #[cfg_attr(test, schemars(with = "String"))]
     valid_after: Timestamp,
     #[serde(serialize_with = "time")]
+    #[cfg_attr(test, schemars(with = "String"))]
     valid_before: Timestamp,
     create_index: u64,
     modify_index: u64,

@@ -7,6 +7,7 @@ use weft_model::rfc3339;
 
 /// A canary with its progress.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CanaryRow {
     pub name: String,
@@ -28,6 +29,7 @@ pub struct CanaryRow {
 
 /// A change of a canary, which is a revision in the primary datacenter.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CanaryEvent"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EventRow {
     pub time: String,

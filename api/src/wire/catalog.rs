@@ -16,6 +16,7 @@ use super::service::{ConnectRow, ServiceRow};
 
 /// A service instance together with the fields of its node.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CatalogService"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CatalogRow<'a> {
     #[serde(rename = "ID")]
@@ -26,6 +27,7 @@ pub struct CatalogRow<'a> {
     pub tagged_addresses: Option<Cow<'a, BTreeMap<String, String>>>,
     pub node_meta: Option<Cow<'a, Meta>>,
     #[serde(skip_deserializing)]
+    #[cfg_attr(test, schemars(with = "weft_model::catalog::ServiceKind"))]
     service_kind: &'static str,
     #[serde(rename = "ServiceID", skip_deserializing)]
     service_id: &'a str,
@@ -128,8 +130,11 @@ impl Serialize for NodeServices {
     }
 }
 
+/// A node with its service instances.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NodeWithServices"))]
 #[serde(rename_all = "PascalCase", default)]
+#[cfg_attr(test, schemars(!default))]
 pub struct NodeServicesRow<'a, T> {
     #[serde(skip_deserializing)]
     node: Option<NodeRow<'a>>,

@@ -11,6 +11,7 @@ use super::OpenEnum;
 /// How far a change is enforced. The numbers count all proxies of the datacenters that have answered;
 /// `open` names those that the token may read.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChangeReport {
     /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet.
@@ -28,7 +29,9 @@ pub struct ChangeReport {
     pub(crate) result: Option<Value>,
 }
 
+/// A proxy that is not known to enforce a change.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "UnconfirmedProxy"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OpenRow {
     /// `None`: this datacenter.
@@ -41,7 +44,9 @@ pub struct OpenRow {
     pub why: String,
 }
 
+/// Whether the proxies of another datacenter enforce a change.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DatacenterReport {
     pub name: Datacenter,

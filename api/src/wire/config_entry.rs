@@ -105,7 +105,9 @@ impl<'a> From<&'a ServiceIntentions> for Intentions<'a> {
     }
 }
 
+/// A source of a `service-intentions` entry, as responses show it.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SourceRow<'a> {
     pub name: Cow<'a, ServiceName>,
@@ -119,16 +121,20 @@ pub struct SourceRow<'a> {
     audit: bool,
     #[serde(skip_deserializing)]
     precedence: u8,
+    /// The ID of an intention that was created at `/v1/connect/intentions`.
     #[serde(rename = "LegacyID", skip_serializing_if = "Option::is_none")]
     pub legacy_id: Option<Cow<'a, str>>,
     #[serde(rename = "Type", skip_deserializing)]
     source_type: &'a str,
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     description: &'a str,
+    /// The metadata of an intention with an ID.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     legacy_meta: Option<&'a Meta>,
+    /// When an intention with an ID was created.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     legacy_create_time: Option<String>,
+    /// When an intention with an ID was last changed.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     legacy_update_time: Option<String>,
 }

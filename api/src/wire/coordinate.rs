@@ -10,6 +10,7 @@ use super::row_list;
 
 /// A node with its coordinate.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NodeCoordinateRow<'a> {
     node: &'a NodeName,
@@ -19,11 +20,16 @@ pub(crate) struct NodeCoordinateRow<'a> {
 
 /// A network coordinate.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CoordinateRow {
+    #[cfg_attr(test, schemars(with = "Vec<f64>"))]
     vec: Vec<Number>,
+    #[cfg_attr(test, schemars(with = "f64"))]
     error: Number,
+    #[cfg_attr(test, schemars(with = "f64"))]
     adjustment: Number,
+    #[cfg_attr(test, schemars(with = "f64"))]
     height: Number,
 }
 
@@ -48,7 +54,9 @@ row_list!(pub(crate) NodeCoordinateRows of NodeCoordinate as NodeCoordinateRow);
 
 /// The coordinates of a datacenter's servers. `C` is a list of [`NodeCoordinate`], or of their rows.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerCoordinates"))]
 #[serde(rename_all = "PascalCase", default)]
+#[cfg_attr(test, schemars(!default))]
 pub struct DatacenterRow<C> {
     pub datacenter: Datacenter,
     #[serde(rename = "AreaID")]

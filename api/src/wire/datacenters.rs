@@ -15,6 +15,7 @@ use super::impact::RevivedRow;
 
 /// This datacenter and all others that it knows.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Overview {
     pub datacenter: Datacenter,
@@ -38,7 +39,9 @@ pub struct Overview {
     pub others: Vec<Other>,
 }
 
+/// The counts of the objects that a datacenter sets aside when it joins a federation.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OwnData {
     pub config_entries: usize,
@@ -49,7 +52,9 @@ pub struct OwnData {
     issued_certificates: bool,
 }
 
+/// Another datacenter, and the connection to it.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "OtherDatacenter"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Other {
     pub name: Datacenter,
@@ -64,7 +69,9 @@ pub struct Other {
     pub gateways: Vec<String>,
 }
 
+/// A server of another datacenter.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DatacenterServer"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Server {
     #[serde(skip_deserializing)]
@@ -74,6 +81,7 @@ pub struct Server {
 
 /// The role of a datacenter in a federation.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum DatacenterRole {
     Independent,
@@ -146,6 +154,7 @@ impl Other {
 
 /// The rows of a datacenter that the first copy from a primary has replaced or removed.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct SetAsideRows {
     config_entries: Vec<Entry>,
@@ -156,7 +165,9 @@ pub(crate) struct SetAsideRows {
     revived: Vec<RevivedRow>,
 }
 
+/// A policy, role or token that was set aside.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SetAsideAclObject"))]
 #[serde(rename_all = "PascalCase")]
 struct AclRow {
     /// For a token, its accessor ID.
@@ -204,16 +215,20 @@ impl SetAsideRows {
     }
 }
 
+/// The datacenter that may join the federation with the new token.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Datacenter"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JoinTokenRequest {
     pub datacenter: String,
+    /// How long the token is valid, such as `1h`.
     #[serde(rename = "TTL")]
     pub ttl: String,
 }
 
 /// The response of `/v1/weft/federation/token`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JoinTokenAnswer {
     pub token: String,

@@ -10,6 +10,7 @@ use super::OpenEnum;
 
 /// The settings of one datacenter.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Defaults {
     pub datacenter: Datacenter,
@@ -26,7 +27,9 @@ pub struct Defaults {
     pub other_datacenters: Vec<Datacenter>,
 }
 
+/// A setting in force, with its source and its default.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SettingRow {
     pub key: String,

@@ -13,6 +13,7 @@ use weft_policy::verdicts::unused::{self, UnusedRow};
 
 /// The sums of each edge and of each service in a window.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EdgesAnswer {
     /// In milliseconds.
@@ -39,6 +40,7 @@ pub struct EdgesAnswer {
 
 /// The calls of this datacenter to a service of another one or of a peer.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RemoteService"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RemoteRow {
     pub name: ServiceName,
@@ -50,6 +52,7 @@ pub struct RemoteRow {
 
 /// Traffic statistics with the verdicts on them.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RatedTraffic"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrafficStatsRow {
     #[serde(flatten)]
@@ -87,6 +90,7 @@ impl From<TrafficStats> for TrafficStatsRow {
 
 /// The calls from one service to another.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EdgeRow {
     pub from: ServiceName,
@@ -112,6 +116,7 @@ pub struct EdgeRow {
 
 /// The calls of all callers to a service.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CalledService"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CalledRow {
     pub name: ServiceName,

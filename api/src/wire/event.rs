@@ -9,6 +9,7 @@ use super::row_list;
 
 /// A user event.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EventRow<'a> {
     #[serde(rename = "ID")]

@@ -15,7 +15,9 @@ use weft_policy::explain::Outage;
 use super::OpenEnum;
 use super::revision::RevisionRow;
 
+/// The rule that decides about a request, and the route that the request takes.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExplanationRow {
     pub decision: Option<RuleRow>,
@@ -51,6 +53,7 @@ pub struct ExplanationRow {
 
 /// The change of routes by which a service gets the calls for another one.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RoutingRevision"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Routed {
     pub service: ServiceName,
@@ -59,6 +62,7 @@ pub struct Routed {
 
 /// How many proxies of a service enforce its current intentions.
 #[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InForce {
     pub service: ServiceName,
@@ -69,6 +73,7 @@ pub struct InForce {
 
 /// A rule that allows or denies calls.
 #[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedRule"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RuleRow {
     pub action: OpenEnum<Action>,
@@ -90,6 +95,7 @@ pub struct RuleRow {
 
 /// The origin of a rule.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RuleOrigin"))]
 #[serde(rename_all = "kebab-case")]
 pub enum By {
     Intention,
@@ -129,6 +135,7 @@ impl From<ListedRule> for RuleRow {
 
 /// The number of the caller's sidecars, and of those that have the called service as an upstream.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedUpstream"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamRow {
     pub sidecars: usize,
@@ -140,6 +147,7 @@ pub struct UpstreamRow {
 
 /// A route of the called service. The settings have the names of those in the `service-router`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedRoute"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteRow {
     #[serde(skip_deserializing)]
@@ -165,6 +173,7 @@ pub struct RouteRow {
 
 /// The time limits in force; `0s` means no limit.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TimeoutsRow {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -187,6 +196,7 @@ impl From<Timeouts> for TimeoutsRow {
 }
 
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RetriesRow {
     pub num_retries: u32,
@@ -214,6 +224,7 @@ impl From<Retries> for RetriesRow {
 
 /// A share of a route's requests.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedLeg"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LegRow {
     pub percent: f64,
@@ -248,6 +259,7 @@ impl LegRow {
 
 /// The instances of a service or of one of its subsets. Without fields if the token may not read the service.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedTarget"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TargetRow {
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -9,10 +9,12 @@ use super::health::HealthRow;
 
 /// A datacenter and its mesh gateways.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct FederationState {
     datacenter: Datacenter,
     #[serde(skip_serializing_if = "Gateways::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<HealthRow<'static>>"))]
     mesh_gateways: Gateways,
     /// Go's zero time, because the time of the last update is not stored.
     updated_at: &'static str,
@@ -32,6 +34,7 @@ impl FederationState {
 
 /// One datacenter with the query metadata that Consul adds.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct WholeState {
     pub(crate) state: FederationState,

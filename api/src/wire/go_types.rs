@@ -90,3 +90,9 @@ fn convert(value: &mut Value, path: &str, fields: &[&str], form: Form) {
         }
     }
 }
+
+/// The lists that responses show as null: the kind, the path of an object, and the keys in it.
+#[cfg(test)]
+pub(crate) fn nullable_lists() -> impl Iterator<Item = (Kind, &'static str, &'static [&'static str])> {
+    FIELDS.iter().filter(|row| matches!(row.3, NullIfEmpty)).map(|&(kind, path, keys, _)| (kind, path, keys))
+}

@@ -8,6 +8,7 @@ use weft_snapshot::consul::report::ReportRow;
 
 /// What an operation would do to calls.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Impact {
     /// The number of calls that were judged.
@@ -19,7 +20,9 @@ pub struct Impact {
     pub notes: Vec<String>,
 }
 
+/// A call that an operation would stop.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StoppedCall {
     #[serde(flatten)]
@@ -29,6 +32,7 @@ pub struct StoppedCall {
 
 /// The calls that intentions allow, and that proxies have reported or the configuration declares.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct KnownCalls {
     pub(crate) calls: Vec<KnownCall>,
@@ -36,7 +40,9 @@ pub(crate) struct KnownCalls {
     pub(crate) not_known: Vec<String>,
 }
 
+/// A call between two services that is configured or was observed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KnownCall {
     pub from: CallEnd,
@@ -47,6 +53,7 @@ pub struct KnownCall {
 
 /// The caller or the called service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CallEnd {
     pub service: ServiceName,
@@ -66,6 +73,7 @@ impl fmt::Display for CallEnd {
 
 /// An object that was deleted, and that a restore or a new primary has brought back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RevivedObject"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevivedRow {
     /// `intention`, `query`, `instance`, `default-policy`, the kind of a config entry, or `acl-` and `token`, `role`, `policy`, `auth-method` or `binding-rule`.
@@ -97,6 +105,7 @@ impl fmt::Display for RevivedRow {
 
 /// The dry run of a restore.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestoreDryRun {
     /// What becomes of the records of a snapshot of Consul.

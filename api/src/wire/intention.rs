@@ -14,19 +14,27 @@ use super::{OpenEnum, or_default, row_list, stable_hash};
 
 /// An intention. `P` is the list of its permissions.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(!default))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionRow<'a, P = &'a [Permission]> {
     #[serde(rename = "ID", skip_serializing_if = "str::is_empty")]
     pub id: Cow<'a, str>,
+    /// A note for people.
     pub description: Cow<'a, str>,
+    /// The namespace of the calling service.
     #[serde(rename = "SourceNS", skip_deserializing)]
     source_ns: &'static str,
+    /// The calling service, or `*` for all.
     pub source_name: Cow<'a, ServiceName>,
+    /// The cluster peer of the calling service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub source_peer: Cow<'a, str>,
+    /// The namespace of the called service.
     #[serde(rename = "DestinationNS", skip_deserializing)]
     destination_ns: &'static str,
+    /// The called service, or `*` for all.
     pub destination_name: Cow<'a, ServiceName>,
+    /// Always `consul`.
     #[serde(skip_deserializing)]
     source_type: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,6 +49,7 @@ pub struct IntentionRow<'a, P = &'a [Permission]> {
     default_port: u16,
     #[serde(deserialize_with = "or_default")]
     pub meta: Meta,
+    /// Of the intentions that match a call, the one with the highest precedence decides.
     pub precedence: u8,
     pub created_at: String,
     #[serde(skip_deserializing)]
@@ -121,6 +130,7 @@ pub(crate) fn intention_value(intention: &Intention) -> Result<Value, weft_codec
 
 /// The response of `/v1/connect/intentions/check`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckAnswer {
     pub allowed: Option<bool>,
@@ -128,6 +138,7 @@ pub struct CheckAnswer {
 
 /// The request and response body of `/v1/weft/operator/default-policy`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct DefaultPolicyDocument<P = DefaultPolicy> {
     pub default_policy: P,

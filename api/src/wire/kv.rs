@@ -11,13 +11,20 @@ use weft_model::{Key, KvEntry, SessionId};
 
 /// A key with its value and metadata.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "KeyEntry"))]
 #[serde(rename_all = "PascalCase", default)]
+#[cfg_attr(test, schemars(!default))]
 pub struct KvRow<'a> {
+    /// How often the lock was acquired.
     pub lock_index: u64,
     pub key: Cow<'a, str>,
+    /// A number that is stored with the key, for the client's own use.
     pub flags: u64,
+    /// The value, in base64.
     #[serde(serialize_with = "base64_or_null", deserialize_with = "decoded")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub value: Cow<'a, Bytes>,
+    /// The session of the lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session: Option<SessionId>,
     pub create_index: u64,

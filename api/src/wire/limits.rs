@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use weft_host::limits::LimitRow;
 
+/// How much of each limit is used.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LimitsAnswer {
     pub limits: Vec<LimitRow>,

@@ -7,7 +7,9 @@ use super::OpenEnum;
 use super::datacenters::DatacenterRole;
 use super::peering::PeeringRow;
 
+/// The links to other datacenters and to cluster peers.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Links {
     /// This datacenter is first.
@@ -16,7 +18,9 @@ pub struct Links {
     pub peers: Option<Vec<PeerRow>>,
 }
 
+/// The link to another datacenter.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DatacenterLink"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DatacenterRow {
     pub name: Datacenter,
@@ -34,7 +38,9 @@ pub struct DatacenterRow {
     pub trust: Option<TrustRow>,
 }
 
+/// The link to a cluster peer.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PeerLink"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeerRow {
     pub peering: PeeringRow,
@@ -45,7 +51,9 @@ pub struct PeerRow {
     pub trust: Option<TrustRow>,
 }
 
+/// A mesh gateway of another cluster.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LinkGateway"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GatewayRow {
     pub address: String,
@@ -53,7 +61,9 @@ pub struct GatewayRow {
     pub healthy: bool,
 }
 
+/// Whether this cluster and another one trust each other's certificates.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LinkTrust"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrustRow {
     pub domain: String,

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The request for a machine's join token.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MachineTokenRequest {
     pub node: String,
@@ -20,6 +21,7 @@ pub struct MachineTokenRequest {
 
 /// A machine that has joined, or an unused join token.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MachineRow {
     pub node: String,

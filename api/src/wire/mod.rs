@@ -54,6 +54,7 @@ use weft_host::Contact;
 
 /// The response with the ID of a created object.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Identified {
     #[serde(rename = "ID")]
@@ -62,6 +63,7 @@ pub struct Identified {
 
 /// The query metadata that Consul adds to the body of some responses.
 #[derive(Clone, Copy, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct QueryMeta {
     index: u64,

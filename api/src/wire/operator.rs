@@ -13,6 +13,7 @@ use super::{QueryMeta, or_default};
 
 /// The Raft configuration.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RaftAnswer {
     #[serde(deserialize_with = "or_default")]
@@ -21,7 +22,9 @@ pub struct RaftAnswer {
     index: u64,
 }
 
+/// A member of the Raft configuration.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RaftServer"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RaftRow {
     #[serde(rename = "ID")]
@@ -52,6 +55,7 @@ impl From<RaftConfiguration> for RaftAnswer {
 
 /// The autopilot configuration.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotRow {
     #[serde(flatten)]
@@ -68,6 +72,7 @@ impl From<Indexed<AutopilotConfig>> for AutopilotRow {
 
 /// The health of the servers.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct HealthAnswer {
     healthy: bool,
@@ -75,13 +80,16 @@ pub(crate) struct HealthAnswer {
     servers: Vec<HealthRow>,
 }
 
+/// The health of a server.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerHealth"))]
 #[serde(rename_all = "PascalCase")]
 struct HealthRow {
     #[serde(rename = "ID")]
     id: String,
     name: String,
     address: String,
+    #[cfg_attr(test, schemars(extend("enum" = ["alive", "left", "failed"])))]
     serf_status: &'static str,
     version: String,
     leader: bool,
@@ -128,6 +136,7 @@ fn last_contact(server: &ServerHealth) -> String {
 
 /// The health of the servers by node ID, as in later versions of Consul.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StateAnswer {
     pub healthy: bool,
@@ -144,13 +153,16 @@ pub struct StateAnswer {
     read_replicas: Vec<String>,
 }
 
+/// The role and the health of a server.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerState"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StateRow {
     #[serde(rename = "ID", skip_deserializing)]
     id: String,
     pub name: String,
     pub address: String,
+    #[cfg_attr(test, schemars(extend("enum" = ["alive", "left", "failed"])))]
     pub node_status: Cow<'static, str>,
     pub version: String,
     pub last_contact: String,
@@ -161,9 +173,11 @@ pub struct StateRow {
     stable_since: String,
     #[serde(skip_deserializing)]
     read_replica: bool,
+    #[cfg_attr(test, schemars(extend("enum" = ["leader", "voter", "non-voter"])))]
     pub status: Cow<'static, str>,
     #[serde(skip_deserializing)]
     meta: BTreeMap<String, String>,
+    #[cfg_attr(test, schemars(extend("enum" = ["voter", "read-replica"])))]
     pub node_type: Cow<'static, str>,
     /// `low` or `full`, if the disk of the server's data directory lacks space.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -215,6 +229,7 @@ fn state_row(server: &ServerHealth) -> StateRow {
 
 /// The numbers of registered nodes, services and instances, by datacenter.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct UsageAnswer {
     pub(crate) usage: BTreeMap<String, Usage>,
@@ -224,6 +239,7 @@ pub(crate) struct UsageAnswer {
 
 /// The numbers of nodes, services and instances in a datacenter.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Usage {
     pub(crate) nodes: usize,
@@ -235,6 +251,7 @@ pub(crate) struct Usage {
 
 /// The result of a transfer of leadership.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct TransferAnswer {
     /// Always true; a failure is an error.

@@ -21,6 +21,7 @@ const ESTABLISHING_MAX: Duration = Duration::from_secs(10);
 
 /// The state of a peering, as Consul's API names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "UPPERCASE")]
 pub enum PeeringState {
     Pending,
@@ -37,7 +38,9 @@ pub(crate) struct StoredPeering {
     exported: BTreeSet<ServiceName>,
 }
 
+/// A peering with another cluster.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringRow {
     #[serde(rename = "ID")]
@@ -66,7 +69,9 @@ pub struct PeeringRow {
     pub remote: Remote,
 }
 
+/// What the stream of a peering has exchanged.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PeeringStream"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StreamRow {
     #[serde(deserialize_with = "or_default")]
@@ -81,7 +86,9 @@ pub struct StreamRow {
     pub last_error: Option<String>,
 }
 
+/// The datacenter at the other end of a peering.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PeeringRemote"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Remote {
     #[serde(skip_deserializing)]
@@ -180,31 +187,41 @@ fn mark(value: &mut Value, peer: &str) {
     }
 }
 
+/// The peer for which a peering token is made.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["PeerName"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringTokenRequest {
+    /// The name that the other cluster has in this one.
     pub peer_name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub partition: String,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
+    /// The addresses at which the peer reaches this cluster's servers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub server_external_addresses: Vec<String>,
 }
 
+/// A peering to establish with a token of the other cluster.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
+#[cfg_attr(test, schemars(extend("required" = ["PeerName", "PeeringToken"])))]
 pub struct EstablishRequest {
+    /// The name that the other cluster has in this one.
     pub peer_name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub partition: String,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
+    /// The token that the other cluster has made.
     pub peering_token: Secret,
 }
 
 /// The response of `/v1/peering/token`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringTokenAnswer {
     pub peering_token: String,

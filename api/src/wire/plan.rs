@@ -8,7 +8,9 @@ use super::prove::AccessRow;
 use super::remembered::LossesRow;
 use super::revision::{ChangeRow, RevisionRow, SubjectRow};
 
+/// What a write would change: objects, access and proxies.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Plan {
     /// The log index of the state on which the plan was made.
@@ -26,7 +28,9 @@ pub struct Plan {
     pub marked: Option<Vec<SubjectRow>>,
 }
 
+/// An object that a write would change.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PlannedChange {
     #[serde(flatten)]
@@ -38,7 +42,9 @@ pub struct PlannedChange {
     pub overwrites: Vec<RevisionRow>,
 }
 
+/// The proxies whose configuration a write would change.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PlannedProxies {
     /// The totals include the services that the token may not read.

@@ -13,6 +13,7 @@ use super::{QueryMeta, row_list};
 
 /// A prepared query.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PreparedQuery"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct QueryRow<'a> {
     #[serde(rename = "ID")]
@@ -28,7 +29,9 @@ pub(crate) struct QueryRow<'a> {
     modify_index: u64,
 }
 
+/// The instances that a prepared query selects.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceQueryShown"))]
 #[serde(rename_all = "PascalCase")]
 struct ServiceRow<'a> {
     service: &'a ServiceName,
@@ -45,7 +48,9 @@ struct ServiceRow<'a> {
     peer: &'a str,
 }
 
+/// Where a prepared query looks if no local instance is healthy.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "QueryFailoverShown"))]
 #[serde(rename_all = "PascalCase")]
 struct FailoverRow<'a> {
     nearest_n: i64,
@@ -135,6 +140,7 @@ impl Serialize for Explanation {
 
 /// The instances that a prepared query has found.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ExecutionRow<'a> {
     service: &'a ServiceName,
@@ -151,6 +157,7 @@ pub(crate) struct ExecutionRow<'a> {
 
 /// A prepared query with its template filled in.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ExplanationRow<'a> {
     query: QueryRow<'a>,

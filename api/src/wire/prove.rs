@@ -19,7 +19,9 @@ const NOT_COVERED: [&str; 4] = [
     "holders of another service's private key",
 ];
 
+/// The result of each assertion.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProofsRow {
     /// The log index of the state that the proofs have read.
@@ -30,6 +32,7 @@ pub struct ProofsRow {
 
 /// The result for one assertion.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProofRow {
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -45,7 +48,9 @@ pub struct ProofRow {
     pub reason: Option<String>,
 }
 
+/// Whether an assertion is true for all calls.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum ProofResult {
     Holds,
@@ -53,7 +58,9 @@ pub enum ProofResult {
     Unknown,
 }
 
+/// A call that breaks an assertion.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Counterexample"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExampleRow {
     pub text: String,
@@ -73,7 +80,9 @@ pub struct ExampleRow {
     pub rule: RuleRow,
 }
 
+/// The HTTP request of a counterexample.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExampleRequest"))]
 #[serde(rename_all = "PascalCase")]
 struct RequestRow {
     method: String,
@@ -86,6 +95,7 @@ struct RequestRow {
 
 /// A change of access in the plan of a dry run.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AccessChange"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AccessRow {
     pub from: ServiceName,

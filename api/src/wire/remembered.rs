@@ -10,7 +10,9 @@ use weft_policy::verdicts::unused::UnusedRow;
 
 use super::access_logs::OutsideRow;
 
+/// The calls that the cluster remembers.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RememberedAnswer {
     pub period: PeriodRow,
@@ -25,6 +27,7 @@ pub struct RememberedAnswer {
 
 /// The time that was observed, until now.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ObservedPeriod"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeriodRow {
     pub since: Option<String>,
@@ -35,6 +38,7 @@ pub struct PeriodRow {
 
 /// The calls from one service to another.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RememberedCall"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CallRow {
     pub from: ServiceName,
@@ -52,6 +56,7 @@ pub struct CallRow {
 
 /// The connections to a host outside the mesh. Their counts are 0.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RememberedHost"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HostRow {
     #[serde(flatten)]
@@ -62,6 +67,7 @@ pub struct HostRow {
 
 /// The connections without TLS from one address to one port.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RememberedPlainCaller"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PlainRow {
     /// `None`: further addresses, for which the service has no room.
@@ -81,6 +87,7 @@ pub struct PlainRow {
 
 /// The remembered edges that a change would refuse.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LostEdges"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LossesRow {
     pub period: PeriodRow,
@@ -90,7 +97,9 @@ pub struct LossesRow {
     pub binding: bool,
 }
 
+/// A remembered call that a change would refuse.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LostEdge"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LostRow {
     /// For example `cron -> api`.

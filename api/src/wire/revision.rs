@@ -12,6 +12,7 @@ use super::config_entry::entry_value;
 
 /// When, by whom and why a revision was made.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RevisionSummary"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevisionRow {
     pub index: u64,
@@ -38,7 +39,9 @@ impl RevisionRow {
     }
 }
 
+/// The kind and the name of an object of policy.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PolicyObject"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SubjectRow {
     pub kind: Cow<'static, str>,
@@ -54,6 +57,7 @@ impl From<&Subject> for SubjectRow {
 
 /// An object before and after a change; `None` if it does not exist.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PolicyChange"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChangeRow {
     #[serde(flatten)]
@@ -81,6 +85,7 @@ fn document(setting: &Setting) -> Value {
 
 /// The response of `/v1/weft/revisions`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HistoryAnswer {
     pub floor: FloorRow,
@@ -91,13 +96,16 @@ pub struct HistoryAnswer {
 
 /// Where the history begins.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "HistoryFloor"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FloorRow {
     pub index: u64,
     pub time: String,
 }
 
+/// A revision of policy, with the names of the objects that it has changed.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ListedRevision {
     #[serde(flatten)]
@@ -105,7 +113,9 @@ pub struct ListedRevision {
     pub objects: Vec<SubjectRow>,
 }
 
+/// A revision of policy, with each object before and after it.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevisionAnswer {
     #[serde(flatten)]
@@ -115,6 +125,7 @@ pub struct RevisionAnswer {
 
 /// The response of `/v1/weft/diff`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DiffAnswer {
     pub from: u64,
@@ -124,6 +135,7 @@ pub struct DiffAnswer {
 
 /// The response of `/v1/weft/rollback`.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RollbackAnswer {
     pub changes: Vec<ChangeRow>,

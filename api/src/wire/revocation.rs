@@ -8,6 +8,7 @@ use weft_model::ServiceName;
 
 /// The certificates of one token.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevocationRequest {
     #[serde(rename = "AccessorID")]
@@ -19,7 +20,9 @@ pub struct RevocationRequest {
     pub valid_seconds: u32,
 }
 
+/// A holder whose certificates are revoked.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevocationRow {
     pub holder: String,
@@ -33,6 +36,7 @@ pub struct RevocationRow {
 
 /// The response of `/v1/weft/ca/revocations`.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Revocations {
     pub revocations: Vec<RevocationRow>,
@@ -57,6 +61,7 @@ pub struct Revocations {
 
 /// What one datacenter knows about the certificates of its proxies.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LocalCertificates {
     /// The services for which the token in the query has got certificates.

@@ -9,7 +9,9 @@ use weft_model::Datacenter;
 use super::OpenEnum;
 use super::changes::ChangeReport;
 
+/// The roots of the CA, and the progress of their rotation.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RotationAnswer {
     pub phase: OpenEnum<RotationPhase>,
@@ -19,11 +21,14 @@ pub struct RotationAnswer {
     pub distribution: Option<Distribution>,
 }
 
+/// A root certificate, with its role in a rotation.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RotationRoot"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RootRow {
     #[serde(rename = "ID")]
     pub id: String,
+    #[cfg_attr(test, schemars(extend("enum" = ["staged", "active", "former"])))]
     pub role: Cow<'static, str>,
     pub not_after: String,
     #[serde(rename = "OutsideCA")]
@@ -33,7 +38,9 @@ pub struct RootRow {
     pub trusted_until: Option<String>,
 }
 
+/// Who does not trust a new root yet.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RootDistribution"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Distribution {
     pub proxies: ChangeReport,
@@ -45,6 +52,7 @@ pub struct Distribution {
 
 /// How far the rotation of the CA root is.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum RotationPhase {
     /// A new root waits until all proxies trust it.

@@ -10,6 +10,7 @@ use weft_model::{CheckId, NodeName, Session};
 
 /// A session.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SessionRow<'a> {
     #[serde(rename = "ID")]
@@ -19,6 +20,7 @@ pub struct SessionRow<'a> {
     /// The lock delay in nanoseconds; Consul does not use a duration text here.
     #[serde(skip_deserializing)]
     lock_delay: u64,
+    #[cfg_attr(test, schemars(extend("enum" = ["release", "delete"])))]
     pub behavior: Cow<'static, str>,
     #[serde(rename = "TTL")]
     pub ttl: Cow<'a, str>,
@@ -54,28 +56,38 @@ super::row_list!(pub(crate) SessionRows of Indexed<Session> as SessionRow);
 
 /// The body of a create request. As in Consul, unknown fields are ignored here. Decoding errors quote the type's name.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CreateRequest {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// The node of the session; by default that of the agent.
     #[serde(skip_serializing_if = "NodeName::is_empty")]
     pub node: NodeName,
+    /// How long the locks stay unavailable after the session was invalidated; 15s by default.
     #[serde(skip_serializing_if = "Value::is_null")]
+    #[cfg_attr(test, schemars(with = "weft_model::GoDuration"))]
     pub lock_delay: Value,
+    /// What happens to locked keys when the session ends; `release` by default.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(test, schemars(extend("enum" = ["", "release", "delete"])))]
     pub behavior: String,
+    /// The time within which the session must be renewed, such as `30s`.
     #[serde(rename = "TTL", skip_serializing_if = "String::is_empty")]
     pub ttl: String,
     /// The former name of `NodeChecks`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checks: Option<Vec<CheckId>>,
+    /// The checks of the node whose failure ends the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_checks: Option<Vec<CheckId>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub service_checks: Vec<ServiceCheckRequest>,
 }
 
+/// A check of a service whose failure ends a session.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceCheckRequest {
     #[serde(rename = "ID")]

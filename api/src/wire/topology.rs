@@ -9,6 +9,7 @@ use weft_policy::verdicts::Health;
 
 /// All services, and the calls that are declared between them.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Topology {
     #[serde(skip_deserializing)]
@@ -23,6 +24,7 @@ pub struct Topology {
 
 /// A registered service.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TopologyService"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceRow {
     pub name: ServiceName,
@@ -48,7 +50,9 @@ impl ServiceRow {
     }
 }
 
+/// A pair of services that an upstream or an intention connects.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TopologyCall"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CallRow {
     pub(crate) from: ServiceName,

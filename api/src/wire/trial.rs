@@ -8,6 +8,7 @@ use super::remembered::LossesRow;
 
 /// The counts of a trial so far, and whether they keep its budget.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrialReport {
     /// 0: no trial can judge the candidate.
@@ -33,12 +34,14 @@ pub struct TrialReport {
 
 /// The calls between two services that the candidate would decide otherwise.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrialPairRow {
     pub from: Option<ServiceName>,
     pub peer: Option<String>,
     pub to: ServiceName,
     /// `http` or `tcp`.
+    #[cfg_attr(test, schemars(extend("enum" = ["http", "tcp"])))]
     pub protocol: String,
     pub requests: u64,
     pub refused: u64,
@@ -46,7 +49,9 @@ pub struct TrialPairRow {
     pub examples: Vec<String>,
 }
 
+/// Whether a trial has stayed within its budget.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum TrialResult {
     Passed,

@@ -13,7 +13,9 @@ use super::service::ServiceRow;
 
 /// The response to a transaction. `R` is the list of its results.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TransactionOutcome"))]
 #[serde(rename_all = "PascalCase", default)]
+#[cfg_attr(test, schemars(!default))]
 pub struct TxnAnswer<R> {
     pub results: Option<R>,
     pub errors: Option<Vec<ErrorRow>>,
@@ -27,6 +29,7 @@ pub(crate) struct Results(pub(crate) Vec<TxnResult>);
 
 /// The result of one operation. The command line sends only operations on config entries.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnResult"))]
 pub enum ResultRow<'a> {
     #[serde(rename = "KV", skip_deserializing)]
     Kv(KvRow<'a>),
@@ -68,6 +71,7 @@ impl Serialize for Results {
 
 /// The error of an operation that made a transaction fail.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnError"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ErrorRow {
     pub op_index: Option<usize>,
@@ -85,10 +89,13 @@ pub const CONFIG_OPS_MAX: usize = 1024;
 
 /// An operation on a config entry, or on the default intention policy.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnConfigOperation"))]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ConfigRequest {
+    #[cfg_attr(test, schemars(extend("enum" = ["set", "cas", "delete", "delete-cas"])))]
     pub verb: String,
     /// The modify index that `cas` and `delete-cas` expect.
     pub index: u64,
+    #[cfg_attr(test, schemars(extend("$ref" = "#/components/schemas/PolicyDocument")))]
     pub entry: Value,
 }

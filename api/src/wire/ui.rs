@@ -18,9 +18,11 @@ pub(crate) struct NodeDump {
     pub(crate) checks: Vec<Indexed<Check>>,
 }
 
+/// A node with its service instances and health checks.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
-struct DumpRow<'a> {
+pub(crate) struct DumpRow<'a> {
     #[serde(rename = "ID")]
     id: &'a str,
     node: &'a NodeName,
@@ -51,6 +53,7 @@ impl Serialize for NodeDump {
 
 /// The summary of a service.
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceSummary"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Summary {
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -78,6 +81,7 @@ pub(crate) struct Summary {
 
 /// The addresses of a service on a gateway, or the number of a gateway's services.
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct GatewayConfig {
     #[serde(skip_serializing_if = "is_none")]
@@ -94,6 +98,7 @@ fn is_none(count: &usize) -> bool {
 
 /// The response of `/v1/internal/ui/service-topology`.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Topology {
     pub(crate) protocol: String,
@@ -106,6 +111,7 @@ pub(crate) struct Topology {
 
 /// An upstream or downstream of a service.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Neighbour {
     #[serde(flatten)]
@@ -116,6 +122,7 @@ pub(crate) struct Neighbour {
 
 /// The reason why a service is listed as an upstream or downstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NeighbourSource"))]
 pub(crate) enum Source {
     #[serde(rename = "proxy-registration")]
     Registration,
@@ -132,6 +139,7 @@ pub(crate) enum Source {
 
 /// Whether calls are allowed, and the intention or default that decides.
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NeighbourDecision"))]
 #[serde(rename_all = "PascalCase")]
 // The many booleans are fields of Consul's API.
 #[allow(clippy::struct_excessive_bools)]
@@ -146,6 +154,7 @@ pub(crate) struct Decision {
 
 /// Counts by status.
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Tally {
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -158,6 +167,7 @@ pub(crate) struct Tally {
 
 /// The response of `/v1/internal/ui/catalog-overview`.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Overview {
     pub(crate) nodes: Vec<Tally>,

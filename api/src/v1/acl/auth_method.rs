@@ -17,17 +17,22 @@ use crate::wire::acl::{HIDDEN, MethodRow};
 
 const DECODE_FAILED: &str = "Bad request: AuthMethod decoding failed";
 
+/// An auth method to create or replace.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Type"])))]
 #[serde(rename_all = "PascalCase", default)]
-struct MethodBody {
+pub(crate) struct MethodBody {
     name: String,
     #[serde(rename = "Type")]
     kind: String,
     display_name: String,
     description: String,
+    /// The lifetime of the tokens of logins.
     #[serde(rename = "MaxTokenTTL")]
     max_token_ttl: GoDuration,
+    #[cfg_attr(test, schemars(with = "weft_model::acl::TokenLocality"))]
     token_locality: String,
+    /// The settings of the method's type.
     config: Map<String, Value>,
     namespace_rules: Value,
     _namespace: Value,

@@ -14,11 +14,16 @@ use crate::wire::acl::Allowed;
 
 const QUESTIONS_MAX: usize = 64;
 
+/// A permission to check.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
-struct Question {
+pub(crate) struct Question {
+    /// The kind of resource, as in ACL rules: `service`, `key` and so on.
     resource: String,
+    /// The name of the resource.
     segment: String,
+    #[cfg_attr(test, schemars(extend("enum" = ["read", "list", "write"])))]
     access: String,
     namespace: String,
     _partition: DefaultPartition,

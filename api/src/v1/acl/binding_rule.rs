@@ -17,15 +17,21 @@ use crate::wire::acl::RuleRow;
 
 const DECODE_FAILED: &str = "Bad request: BindingRule decoding failed";
 
+/// A binding rule to create or replace.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
-struct RuleBody {
+pub(crate) struct RuleBody {
     #[serde(rename = "ID")]
     id: String,
     description: String,
+    /// The name of the auth method.
     auth_method: String,
+    /// The expression that a login's claims must satisfy; by default all logins match.
     selector: String,
+    #[cfg_attr(test, schemars(with = "weft_model::acl::BindType"))]
     bind_type: String,
+    /// The name to bind, in which `${...}` stands for a claim.
     bind_name: String,
     bind_vars: Option<VariablesBody>,
     _namespace: Value,

@@ -101,9 +101,12 @@ async fn note(call: ApiCall, status: CheckStatus) -> ApiResult {
     heartbeat(&call, status, output).await
 }
 
+/// The new result of a TTL check.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Status"])))]
 #[serde(rename_all = "PascalCase", default)]
-struct CheckUpdate {
+pub(crate) struct CheckUpdate {
+    #[cfg_attr(test, schemars(extend("enum" = ["passing", "warning", "critical"])))]
     status: String,
     output: String,
 }

@@ -56,19 +56,27 @@ pub(crate) async fn leaf(call: ApiCall) -> ApiResult {
     Ok(Answer::json(LeafRow::from(issued)).number(INDEX, index).cache_hit())
 }
 
+/// A connection that an application without a sidecar has received.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
-struct AuthorizeRequest {
+#[cfg_attr(test, schemars(extend("required" = ["Target", "ClientCertURI"])))]
+pub(crate) struct AuthorizeRequest {
+    /// The called service.
     target: String,
+    /// The SPIFFE ID in the caller's certificate.
     #[serde(rename = "ClientCertURI")]
+    #[cfg_attr(test, schemars(extend("pattern" = "^spiffe://[a-z0-9.-]+/ns/[^/]+/dc/[^/]+/svc/[^/]+$")))]
     client_cert_uri: String,
     _client_cert_serial: String,
     namespace: String,
 }
 
+/// Whether the intentions allow a connection.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
-struct Authorization {
+pub(crate) struct Authorization {
     authorized: bool,
     reason: String,
 }

@@ -14,6 +14,7 @@ const ROOT: &str = "/";
 
 /// The agent's machine.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct HostAnswer {
     /// The `total`, `available` and `free` bytes.
@@ -31,6 +32,7 @@ pub(crate) struct HostAnswer {
 
 /// The name and the kernel of a machine.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OperatingSystem {
     hostname: String,
@@ -43,6 +45,7 @@ pub(crate) struct OperatingSystem {
 
 /// The bytes and inodes of the root file system.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct DiskUsage {
     path: &'static str,

@@ -1,11 +1,11 @@
 //! `/v1/agent`: the agent itself, and the service instances and checks registered with it. These are the ones of its
 //! node in the replicated catalog.
 
-mod check;
-mod connect;
+pub(crate) mod check;
+pub(crate) mod connect;
 mod describe;
 mod health;
-mod host;
+pub(crate) mod host;
 mod local;
 mod maintenance;
 mod member;

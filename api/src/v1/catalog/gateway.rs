@@ -15,7 +15,9 @@ use crate::access;
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 
+/// The name of a gateway, or of a service behind it.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "GatewayServiceName"))]
 #[serde(rename_all = "PascalCase")]
 struct Name {
     name: String,
@@ -23,10 +25,12 @@ struct Name {
 
 /// A service to which a gateway gives access.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "GatewayService"))]
 #[serde(rename_all = "PascalCase")]
-struct Link {
+pub(crate) struct Link {
     gateway: Name,
     service: Name,
+    #[cfg_attr(test, schemars(with = "weft_model::catalog::ServiceKind"))]
     gateway_kind: &'static str,
     #[serde(skip_serializing_if = "crate::wire::is_zero")]
     port: u16,

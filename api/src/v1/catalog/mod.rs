@@ -7,7 +7,7 @@ pub(super) mod imported;
 pub(super) mod node_name;
 mod read;
 pub(crate) mod tagged;
-mod write;
+pub(crate) mod write;
 
 pub(crate) use gateway::gateway_services;
 pub(crate) use read::{connect, node, node_services, nodes, service, services};

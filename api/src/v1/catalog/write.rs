@@ -17,12 +17,16 @@ use crate::error::ApiError;
 
 /// The body of `PUT /v1/catalog/deregister`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Node"])))]
 #[serde(rename_all = "PascalCase", default)]
-struct DeregisterRequest {
+pub(crate) struct DeregisterRequest {
+    /// The node, which is removed whole if the request names no instance and no check.
     node: String,
     datacenter: String,
+    /// The instance to remove.
     #[serde(rename = "ServiceID")]
     service_id: String,
+    /// The check to remove.
     #[serde(rename = "CheckID")]
     check_id: String,
     _address: String,

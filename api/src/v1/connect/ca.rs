@@ -49,10 +49,14 @@ pub(crate) fn configuration(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 /// The request body that changes the CA's configuration. Accepts all fields of a response, so that clients can send the
 /// configuration back.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Provider"])))]
 #[serde(rename_all = "PascalCase", default)]
-struct ConfigureRequest {
+pub(crate) struct ConfigureRequest {
+    #[cfg_attr(test, schemars(extend("enum" = ["consul", "vault"])))]
     provider: String,
+    /// The settings of the provider.
     config: Map<String, Value>,
+    /// Changes the root although the former one cannot sign the new one.
     force_without_cross_signing: bool,
     _state: Value,
     _create_index: Value,

@@ -22,16 +22,25 @@ use crate::wire::intention::One;
 /// The request body that creates or replaces an intention. Accepts all fields of a response, so that clients can send
 /// an intention back.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
-struct IntentionRequest {
+#[cfg_attr(test, schemars(extend("required" = ["SourceName", "DestinationName", "Action"])))]
+pub(crate) struct IntentionRequest {
+    /// A note for people.
     description: String,
+    /// The namespace of the calling service.
     #[serde(rename = "SourceNS")]
     source_ns: String,
+    /// The calling service, or `*` for all.
     source_name: String,
+    /// The namespace of the called service.
     #[serde(rename = "DestinationNS")]
     destination_ns: String,
+    /// The called service, or `*` for all.
     destination_name: String,
+    /// Always `consul`.
     source_type: String,
+    #[cfg_attr(test, schemars(with = "weft_model::intention::Action"))]
     action: String,
     audit: bool,
     meta: Meta,

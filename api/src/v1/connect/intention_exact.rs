@@ -20,9 +20,12 @@ use crate::wire::intention::One;
 /// The request body that creates or replaces an intention. Accepts all fields of a response, so that clients can send
 /// an intention back. Source and destination come from the URL.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
-struct ExactRequest {
+pub(crate) struct ExactRequest {
+    /// A note for people.
     description: String,
+    /// Always `consul`.
     source_type: String,
     action: Option<Action>,
     permissions: Vec<Permission>,

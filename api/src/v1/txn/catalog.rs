@@ -14,14 +14,19 @@ use super::request::Op;
 use crate::call::ApiCall;
 use crate::error::ApiError;
 
+/// An operation on a node.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnNodeOperation"))]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct NodeRequest {
+    #[cfg_attr(test, schemars(extend("enum" = ["set", "cas", "get", "delete", "delete-cas"])))]
     verb: String,
     node: NodeBody,
 }
 
+/// The node of an operation.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnNode"))]
 #[serde(rename_all = "PascalCase", default)]
 struct NodeBody {
     #[serde(rename = "ID")]
@@ -38,17 +43,23 @@ struct NodeBody {
     _create_index: Value,
 }
 
+/// An operation on a service instance.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnServiceOperation"))]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct ServiceRequest {
+    #[cfg_attr(test, schemars(extend("enum" = ["set", "cas", "get", "delete", "delete-cas"])))]
     verb: String,
     node: NodeName,
     pub(super) service: ServiceBody,
 }
 
+/// An operation on a health check.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnCheckOperation"))]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct CheckRequest {
+    #[cfg_attr(test, schemars(extend("enum" = ["set", "cas", "get", "delete", "delete-cas"])))]
     verb: String,
     check: HealthCheck,
 }

@@ -9,14 +9,24 @@ use super::request::{Op, PARSE_FAILED};
 use crate::error::ApiError;
 use crate::wire::kv::from_base64;
 
+/// An operation on a key, or on all keys with a prefix.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnKeyOperation"))]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct KvRequest {
+    #[cfg_attr(test, schemars(extend("enum" = [
+        "set", "cas", "lock", "unlock", "get", "get-tree", "get-or-empty", "check-index", "check-session",
+        "check-not-exists", "delete", "delete-tree", "delete-cas",
+    ])))]
     verb: String,
     key: String,
+    /// The value, in base64.
     value: Option<String>,
+    /// A number that is stored with the key, for the client's own use.
     flags: u64,
+    /// The `ModifyIndex` that `cas`, `delete-cas` and `check-index` expect.
     index: u64,
+    /// The session of the lock.
     session: String,
     pub(super) namespace: String,
     _partition: DefaultPartition,

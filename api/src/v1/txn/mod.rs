@@ -4,7 +4,7 @@ mod authorize;
 mod catalog;
 mod config;
 mod kv;
-mod request;
+pub(crate) mod request;
 
 use http::StatusCode;
 use weft_host::pool::{self, Queue};

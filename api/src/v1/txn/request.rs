@@ -19,8 +19,9 @@ const OPS_MAX: usize = 128;
 
 /// One operation of a transaction, with at most one field set. As in Consul, empty operations are skipped.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnOperation"))]
 #[serde(default)]
-struct OpRequest {
+pub(crate) struct OpRequest {
     #[serde(rename = "KV")]
     kv: Option<kv::KvRequest>,
     #[serde(rename = "Node")]

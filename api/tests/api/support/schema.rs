@@ -47,12 +47,9 @@ fn check(document: &Value, schema: &Value, value: &Value, place: &str, list: &mu
                 check(document, &document["components"]["schemas"][name], value, place, list);
                 true
             }
-            "allOf" => {
-                argument
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .for_each(|schema| check(document, schema, value, place, list));
+            "oneOf" => {
+                let chosen = &schema["discriminator"]["mapping"][value["Kind"].as_str().unwrap_or_default()];
+                check(document, &serde_json::json!({ "$ref": chosen }), value, place, list);
                 true
             }
             "anyOf" => argument.as_array().is_some_and(|schemas| {
@@ -67,19 +64,17 @@ fn check(document: &Value, schema: &Value, value: &Value, place: &str, list: &mu
                 wanted => is_type(value, wanted),
             },
             "enum" => argument.as_array().is_some_and(|known| known.contains(value)),
-            "const" => argument == value,
             "minimum" => value.as_f64().is_none_or(|number| argument.as_f64().is_some_and(|least| number >= least)),
             "maximum" => value.as_f64().is_none_or(|number| argument.as_f64().is_some_and(|most| number <= most)),
-            "maxProperties" => {
-                value.as_object().is_none_or(|fields| fields.len() as u64 <= argument.as_u64().unwrap_or(0))
-            }
             "required" => argument.as_array().is_some_and(|names| {
                 names.iter().all(|name| value.is_null() || value.get(name.as_str().unwrap_or_default()).is_some())
             }),
             "properties" => {
-                for (name, inner) in argument.as_object().into_iter().flatten() {
-                    if let Some(found) = value.get(name) {
-                        check(document, inner, found, &format!("{place}.{name}"), list);
+                // Objects are open for the fields of later versions. This version must have documented all of its own.
+                for (name, found) in value.as_object().into_iter().flatten() {
+                    match argument.get(name) {
+                        Some(inner) => check(document, inner, found, &format!("{place}.{name}"), list),
+                        None => list.push(format!("{place}.{name} is not documented")),
                     }
                 }
                 true
@@ -108,7 +103,8 @@ fn check(document: &Value, schema: &Value, value: &Value, place: &str, list: &mu
             }),
             // Schema keywords that need no check: they apply only to requests, or to texts whose format the recorded
             // responses check.
-            "description" | "format" | "minLength" | "maxLength" | "minItems" | "propertyNames" => true,
+            "description" | "format" | "default" | "readOnly" | "discriminator" | "maxLength" | "minItems"
+            | "maxItems" | "uniqueItems" => true,
             _ => return list.push(format!("{place}: the test does not support the schema keyword {keyword}")),
         };
         if !holds {

@@ -105,6 +105,7 @@ pub struct DatacenterLink {
 
 /// A secondary datacenter or a cluster peer that has not confirmed that its proxies trust a root.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OpenCluster {
     /// For a peer, the datacenter that has the peering.

@@ -24,6 +24,7 @@ pub const LIMITS: Call<(), Vec<LimitRow>> = Call::new("limits");
 
 /// The usage of a limit with its description, so that a reader of another version needs no table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "LimitUsage"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LimitRow {
     pub name: String,

@@ -43,6 +43,7 @@ pub trait ProxyLedger: Send + Sync {
 
 /// The effect of a change on the proxies of one service.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceImpact {
     pub service: ServiceName,
@@ -190,6 +191,7 @@ impl Change {
 
 /// Why a proxy is not known to enforce a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum UnconfirmedReason {
     /// The proxy is connected, and has not acknowledged the change.

@@ -35,6 +35,7 @@ pub struct Answers<A> {
 
 /// The servers whose answers a response combines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServersAsked {
     /// The number of servers that have answered.

@@ -43,16 +43,20 @@ pub(super) struct Shown {
 
 /// The response of `/v1/agent/metrics`.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Report {
     timestamp: String,
     gauges: Vec<GaugeRow>,
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<f64>"))]
     points: [(); 0],
     counters: Vec<SampleRow>,
     samples: Vec<SampleRow>,
 }
 
+/// The current value of a gauge.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MetricGauge"))]
 #[serde(rename_all = "PascalCase")]
 struct GaugeRow {
     name: String,
@@ -60,7 +64,9 @@ struct GaugeRow {
     labels: BTreeMap<&'static str, String>,
 }
 
+/// The values of a counter or a timer in one interval.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MetricSample"))]
 #[serde(rename_all = "PascalCase")]
 struct SampleRow {
     name: String,

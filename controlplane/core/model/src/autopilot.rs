@@ -6,6 +6,7 @@ use crate::time::GoDuration;
 
 /// Consul's autopilot configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotConfig {
     /// Remove failed servers from the cluster when a new server joins.

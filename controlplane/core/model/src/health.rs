@@ -21,6 +21,7 @@ pub const SERF_HEALTH: &str = "serfHealth";
 
 /// The result of a health check, ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum CheckStatus {
     Passing,
@@ -138,6 +139,7 @@ impl fmt::Debug for Definition {
 
 /// How an agent runs a health check. The fields that are set decide the kind of check.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "PublicCheckDefinition"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckDefinition {
     #[serde(rename = "HTTP", skip_serializing_if = "String::is_empty")]

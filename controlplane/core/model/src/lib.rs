@@ -42,6 +42,8 @@ pub mod registration;
 pub mod remembered;
 pub mod replication;
 pub mod revocation;
+#[cfg(feature = "schema")]
+mod schema;
 pub mod secret;
 pub mod session;
 pub mod settings;

@@ -29,6 +29,7 @@ const BLOCK_BITS: u32 = 4;
 
 /// Each kind of edge has its own limits, so that strangers who connect take no room from the calls between services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum EdgeKind {
     #[default]
@@ -39,6 +40,7 @@ pub enum EdgeKind {
 
 /// The other end of an edge, seen from the service whose proxies report it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum Counterpart {
     /// A called service. `datacenter` and `peer` are empty for one in the caller's datacenter.
     Service { name: ServiceName, datacenter: Datacenter, peer: String },
@@ -54,6 +56,7 @@ pub enum Counterpart {
 
 /// The time from a first event to a last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Span {
     pub first: Timestamp,
     pub last: Timestamp,
@@ -61,6 +64,7 @@ pub struct Span {
 
 /// What is remembered about an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Seen {
     pub span: Span,
     /// For hosts and callers without TLS: the address that was called last.
@@ -100,6 +104,7 @@ pub enum EdgesOp {
 
 /// An edge, with what only the catalog of its datacenter can tell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RememberedEdge {
     pub service: ServiceName,
     /// The datacenter of `service`, if it is another one.
@@ -115,6 +120,7 @@ pub struct RememberedEdge {
 
 /// The time that remembered edges cover, until now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Period {
     /// `None`: no proxy has reported yet.
     pub since: Option<Timestamp>,

@@ -28,6 +28,7 @@ pub enum Behavior {
 
 /// A health check of a service instance that a session depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceCheck {
     #[serde(rename = "ID")]

@@ -14,6 +14,8 @@ macro_rules! string_enum {
     }) => {
         $(#[$meta])*
         #[derive(Clone, Default, PartialEq, Eq)]
+        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+        #[cfg_attr(feature = "schema", schemars(with = "String", extend("enum" = ["", $($text),+])))]
         $visibility enum $name {
             /// The field is missing or empty.
             #[default]

@@ -20,6 +20,7 @@ const TRACE_MAX: Duration = Duration::from_millis(400);
 
 /// What has happened to a SYN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProbeAnswer"))]
 #[serde(rename_all = "kebab-case")]
 pub enum Answer {
     Accepted,

@@ -70,6 +70,7 @@ pub(crate) enum Network {
 
 /// The number of instances of a discovery chain target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InstanceCount {
     /// The instances that proxies call.

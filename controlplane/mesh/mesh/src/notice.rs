@@ -4,6 +4,7 @@ use std::fmt;
 
 /// A notice about a setting that was ignored or replaced.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
     /// The subject of the notice, for example `public listener of web-sidecar-proxy`.
     pub about: String,

@@ -11,6 +11,7 @@ use crate::openings;
 
 /// What the sidecars of a service do with some connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Admission {
     Allowed,
@@ -25,6 +26,7 @@ pub enum Admission {
 
 /// The explanation for connections without mutual TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkAccess {
     pub result: Admission,

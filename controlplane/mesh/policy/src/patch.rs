@@ -11,6 +11,7 @@ const LEVELS_MAX: usize = 16;
 
 /// The edits of one document, in the order of these fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct Patch {
     /// The [`digest`] that the document must have.

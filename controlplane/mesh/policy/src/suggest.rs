@@ -8,6 +8,7 @@ use weft_model::intention::{Action, Intention, Rule};
 
 /// What the calls between two services need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "Kind", content = "Reason", rename_all = "lowercase")]
 pub enum Need {
     /// An intention for one of the two services allows the calls.

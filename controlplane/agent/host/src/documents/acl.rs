@@ -9,7 +9,9 @@ use weft_model::acl::{Identities, NodeIdentity, ServiceIdentity, TemplatedPolicy
 use weft_model::decode::DefaultPartition;
 use weft_model::secret::Secret;
 
+/// A policy or a role, by ID or by name.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclLink"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LinkBody {
     #[serde(rename = "ID", skip_serializing_if = "String::is_empty")]
@@ -18,44 +20,59 @@ pub struct LinkBody {
     pub name: String,
 }
 
+/// The permissions that a service and its sidecar need.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclServiceIdentity"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceIdentityBody {
     pub service_name: String,
+    /// The datacenters in which the permissions apply; by default all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<String>,
 }
 
+/// The permissions that the agent of a node needs.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclNodeIdentity"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeIdentityBody {
     pub node_name: String,
     pub datacenter: String,
 }
 
+/// A built-in template of a policy, with its variables.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclTemplatedPolicy"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TemplatedPolicyBody {
+    /// The name of the template, such as `builtin/service`.
     pub template_name: String,
     #[serde(rename = "TemplateID", skip_serializing)]
     pub _template_id: Value,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub template_variables: Option<VariablesBody>,
+    /// The datacenters in which the permissions apply; by default all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<String>,
 }
 
+/// The variables of a templated policy.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclVariables"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct VariablesBody {
     pub name: String,
 }
 
+/// An ACL token to create or replace.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TokenBody {
+    /// The public ID of the token; a random UUID by default.
     #[serde(rename = "AccessorID", skip_serializing_if = "String::is_empty")]
     pub accessor_id: String,
+    /// The secret that requests send; a random UUID by default.
     #[serde(rename = "SecretID", skip_serializing_if = "String::is_empty")]
     pub secret_id: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -70,11 +87,15 @@ pub struct TokenBody {
     pub node_identities: Vec<NodeIdentityBody>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub templated_policies: Vec<TemplatedPolicyBody>,
+    /// Makes the token valid in this datacenter only.
     pub local: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
+    /// The lifetime of a new token.
     #[serde(rename = "ExpirationTTL", skip_serializing_if = "Value::is_null")]
+    #[cfg_attr(feature = "schema", schemars(with = "weft_model::GoDuration"))]
     pub expiration_ttl: Value,
+    /// When the token expires, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration_time: Option<String>,
     #[serde(rename = "ID", skip_serializing)]
@@ -97,7 +118,9 @@ pub struct TokenBody {
     pub _modify_index: Value,
 }
 
+/// What differs in the clone of a token.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CloneBody {
     pub description: String,
@@ -105,7 +128,9 @@ pub struct CloneBody {
     pub _namespace: Value,
 }
 
+/// An ACL role to create or replace.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Name"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RoleBody {
     #[serde(rename = "ID", skip_serializing_if = "String::is_empty")]
@@ -134,7 +159,9 @@ pub struct RoleBody {
     pub _modify_index: Value,
 }
 
+/// An ACL policy to create or replace.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Name"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PolicyBody {
     #[serde(rename = "ID", skip_serializing_if = "String::is_empty")]
@@ -143,8 +170,10 @@ pub struct PolicyBody {
     pub name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
+    /// The rules, in HCL or JSON.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub rules: String,
+    /// The datacenters in which the permissions apply; by default all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<String>,
     #[serde(skip_serializing)]
@@ -159,16 +188,23 @@ pub struct PolicyBody {
     pub _modify_index: Value,
 }
 
+/// The secret of the first management token; a random one if it is omitted.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BootstrapRequest {
     pub bootstrap_secret: String,
 }
 
+/// A credential to exchange for an ACL token.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
+#[cfg_attr(feature = "schema", schemars(extend("required" = ["AuthMethod", "BearerToken"])))]
 pub struct LoginRequest {
+    /// The name of the auth method.
     pub auth_method: String,
+    /// The JWT that the auth method verifies.
     pub bearer_token: Secret,
     pub meta: BTreeMap<String, String>,
     #[serde(skip_serializing)]
@@ -177,7 +213,9 @@ pub struct LoginRequest {
     pub _partition: DefaultPartition,
 }
 
+/// A new token for the agent's own use.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentTokenRequest {
     pub token: Secret,

@@ -35,6 +35,7 @@ impl Invalid {
 
 /// The body of `PUT /v1/catalog/register`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Node"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RegisterRequest {
     #[serde(rename = "ID")]
@@ -47,6 +48,7 @@ pub struct RegisterRequest {
     pub service: Option<ServiceBody>,
     check: Option<HealthCheck>,
     checks: Vec<HealthCheck>,
+    /// Leaves an existing node as it is.
     skip_node_update: bool,
     locality: Option<Locality>,
     _peer_name: String,
@@ -58,6 +60,7 @@ pub struct RegisterRequest {
 /// A service instance in a registration or transaction. Accepts all fields of a response, so that clients can send an
 /// instance back.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CatalogServiceRequest"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceBody {
     kind: ServiceKind,
@@ -70,8 +73,10 @@ pub struct ServiceBody {
     meta: Meta,
     port: u16,
     ports: Vec<ServicePort>,
+    /// The Unix socket of the instance, instead of an address and a port.
     socket_path: String,
     weights: Option<Weights>,
+    /// Lets writes to the catalog change the tags.
     enable_tag_override: bool,
     proxy: Option<Proxy>,
     connect: ConnectRequest,
@@ -86,14 +91,18 @@ pub struct ServiceBody {
     pub modify_index: u64,
 }
 
+/// How a service instance joins the mesh.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 struct ConnectRequest {
+    /// Whether the application speaks the mesh's TLS itself.
     native: bool,
 }
 
 /// A check in a registration or transaction.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CatalogCheckRequest"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HealthCheck {
     /// The node of the check. Only transactions use this field; a registration has one node for all its checks.
@@ -101,6 +110,7 @@ pub struct HealthCheck {
     #[serde(rename = "CheckID")]
     check_id: String,
     name: String,
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "passing", "warning", "critical"])))]
     status: String,
     notes: String,
     output: String,

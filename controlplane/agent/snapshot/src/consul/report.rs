@@ -13,6 +13,7 @@ pub struct Report {
 
 /// The objects of one kind that are treated alike, for the same reason.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RestoredObjects"))]
 #[serde(rename_all = "PascalCase")]
 pub struct ReportRow {
     pub treatment: Treatment,
@@ -23,7 +24,9 @@ pub struct ReportRow {
     pub reason: String,
 }
 
+/// What a restore does with some objects of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RestoreTreatment"))]
 #[serde(rename_all = "kebab-case")]
 pub enum Treatment {
     Taken,

@@ -8,6 +8,7 @@ use crate::names::namespace;
 
 /// Grants the ACL rules that a service and its sidecar proxy need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ServiceIdentity {
     pub service: String,
@@ -17,6 +18,7 @@ pub struct ServiceIdentity {
 
 /// Grants the ACL rules that an agent needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NodeIdentity {
     pub node: String,
@@ -25,6 +27,7 @@ pub struct NodeIdentity {
 
 /// Grants the ACL rules of a templated policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct TemplatedPolicy {
     pub template: String,
@@ -35,6 +38,7 @@ pub struct TemplatedPolicy {
 
 /// The identities and templated policies of an ACL token or role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Identities {
     pub services: Vec<ServiceIdentity>,

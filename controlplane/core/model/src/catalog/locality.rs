@@ -9,6 +9,7 @@ pub const LOCALITY_META: [&str; 2] = ["weft-region", "weft-zone"];
 
 /// The place of a node or service instance. Empty: unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Locality {
     #[serde(skip_serializing_if = "is_default")]

@@ -71,6 +71,7 @@ pub struct Node {
 
 /// The kind of a service instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum ServiceKind {
     /// An ordinary service, neither a proxy nor a gateway.
     #[default]
@@ -111,6 +112,7 @@ impl ServiceKind {
 
 /// An address of a service instance, stored under a tag such as `lan` or `wan`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceAddress {
     pub address: String,
@@ -119,9 +121,12 @@ pub struct ServiceAddress {
 
 /// The load balancing weights of a service instance in passing and in warning state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Weights {
+    /// The weight while all checks pass.
     pub passing: i64,
+    /// The weight while a check has a warning.
     pub warning: i64,
 }
 

@@ -21,6 +21,7 @@ pub const PERMISSIVE_META: &str = "weft-permissive";
 /// A port of a service with several ports. A sidecar has a public listener for each port of its service, with the same
 /// name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServicePort {
     pub name: String,

@@ -12,6 +12,7 @@ use crate::string_enum::string_enum;
 
 /// Whether applications call the proxy's listeners, or the proxy intercepts all of their connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum ProxyMode {
     #[default]
@@ -23,13 +24,19 @@ pub enum ProxyMode {
 
 /// The proxy settings: `Proxy` of a service registration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Proxy {
+    /// The service for which the proxy is the sidecar.
     pub destination_service_name: ServiceName,
+    /// The instance for which the proxy is the sidecar.
     #[serde(rename = "DestinationServiceID")]
     pub destination_service_id: ServiceId,
+    /// The address of the application; 127.0.0.1 by default.
     pub local_service_address: String,
+    /// The port of the application.
     pub local_service_port: u16,
+    /// The Unix socket of the application, instead of an address and a port.
     pub local_service_socket_path: String,
     pub mode: ProxyMode,
     pub transparent_proxy: Option<TransparentProxy>,
@@ -38,7 +45,9 @@ pub struct Proxy {
     pub upstreams: Vec<Upstream>,
     pub mesh_gateway: MeshGateway,
     pub expose: Expose,
+    /// The access log, as in `proxy-defaults`.
     pub access_logs: Option<Value>,
+    /// The extensions, each an object with `Name`, `Required` and `Arguments`. They are stored as written.
     pub envoy_extensions: Vec<Value>,
 }
 
@@ -53,9 +62,12 @@ impl Proxy {
 /// The settings for transparent proxies: `TransparentProxy` of a service registration, `service-defaults` or
 /// `proxy-defaults`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TransparentProxy {
+    /// The port to which outgoing connections are redirected; 15001 by default.
     pub outbound_listener_port: u16,
+    /// Lets transparent proxies call single instances at their own addresses.
     pub dialed_directly: bool,
     /// Whether the connections of the application arrive by TPROXY. Not part of Consul.
     #[serde(rename = "TPROXY", skip_serializing_if = "std::ops::Not::not")]
@@ -75,6 +87,7 @@ impl TransparentProxy {
 
 /// `MeshGateway`: the gateways through which traffic to other datacenters goes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshGateway {
     #[serde(skip_serializing_if = "MeshGatewayMode::is_empty")]
@@ -95,8 +108,10 @@ string_enum! {
 
 /// `Expose`: HTTP paths that can be called through the sidecar without mutual TLS.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Expose {
+    /// Also exposes the paths of the service's HTTP and gRPC checks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub checks: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -105,17 +120,25 @@ pub struct Expose {
 
 /// An HTTP path that can be called through Consul's proxies without mutual TLS.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExposePath {
+    /// The port on which the proxy serves the path without TLS.
     pub listener_port: u16,
+    /// The exact path, such as `/metrics`.
     pub path: String,
+    /// The application's port that serves the path.
     pub local_path_port: u16,
+    /// `http`, the default, or `http2`.
     pub protocol: String,
+    /// Whether the path comes from a health check.
+    #[cfg_attr(feature = "schema", schemars(extend("readOnly" = true)))]
     pub parsed_from_check: bool,
 }
 
 /// Whether an upstream's name is that of a service or of a prepared query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DestinationType {
     #[default]
@@ -126,18 +149,22 @@ pub enum DestinationType {
 
 /// An upstream: a service that the application calls through a local listener of its proxy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Upstream {
     pub destination_type: DestinationType,
     /// Whether the catalog shows no `DestinationType`, because the registration has named none.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub untyped: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_namespace: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_partition: String,
+    /// The cluster peer that exports the called service.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_peer: String,
+    /// The called service or prepared query.
     pub destination_name: ServiceName,
     /// The name of the called port. Empty means the default port of the service.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -148,12 +175,16 @@ pub struct Upstream {
     /// The address on which the proxy listens for this upstream. Empty means 127.0.0.1.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub local_bind_address: String,
+    /// The port at which the application calls the upstream.
     #[serde(skip_serializing_if = "is_default")]
     pub local_bind_port: u16,
+    /// The Unix socket at which the application calls the upstream, instead of a port.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub local_bind_socket_path: String,
+    /// The permissions of that socket, in octal.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub local_bind_socket_mode: String,
+    /// Settings of the proxy for this upstream.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub config: Map<String, Value>,
     pub mesh_gateway: MeshGateway,

@@ -15,8 +15,10 @@ use crate::intention::JwtRequirement;
 
 /// The `api-gateway` config entry. Its name is the service name of the gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ApiGateway {
+    /// The service name of the gateway.
     pub name: String,
     pub listeners: Vec<ApiGatewayListener>,
     #[serde(rename = "TLSBackends", skip_serializing_if = "Vec::is_empty")]
@@ -27,11 +29,17 @@ pub struct ApiGateway {
 
 /// A listener of an API gateway: a port, a protocol and a host name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ApiGatewayListener {
+    /// The name by which routes choose the listener.
     pub name: String,
+    /// The host name that the listener serves; by default all.
     pub hostname: String,
+    /// The port on which the gateway listens.
     pub port: u16,
+    /// The protocol of the listener and of its services.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["http", "tcp"])))]
     pub protocol: String,
     #[serde(rename = "TLS")]
     pub tls: ApiGatewayTls,
@@ -46,13 +54,19 @@ pub struct ApiGatewayListener {
 
 /// The TLS settings of an API gateway's listener for clients outside the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ApiGatewayTls {
     pub certificates: Vec<ResourceReference>,
+    /// The oldest accepted version of TLS.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schema::TlsVersion"))]
     pub min_version: String,
+    /// The newest accepted version of TLS.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schema::TlsVersion"))]
     pub max_version: String,
+    /// The accepted cipher suites of TLS 1.2 and older.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cipher_suites: Vec<String>,
     /// The listener gets only the connections of its port that ask for this name (SNI). `*.` stands for one or more labels,
@@ -66,16 +80,21 @@ pub struct ApiGatewayTls {
 
 /// A reference to another config entry, such as a certificate or a gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ResourceReference {
+    /// The kind of the entry.
     pub kind: String,
+    /// The name of the entry.
     pub name: String,
+    /// One listener of a parent gateway; by default all.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub section_name: String,
 }
 
 /// The authentication that an API gateway requires from requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ApiGatewayPolicy {
     #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]

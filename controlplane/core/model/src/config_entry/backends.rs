@@ -13,8 +13,10 @@ pub const BACKENDS_MAX: usize = 32;
 
 /// A port at the assigned virtual IPs of a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct VirtualPort {
+    /// The port that callers dial.
     pub port: u16,
     /// The protocol of the calling proxy; empty means `tcp`.
     #[serde(skip_serializing_if = "is_default")]
@@ -25,6 +27,7 @@ pub struct VirtualPort {
 
 /// Instances of one service, or endpoints without a sidecar, at one port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Backend {
     /// Empty for `endpoints` that are called without mutual TLS.
@@ -55,6 +58,7 @@ pub struct Backend {
     /// The only datacenter whose proxies can reach endpoints without a sidecar; empty: all.
     #[serde(skip_serializing_if = "is_default")]
     pub datacenter: String,
+    /// Also sends calls to instances with failing checks.
     #[serde(skip_serializing_if = "is_default")]
     pub include_unhealthy: bool,
     /// Whether all calls of a sidecar go to one endpoint.
@@ -67,9 +71,12 @@ pub struct Backend {
 
 /// An address of a backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BackendEndpoint {
+    /// The IP address of the endpoint.
     pub address: String,
+    /// The node of the endpoint.
     #[serde(skip_serializing_if = "is_default")]
     pub node: String,
 }

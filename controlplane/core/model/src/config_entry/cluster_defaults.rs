@@ -13,8 +13,10 @@ pub const CLUSTER_DEFAULTS_NAME: &str = "global";
 
 /// The `cluster-defaults` config entry. Not part of Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ClusterDefaults {
+    /// Always `global`.
     pub name: String,
     /// Values for rows of the [table of settings](crate::settings), by their keys.
     #[serde(skip_serializing_if = "Map::is_empty")]

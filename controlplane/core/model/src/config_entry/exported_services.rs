@@ -9,8 +9,10 @@ use crate::faults::Faults;
 
 /// The `exported-services` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExportedServices {
+    /// Always `default`.
     pub name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<ExportedService>,
@@ -20,8 +22,10 @@ pub struct ExportedServices {
 
 /// A service, or `*` for all services, with the peers that can call it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExportedService {
+    /// The name of the service, or `*` for all.
     pub name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
@@ -31,8 +35,10 @@ pub struct ExportedService {
 
 /// A cluster peer that can call an exported service. Partitions and sameness groups are not supported.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Consumer {
+    /// The name of the cluster peer.
     #[serde(alias = "PeerName", skip_serializing_if = "String::is_empty")]
     pub peer: String,
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -10,6 +10,7 @@ use crate::time::GoDuration;
 
 /// The authorization service of a service. It gets the head of each request that the intentions allow.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExternalAuthorization {
     /// A service of the mesh. It is called with gRPC if that is its protocol, otherwise with HTTP.

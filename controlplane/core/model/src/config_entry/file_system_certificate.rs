@@ -9,8 +9,10 @@ use crate::faults::Faults;
 
 /// The `file-system-certificate` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FileSystemCertificate {
+    /// The name by which listeners refer to the certificate.
     pub name: String,
     /// The path of the certificate chain.
     pub certificate: String,

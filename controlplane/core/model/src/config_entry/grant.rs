@@ -23,18 +23,21 @@ const BYTES_MAX: usize = 2048;
 
 /// The `grant` config entry. Not part of Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Grant {
     /// `DESTINATION.ID`, so that the name alone decides about ACL permissions. A document may have only the ID.
     pub name: String,
     /// The caller, or a wildcard.
     pub from: ServiceName,
+    /// The called service.
     pub to: ServiceName,
     /// The allowed requests. Without any, all calls are allowed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<Permission>,
     /// The end, in the form of RFC 3339.
     pub until: String,
+    /// Why the access is needed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
     #[serde(skip_serializing_if = "Meta::is_empty")]

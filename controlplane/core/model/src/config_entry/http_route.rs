@@ -16,11 +16,14 @@ use crate::time::Timeout;
 
 /// The `http-route` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpRoute {
+    /// The name of the route.
     pub name: String,
     pub parents: Vec<ResourceReference>,
     pub rules: Vec<HttpRouteRule>,
+    /// The host names that the route serves; by default those of its listeners.
     pub hostnames: Vec<String>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
@@ -28,6 +31,7 @@ pub struct HttpRoute {
 
 /// A rule of an `http-route`: sends requests that satisfy one of its matches to its services.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpRouteRule {
     pub filters: HttpRouteFilters,
@@ -39,6 +43,7 @@ pub struct HttpRouteRule {
 
 /// How an `http-route` changes, authenticates and retries requests, and their timeouts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpRouteFilters {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -55,6 +60,7 @@ pub struct HttpRouteFilters {
 
 /// How an `http-route` changes responses.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpRouteResponseFilters {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -63,8 +69,10 @@ pub struct HttpRouteResponseFilters {
 
 /// Replaces the path of requests that an `http-route` forwards.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UrlRewrite {
+    /// The path that replaces the matched one.
     pub path: String,
 }
 
@@ -79,35 +87,47 @@ impl UrlRewrite {
 
 /// The conditions under which an `http-route` retries a request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RetryFilter {
+    /// The largest number of retries of a request.
     pub num_retries: u32,
+    /// The conditions for a retry, such as `5xx` or `reset`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retry_on: Vec<String>,
+    /// The HTTP statuses after which a request is retried.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retry_on_status_codes: Vec<u32>,
+    /// Retries a request whose connection has failed.
     #[serde(skip_serializing_if = "is_default")]
     pub retry_on_connect_failure: bool,
 }
 
 /// The timeouts of requests that an `http-route` forwards.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TimeoutFilter {
+    /// The longest time of a request, including its retries.
     #[serde(skip_serializing_if = "is_default")]
     pub request_timeout: Timeout,
+    /// How long a request may go without any data.
     #[serde(skip_serializing_if = "is_default")]
     pub idle_timeout: Timeout,
 }
 
 /// The conditions of an `http-route` for a request, all of which must hold.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpRouteMatch {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<NamedMatch>,
+    /// Matches this HTTP method; by default all.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = METHODS)))]
     pub method: String,
+    /// The path that replaces the matched one.
     pub path: PathMatch,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub query: Vec<NamedMatch>,
@@ -115,28 +135,40 @@ pub struct HttpRouteMatch {
 
 /// The condition of an `http-route` for the request path.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PathMatch {
+    /// How the value is compared.
     #[serde(rename = "Match")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "exact", "prefix", "regex"])))]
     pub kind: String,
+    /// The text or the regular expression to compare with.
     pub value: String,
 }
 
 /// The condition of an `http-route` for a header or query parameter.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NamedMatch {
+    /// How the value is compared.
     #[serde(rename = "Match")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = HEADERS)))]
     pub kind: String,
+    /// The name of the header or query parameter.
     pub name: String,
+    /// The text or the regular expression to compare with.
     pub value: String,
 }
 
 /// A service to which an `http-route` sends requests, with its weight.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpRouteService {
+    /// The name of the service.
     pub name: String,
+    /// The service's share of the requests, relative to the other weights.
     pub weight: i64,
     #[serde(skip_serializing_if = "is_default")]
     pub filters: HttpRouteFilters,

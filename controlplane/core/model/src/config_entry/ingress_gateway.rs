@@ -15,8 +15,10 @@ use crate::names::namespace;
 
 /// The `ingress-gateway` config entry. Its name is the service name of the gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IngressGateway {
+    /// The service name of the gateway.
     pub name: String,
     #[serde(rename = "TLS")]
     pub tls: GatewayTls,
@@ -29,34 +31,48 @@ pub struct IngressGateway {
 
 /// The TLS settings of an ingress gateway for clients outside the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GatewayTls {
+    /// Terminates TLS with a certificate of the mesh's CA.
     pub enabled: bool,
     #[serde(rename = "SDS", skip_serializing_if = "Option::is_none")]
     pub sds: Option<GatewaySds>,
+    /// The oldest accepted version of TLS.
     #[serde(rename = "TLSMinVersion", skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schema::TlsVersion"))]
     pub tls_min_version: String,
+    /// The newest accepted version of TLS.
     #[serde(rename = "TLSMaxVersion", skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schema::TlsVersion"))]
     pub tls_max_version: String,
+    /// The accepted cipher suites of TLS 1.2 and older.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cipher_suites: Vec<String>,
 }
 
 /// The SDS server from which an ingress gateway's Envoy gets its certificate.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GatewaySds {
+    /// The cluster of the SDS server in Envoy's bootstrap.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cluster_name: String,
+    /// The name of the certificate at the SDS server.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cert_resource: String,
 }
 
 /// A listener of an ingress gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IngressListener {
+    /// The port on which the gateway listens.
     pub port: u16,
+    /// The protocol of the listener and of its services.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = PROTOCOLS)))]
     pub protocol: String,
     #[serde(rename = "TLS", skip_serializing_if = "Option::is_none")]
     pub tls: Option<GatewayTls>,
@@ -65,8 +81,10 @@ pub struct IngressListener {
 
 /// A service that a listener of an ingress gateway exposes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IngressService {
+    /// The name of the service, or `*` for all.
     pub name: String,
     /// The host names under which the ingress gateway exposes the service. Empty means its name in the gateway's own
     /// domain, in Consul `<service>.ingress.*`.
@@ -77,10 +95,13 @@ pub struct IngressService {
     pub request_headers: Option<HeaderModifiers>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response_headers: Option<HeaderModifiers>,
+    /// The largest number of connections from one proxy to the service.
     #[serde(skip_serializing_if = "is_default")]
     pub max_connections: u32,
+    /// The largest number of requests that wait for a connection.
     #[serde(skip_serializing_if = "is_default")]
     pub max_pending_requests: u32,
+    /// The largest number of requests in flight.
     #[serde(skip_serializing_if = "is_default")]
     pub max_concurrent_requests: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -89,6 +110,7 @@ pub struct IngressService {
 
 /// The TLS settings of a service that an ingress gateway exposes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IngressServiceTls {
     #[serde(rename = "SDS", skip_serializing_if = "Option::is_none")]
@@ -97,12 +119,16 @@ pub struct IngressServiceTls {
 
 /// The default limits and passive health checks for the services of an ingress gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IngressLimits {
+    /// The largest number of connections from one proxy to the service.
     #[serde(skip_serializing_if = "is_default")]
     pub max_connections: u32,
+    /// The largest number of requests that wait for a connection.
     #[serde(skip_serializing_if = "is_default")]
     pub max_pending_requests: u32,
+    /// The largest number of requests in flight.
     #[serde(skip_serializing_if = "is_default")]
     pub max_concurrent_requests: u32,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -10,8 +10,10 @@ use crate::secret::Secret;
 
 /// The `inline-certificate` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InlineCertificate {
+    /// The name by which listeners refer to the certificate.
     pub name: String,
     /// The certificate chain in PEM, starting with the leaf.
     pub certificate: String,

@@ -16,8 +16,10 @@ const ASSERTIONS_MAX: usize = 64;
 
 /// The `invariant` config entry. Not part of Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Invariant {
+    /// The name of the invariant.
     pub name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub never: Vec<Calls>,
@@ -36,6 +38,7 @@ pub struct Invariant {
 /// A set of calls to one service. The conditions for requests are those of an intention's permission; without any, the
 /// set has all requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "InvariantCalls"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Calls {
     /// The caller, or `*` for all.
@@ -46,15 +49,20 @@ pub struct Calls {
     /// The networks that `network-intentions` may allow to make these calls.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub except_networks: Vec<String>,
+    /// The called service.
     pub to: ServiceName,
+    /// Matches this path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_exact: String,
+    /// Matches the paths that begin with this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_prefix: String,
+    /// Matches the whole path against this RE2 expression.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_regex: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub header: Vec<HeaderPermission>,
+    /// Matches these HTTP methods; by default all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub methods: Vec<String>,
     #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]

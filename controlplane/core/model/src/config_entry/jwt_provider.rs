@@ -12,13 +12,17 @@ use crate::time::GoDuration;
 
 /// The `jwt-provider` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtProvider {
+    /// The name by which intentions refer to the provider.
     pub name: String,
     #[serde(rename = "JSONWebKeySet", skip_serializing_if = "Option::is_none")]
     pub key_set: Option<KeySet>,
+    /// The value that the claim `iss` must have.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub issuer: String,
+    /// The accepted values of the claim `aud`; by default any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub audiences: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -26,6 +30,7 @@ pub struct JwtProvider {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forwarding: Option<JwtForwarding>,
     /// The tolerated clock difference when the expiration times of JWTs are checked.
+    #[cfg_attr(feature = "schema", schemars(extend("default" = CLOCK_SKEW_DEFAULT)))]
     pub clock_skew_seconds: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cache_config: Option<JwtCache>,
@@ -38,6 +43,7 @@ pub struct JwtProvider {
 
 /// The JSON Web Key Set of a `jwt-provider`: either local or remote.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KeySet {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,27 +54,35 @@ pub struct KeySet {
 
 /// A JSON Web Key Set that is stored in the config entry or in a file on the proxy's host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LocalKeySet {
     /// The JSON Web Key Set, encoded in base64.
     #[serde(rename = "JWKS", skip_serializing_if = "String::is_empty")]
     pub jwks: String,
+    /// The path of a file on the proxy's machine.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub filename: String,
 }
 
 /// A JSON Web Key Set that proxies fetch from a URI.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RemoteKeySet {
+    /// The URL of the key set.
     #[serde(rename = "URI")]
     pub uri: String,
+    /// How long a fetch may take, in milliseconds.
     #[serde(skip_serializing_if = "is_default")]
     pub request_timeout_ms: u64,
+    /// How long fetched keys are used.
     #[serde(skip_serializing_if = "is_default")]
     pub cache_duration: GoDuration,
+    /// Fetches the keys before the first request needs them.
     #[serde(skip_serializing_if = "is_default")]
     pub fetch_asynchronously: bool,
+    /// Sends the host of the URL as the TLS server name.
     #[serde(rename = "UseSNI", skip_serializing_if = "is_default")]
     pub use_sni: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,8 +93,10 @@ pub struct RemoteKeySet {
 
 /// How proxies retry a failed fetch of the JSON Web Key Set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksRetryPolicy {
+    /// The largest number of retries of a fetch.
     #[serde(skip_serializing_if = "is_default")]
     pub num_retries: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -89,28 +105,36 @@ pub struct JwksRetryPolicy {
 
 /// How long proxies wait between two attempts to fetch the JSON Web Key Set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksBackOff {
+    /// The base of the exponentially growing pause between retries.
     #[serde(skip_serializing_if = "is_default")]
     pub base_interval: GoDuration,
+    /// The longest pause between retries.
     #[serde(skip_serializing_if = "is_default")]
     pub max_interval: GoDuration,
 }
 
 /// The Envoy cluster from which proxies fetch the JSON Web Key Set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksCluster {
+    /// How Envoy resolves the server of the keys.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = DISCOVERY)))]
     pub discovery_type: String,
     #[serde(rename = "TLSCertificates", skip_serializing_if = "Option::is_none")]
     pub tls_certificates: Option<JwksTls>,
+    /// How long a connection to the server of the keys may take.
     #[serde(skip_serializing_if = "is_default")]
     pub connect_timeout: GoDuration,
 }
 
 /// The root certificates with which Envoy verifies the server of the JSON Web Key Set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksTls {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -121,30 +145,39 @@ pub struct JwksTls {
 
 /// A certificate provider instance in Envoy's bootstrap configuration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksTlsInstance {
+    /// The name of the provider in Envoy's bootstrap.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub instance_name: String,
+    /// The name of the certificate at that provider.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub certificate_name: String,
 }
 
 /// The source of the root certificates for fetching the JSON Web Key Set. Exactly one field must be set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksTrustedCa {
+    /// The path of a file on the proxy's machine.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub filename: String,
+    /// A variable of the proxy that has the certificates.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub environment_variable: String,
+    /// The certificates, in PEM.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub inline_string: String,
+    /// The certificates, in PEM and then in base64.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub inline_bytes: String,
 }
 
 /// The location of the JWT in requests. Exactly one field must be set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtLocation {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -157,37 +190,48 @@ pub struct JwtLocation {
 
 /// A header that contains the JWT.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtHeader {
+    /// The name of the header.
     pub name: String,
+    /// The text before the token, such as `Bearer`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub value_prefix: String,
+    /// Passes the header on to the application.
     #[serde(skip_serializing_if = "is_default")]
     pub forward: bool,
 }
 
 /// A query parameter or cookie that contains the JWT.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtNamed {
+    /// The name of the query parameter or cookie.
     pub name: String,
 }
 
 /// The header in which the proxy forwards the payload of the verified JWT.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtForwarding {
+    /// The header that gets the token's payload, in base64url.
     pub header_name: String,
+    /// Pads the base64url text.
     #[serde(skip_serializing_if = "is_default")]
     pub pad_forward_payload_header: bool,
 }
 
 /// A claim of the verified JWT, and the header in which the proxy forwards it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ClaimHeader {
     /// The name of the claim. A dot separates the names of nested claims.
     pub claim: String,
+    /// The header that gets the claim's value.
     pub header: String,
 }
 
@@ -202,8 +246,10 @@ pub struct FetchedKeys {
 
 /// A proxy's cache of verified JWTs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtCache {
+    /// The number of verified tokens that a proxy remembers.
     pub size: u32,
 }
 

@@ -103,7 +103,15 @@ macro_rules! kinds {
         ];
 
         impl Kind {
-            /// The shape of the kind's documents, from which tests generate lists of fields and schemas.
+            /// The JSON Schema of the kind's type.
+            #[cfg(feature = "schema")]
+            pub fn json_schema(self, generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+                match self {
+                    $(Self::$document => <$document as schemars::JsonSchema>::json_schema(generator),)+
+                }
+            }
+
+            /// The shape of the kind's documents, from which tests list the stored fields.
             #[inline]
             #[must_use]
             pub fn shape(self) -> crate::decode::shape::Tracer {

@@ -9,6 +9,7 @@ use crate::time::GoDuration;
 
 /// The load balancing settings: `LoadBalancer` of a `service-resolver`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LoadBalancer {
     #[serde(skip_serializing_if = "LoadBalancerPolicy::is_empty")]
@@ -29,6 +30,7 @@ pub struct LoadBalancer {
 
 /// How the share of a new instance grows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SlowStart {
     /// The time until the instance gets its full share.
@@ -40,46 +42,59 @@ pub struct SlowStart {
 
 /// The size limits of the hash ring in load balancing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RingHash {
+    /// The smallest number of entries in the ring.
     #[serde(skip_serializing_if = "is_default")]
     pub minimum_ring_size: u64,
+    /// The largest number of entries in the ring.
     #[serde(skip_serializing_if = "is_default")]
     pub maximum_ring_size: u64,
 }
 
 /// The number of random service instances among which load balancing chooses the one with the fewest requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LeastRequest {
+    /// The number of random instances of which the least busy one is taken.
     #[serde(skip_serializing_if = "is_default")]
     pub choice_count: u32,
 }
 
 /// The part of a request that is hashed to choose a service instance.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HashPolicy {
     #[serde(skip_serializing_if = "HashField::is_empty")]
     pub field: HashField,
+    /// The name of the header, cookie or query parameter.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub field_value: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cookie_config: Option<CookieConfig>,
+    /// Hashes the caller's IP address.
     #[serde(rename = "SourceIP", skip_serializing_if = "is_default")]
     pub source_ip: bool,
+    /// Skips the later policies if this one yields a hash.
     #[serde(skip_serializing_if = "is_default")]
     pub terminal: bool,
 }
 
 /// The cookie for load balancing that the proxy generates if the request has none.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CookieConfig {
+    /// Sets a cookie that ends with the browser's session.
     #[serde(skip_serializing_if = "is_default")]
     pub session: bool,
+    /// The lifetime of the cookie.
     #[serde(rename = "TTL", skip_serializing_if = "is_default")]
     pub ttl: GoDuration,
+    /// The path attribute of the cookie.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path: String,
 }

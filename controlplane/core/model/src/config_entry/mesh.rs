@@ -15,16 +15,20 @@ pub const MESH_NAME: &str = "mesh";
 
 /// The `mesh` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mesh {
+    /// `mesh`, if it is given.
     #[serde(skip_serializing)]
     pub name: String,
     pub transparent_proxy: MeshTransparentProxy,
     /// `deny`: transparent proxies reach no host outside the mesh but the allowed destinations. Not part of Consul.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outside: Option<DefaultPolicy>,
+    /// Lets entries set `MutualTLSMode` to `permissive`.
     #[serde(rename = "AllowEnablingPermissiveMutualTLS", skip_serializing_if = "std::ops::Not::not")]
     pub allow_enabling_permissive_mutual_tls: bool,
+    /// Has no effect.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub validate_clusters: bool,
     /// Whether proxies have Consul's defaults where those of weft differ. Not part of Consul.
@@ -42,13 +46,16 @@ pub struct Mesh {
 
 /// The settings of the whole mesh for transparent proxies.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshTransparentProxy {
+    /// Lets transparent proxies call only destinations of the mesh.
     pub mesh_destinations_only: bool,
 }
 
 /// The TLS versions and cipher suites of incoming and outgoing connections in the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshTls {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -59,20 +66,28 @@ pub struct MeshTls {
 
 /// The TLS settings of either incoming or outgoing connections in the mesh. Empty versions mean TLS 1.3 only.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TlsDirection {
+    /// The oldest accepted version of TLS.
     #[serde(rename = "TLSMinVersion", skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schema::TlsVersion"))]
     pub tls_min_version: String,
+    /// The newest accepted version of TLS.
     #[serde(rename = "TLSMaxVersion", skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schema::TlsVersion"))]
     pub tls_max_version: String,
+    /// The accepted cipher suites of TLS 1.2 and older.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cipher_suites: Vec<String>,
 }
 
 /// The settings of the whole mesh for HTTP requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpConfig {
+    /// Removes the header `x-forwarded-client-cert` from requests.
     pub sanitize_x_forwarded_client_cert: bool,
     /// Whether the default timeout of a route ends when the response begins. `None`: the cluster's default applies. Not
     /// part of Consul.
@@ -84,6 +99,7 @@ pub struct HttpConfig {
 
 /// The settings of the whole mesh for incoming HTTP requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpIncoming {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,9 +108,12 @@ pub struct HttpIncoming {
 
 /// How proxies normalize HTTP requests before they match them against intentions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RequestNormalization {
+    /// Turns off the normalization of paths by RFC 3986.
     pub insecure_disable_path_normalization: bool,
+    /// Replaces consecutive slashes in a path by one.
     pub merge_slashes: bool,
     #[serde(skip_serializing_if = "EscapedSlashesAction::is_empty")]
     pub path_with_escaped_slashes_action: EscapedSlashesAction,
@@ -104,8 +123,10 @@ pub struct RequestNormalization {
 
 /// The settings of the whole mesh for cluster peering.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MeshPeering"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Peering {
+    /// Connects to the servers of peers through mesh gateways.
     pub peer_through_mesh_gateways: bool,
 }
 

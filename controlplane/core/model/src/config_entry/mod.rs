@@ -107,6 +107,8 @@ pub use service_router::{
 pub(crate) use service_splitter::percent;
 pub use service_splitter::{ServiceSplitter, Split, Sticky, StickyCookie};
 pub use shared::MutualTlsMode;
+#[cfg(feature = "schema")]
+pub(crate) use shared::TLS_VERSIONS;
 pub use spelling::Spelling;
 pub use tcp_route::{TcpRoute, TcpRouteService};
 pub use terminating_gateway::{LinkedService, TerminatingGateway};

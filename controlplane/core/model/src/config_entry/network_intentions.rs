@@ -22,8 +22,10 @@ const DESCRIPTION_BYTES_MAX: usize = 512;
 
 /// The `network-intentions` config entry. Its name is the destination service. Not part of Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkIntentions {
+    /// The called service.
     pub name: ServiceName,
     pub sources: Vec<NetworkSource>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
@@ -32,6 +34,7 @@ pub struct NetworkIntentions {
 
 /// An allowed network, as it is written.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkSource {
     /// A CIDR block, or one address.
@@ -39,6 +42,7 @@ pub struct NetworkSource {
     /// The port of the application; 0 for all its ports.
     #[serde(skip_serializing_if = "is_default")]
     pub port: u16,
+    /// A note for people.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The protocol of a service. Services with an unknown protocol name are treated as TCP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
     #[default]

@@ -15,8 +15,10 @@ pub const PROXY_DEFAULTS_NAME: &str = "global";
 
 /// The `proxy-defaults` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyDefaults {
+    /// Always `global`.
     pub name: String,
     /// Free-form proxy settings, of which the mesh crate reads those that it supports.
     #[serde(skip_serializing_if = "Map::is_empty")]
@@ -29,12 +31,16 @@ pub struct ProxyDefaults {
     pub mutual_tls_mode: MutualTlsMode,
     pub mesh_gateway: MeshGateway,
     pub expose: Expose,
+    /// The access log, as in `proxy-defaults`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_logs: Option<AccessLogs>,
+    /// The extensions, each an object with `Name`, `Required` and `Arguments`. They are stored as written.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub envoy_extensions: Vec<Value>,
+    /// Has no effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover_policy: Option<Value>,
+    /// An object whose `Mode` is `none` or `failover`, as in a `service-resolver`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prioritize_by_locality: Option<Value>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
@@ -43,16 +49,23 @@ pub struct ProxyDefaults {
 
 /// `AccessLogs`: the access logs of Envoy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AccessLogs {
+    /// Turns the access log on.
     pub enabled: bool,
+    /// Omits the connections that match no filter chain.
     pub disable_listener_logs: bool,
     /// Where Envoy writes its access logs: `file`, `stderr` or `stdout`. Empty means `stdout`.
     #[serde(rename = "Type")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "file", "stderr", "stdout"])))]
     pub sink: String,
+    /// The file of the log, for the type `file`.
     pub path: String,
+    /// The format of a line as a JSON object, with Envoy's command operators.
     #[serde(rename = "JSONFormat")]
     pub json_format: String,
+    /// The format of a line as text, with Envoy's command operators.
     pub text_format: String,
 }
 

@@ -12,6 +12,7 @@ use crate::names::WILDCARD;
 
 /// The limits for the requests to a service. A request has to be within all limits that apply to it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RateLimits {
     /// The limit for all requests, and those for some paths.
@@ -30,6 +31,7 @@ pub struct RateLimits {
 
 /// A limit that all instances of a service share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SharedRateLimit {
     /// The number of requests that are accepted in any second.
@@ -38,6 +40,7 @@ pub struct SharedRateLimit {
 
 /// The limit for all requests to an instance.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InstanceRateLimit {
     /// 0: only the limits in `routes` apply.
@@ -53,36 +56,49 @@ pub struct InstanceRateLimit {
 
 /// The limit for the requests with a path.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteRateLimit {
+    /// Matches this path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_exact: String,
+    /// Matches the paths that begin with this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_prefix: String,
+    /// Matches the whole path against this RE2 expression.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_regex: String,
+    /// The sustained rate.
     pub requests_per_second: u32,
+    /// The number of requests that may arrive at once; by default the rate.
     #[serde(skip_serializing_if = "is_default")]
     pub requests_max_burst: u32,
 }
 
 /// The limit for a calling service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CallerRateLimit {
     /// `*`: each service that has no limit of its own in the list.
     pub name: String,
+    /// The sustained rate.
     pub requests_per_second: u32,
+    /// The number of requests that may arrive at once; by default the rate.
     #[serde(skip_serializing_if = "is_default")]
     pub requests_max_burst: u32,
 }
 
 /// The limit for the requests with the same value of a header. Requests without the header are not limited.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HeaderRateLimit {
+    /// The header whose values each get this limit.
     pub name: String,
+    /// The sustained rate.
     pub requests_per_second: u32,
+    /// The number of requests that may arrive at once; by default the rate.
     #[serde(skip_serializing_if = "is_default")]
     pub requests_max_burst: u32,
 }

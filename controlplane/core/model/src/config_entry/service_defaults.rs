@@ -18,8 +18,10 @@ use crate::time::GoDuration;
 
 /// The `service-defaults` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceDefaults {
+    /// The name of the service.
     pub name: String,
     /// The service's protocol in lower case. Empty means that of `proxy-defaults`, else `tcp`.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -33,6 +35,7 @@ pub struct ServiceDefaults {
     pub mutual_tls_mode: MutualTlsMode,
     pub mesh_gateway: MeshGateway,
     pub expose: Expose,
+    /// Has no effect.
     #[serde(rename = "ExternalSNI", skip_serializing_if = "String::is_empty")]
     pub external_sni: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,11 +48,15 @@ pub struct ServiceDefaults {
     /// The maximum number of concurrent connections to a service instance. 0 means unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub max_inbound_connections: u32,
+    /// How long the sidecar's connection to its application may take, in milliseconds.
     #[serde(skip_serializing_if = "is_default")]
     pub local_connect_timeout_ms: u64,
+    /// How long the application may take for a request, in milliseconds.
     #[serde(skip_serializing_if = "is_default")]
     pub local_request_timeout_ms: u64,
+    /// `exact_balance` spreads incoming connections evenly over the proxy's threads.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "exact_balance"])))]
     pub balance_inbound_connections: String,
     /// The size limit of a request's headers in KiB.
     #[serde(rename = "MaxRequestHeadersKB", skip_serializing_if = "Option::is_none")]
@@ -72,6 +79,7 @@ pub struct ServiceDefaults {
     /// The protocols of single ports, by the name of the port. Not part of Consul.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub port_protocols: BTreeMap<String, String>,
+    /// The extensions, each an object with `Name`, `Required` and `Arguments`. They are stored as written.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub envoy_extensions: Vec<Value>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
@@ -80,9 +88,12 @@ pub struct ServiceDefaults {
 
 /// `Destination`: the addresses of a service outside the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Destination {
+    /// The host names, IP addresses or networks.
     pub addresses: Vec<String>,
+    /// The port of the hosts.
     #[serde(skip_serializing_if = "is_default")]
     pub port: u16,
     /// Several ports, in place of `Port`. Not part of Consul.

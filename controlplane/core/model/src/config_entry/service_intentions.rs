@@ -16,8 +16,10 @@ use crate::peering;
 
 /// The `service-intentions` config entry. Its name is the destination service, or `*` for all.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceIntentions {
+    /// The called service, or `*` for all.
     pub name: ServiceName,
     /// The sources of the intentions, sorted by descending precedence.
     pub sources: Vec<Source>,
@@ -30,8 +32,10 @@ pub struct ServiceIntentions {
 
 /// The source service of an intention, with the action or permissions for its calls.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "IntentionSource"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Source {
+    /// The calling service, or `*` for all.
     pub name: ServiceName,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<Action>,
@@ -46,11 +50,14 @@ pub struct Source {
     /// The type of the source, always `consul`.
     #[serde(rename = "Type")]
     pub source_type: String,
+    /// A note for people.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// The fields of the intention that only the deprecated id-based endpoints set.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub legacy: Option<Legacy>,
+    /// The cluster peer of the calling service.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer: String,
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -17,9 +17,12 @@ use crate::time::{GoDuration, Timeout};
 
 /// The `service-resolver` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceResolver {
+    /// The name of the service.
     pub name: String,
+    /// The subset for the calls that name none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub default_subset: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -29,8 +32,10 @@ pub struct ServiceResolver {
     /// The failover of each subset of the service. The key `*` applies to subsets without their own.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failover: BTreeMap<String, ResolverFailover>,
+    /// How long a connection to an instance may take; 5s by default.
     #[serde(skip_serializing_if = "is_default")]
     pub connect_timeout: GoDuration,
+    /// The longest time of a request, including its retries.
     #[serde(skip_serializing_if = "is_default")]
     pub request_timeout: Timeout,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,6 +55,7 @@ pub struct ServiceResolver {
 
 /// How proxies use the localities of instances.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PrioritizeByLocality {
     pub mode: LocalityMode,
@@ -67,42 +73,54 @@ string_enum! {
 
 /// A subset of a service's instances, selected by a filter.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Subset {
+    /// The filter expression that selects the instances; by default all.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub filter: String,
+    /// Leaves out the instances with a warning.
     #[serde(skip_serializing_if = "is_default")]
     pub only_passing: bool,
 }
 
 /// Sends all requests for a service to another target.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Redirect {
+    /// The service that gets the calls; by default that of the entry.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service: String,
+    /// A subset of the service; by default its default subset.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub partition: String,
+    /// The datacenter of the service.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub datacenter: String,
+    /// The cluster peer that exports the service.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer: String,
 }
 
 /// The targets that receive requests if a service has no healthy instances.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ResolverFailover {
+    /// The service that gets the calls; by default that of the entry.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service: String,
+    /// A subset of the service; by default its default subset.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
+    /// The datacenters to try, in this order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -111,18 +129,23 @@ pub struct ResolverFailover {
 
 /// A failover target of a service. Targets are tried in the order of the list.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ResolverTarget {
+    /// The service that gets the calls; by default that of the entry.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service: String,
+    /// A subset of the service; by default its default subset.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub partition: String,
+    /// The datacenter of the service.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub datacenter: String,
+    /// The cluster peer that exports the service.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer: String,
 }

@@ -13,8 +13,10 @@ use crate::time::GoDuration;
 
 /// The `service-splitter` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceSplitter {
+    /// The name of the service.
     pub name: String,
     pub splits: Vec<Split>,
     /// Keeps a caller on the split that its first request got. Not part of Consul.
@@ -26,6 +28,7 @@ pub struct ServiceSplitter {
 
 /// A target of a `service-splitter`, with its share of the requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Split {
     /// The share of the requests in percent, with at most two decimals.
@@ -34,6 +37,7 @@ pub struct Split {
     /// The service that gets this share of the requests. Empty means the service of the splitter.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service: String,
+    /// A subset of the service; by default its default subset.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -49,23 +53,29 @@ pub struct Split {
 /// The part of a request that decides about the split, so that equal requests get the same one. Exactly one field is
 /// set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Sticky {
+    /// Hashes the value of this header.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub header: String,
     /// The caller's proxy sets a cookie that names the split.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cookie: Option<StickyCookie>,
+    /// Hashes the value of this query parameter.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub query_parameter: String,
+    /// Hashes the caller's IP address.
     #[serde(rename = "SourceIP", skip_serializing_if = "is_default")]
     pub source_ip: bool,
 }
 
 /// The cookie that names the split of a browser.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StickyCookie {
+    /// The name of the cookie.
     pub name: String,
     /// 0: the cookie ends with the browser's session.
     #[serde(rename = "TTL", skip_serializing_if = "is_default")]

@@ -41,6 +41,8 @@ pub(super) fn validate_expose(expose: &Expose, faults: &mut Faults) {
     }
 }
 
+pub(crate) const TLS_VERSIONS: [&str; 6] = ["", "TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"];
+
 /// The retry conditions that Envoy supports.
 const RETRY_ON: [&str; 13] = [
     "5xx",
@@ -116,11 +118,10 @@ pub(super) fn validate_proxy_regex(place: &str, expression: &str, faults: &mut F
 
 /// Checks the TLS versions and cipher suites in a config entry.
 pub(super) fn validate_tls_versions(place: &str, min: &str, max: &str, suites: &[String], faults: &mut Faults) {
-    const VERSIONS: [&str; 6] = ["", "TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"];
-    let rank = |version: &str| VERSIONS.iter().position(|known| *known == version);
+    let rank = |version: &str| TLS_VERSIONS.iter().position(|known| *known == version);
     for (field, version) in [("TLSMinVersion", min), ("TLSMaxVersion", max)] {
         if rank(version).is_none() {
-            faults.add(format!("{place}.{field}"), not_one_of(version, &VERSIONS));
+            faults.add(format!("{place}.{field}"), not_one_of(version, &TLS_VERSIONS));
         }
     }
 

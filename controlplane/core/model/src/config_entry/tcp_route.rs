@@ -14,8 +14,10 @@ const WEIGHT_MAX: u32 = 1_000_000;
 
 /// The `tcp-route` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TcpRoute {
+    /// The name of the route.
     pub name: String,
     pub parents: Vec<ResourceReference>,
     pub services: Vec<TcpRouteService>,
@@ -25,8 +27,10 @@ pub struct TcpRoute {
 
 /// A service that receives the TCP connections of a `tcp-route`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TcpRouteService {
+    /// The name of the service.
     pub name: String,
     /// The share of the connections, if there are several services. Not part of Consul.
     #[serde(skip_serializing_if = "is_default")]

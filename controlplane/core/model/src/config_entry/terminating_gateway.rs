@@ -11,8 +11,10 @@ use crate::faults::Faults;
 
 /// The `terminating-gateway` config entry. Its name is the service name of the gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TerminatingGateway {
+    /// The service name of the gateway.
     pub name: String,
     pub services: Vec<LinkedService>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
@@ -22,17 +24,24 @@ pub struct TerminatingGateway {
 /// A service behind a terminating gateway, or `*` for all others. An entry with the service's name takes precedence
 /// over `*`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LinkedService {
+    /// The name of the service, or `*` for all.
     pub name: String,
+    /// The file with the CAs that verify the service. It turns TLS on.
     #[serde(rename = "CAFile", skip_serializing_if = "String::is_empty")]
     pub ca_file: String,
+    /// The file with the gateway's client certificate.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cert_file: String,
+    /// The file with the key of that certificate.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub key_file: String,
+    /// The server name that the gateway sends.
     #[serde(rename = "SNI", skip_serializing_if = "String::is_empty")]
     pub sni: String,
+    /// Keeps the `Host` header of the caller.
     #[serde(skip_serializing_if = "is_default")]
     pub disable_auto_host_rewrite: bool,
 }

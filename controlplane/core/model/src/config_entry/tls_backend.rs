@@ -11,12 +11,14 @@ const NAMES_MAX: usize = 16;
 
 /// An application that expects TLS. The gateway's TLS connection runs inside a TCP connection of the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TlsBackend {
     /// The service that routes name. It has an HTTP protocol, and needs no instances.
     pub name: String,
     /// The services that get the connections. They have the protocol `tcp`.
     pub services: Vec<TcpRouteService>,
+    /// The server name that the gateway sends.
     #[serde(rename = "SNI")]
     pub sni: String,
     /// The certificates in PEM that verify the application.

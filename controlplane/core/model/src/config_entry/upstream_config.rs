@@ -15,6 +15,7 @@ const HEALTH_CHECK_MIN: Duration = Duration::from_millis(100);
 
 /// `UpstreamConfig`: defaults for all upstreams of a service, and overrides for single ones.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamConfig {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -25,13 +26,16 @@ pub struct UpstreamConfig {
 
 /// The settings for one upstream of a service, or for all.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamDefaults {
+    /// The upstream service; only in an override.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// The cluster peer of the upstream; empty: this cluster and its federation.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer: String,
+    /// `tcp`, `http`, `http2` or `grpc`; by default the upstream's own.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub protocol: String,
     /// The timeout for connecting to the upstream, in milliseconds. 0 means 5000.
@@ -51,25 +55,34 @@ pub struct UpstreamDefaults {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pool: Option<Box<ConnectionPool>>,
     pub mesh_gateway: MeshGateway,
+    /// `exact_balance` spreads outgoing connections evenly over the proxy's threads.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "exact_balance"])))]
     pub balance_outbound_connections: String,
+    /// An Envoy listener that replaces the generated one.
     #[serde(rename = "EnvoyListenerJSON", skip_serializing_if = "String::is_empty")]
     pub envoy_listener_json: String,
+    /// An Envoy cluster that replaces the generated one.
     #[serde(rename = "EnvoyClusterJSON", skip_serializing_if = "String::is_empty")]
     pub envoy_cluster_json: String,
 }
 
 /// `Limits`: Envoy's circuit breaker thresholds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "UpstreamLimits"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Limits {
+    /// The largest number of connections from one proxy to the service.
     pub max_connections: Option<u32>,
+    /// The largest number of requests that wait for a connection.
     pub max_pending_requests: Option<u32>,
+    /// The largest number of requests in flight.
     pub max_concurrent_requests: Option<u32>,
 }
 
 /// `ActiveHealthCheck`: regular requests to each instance. One of `http`, `grpc` and `tcp` is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ActiveHealthCheck {
     /// The path that answers with the status 200 while the instance is healthy.
@@ -81,14 +94,17 @@ pub struct ActiveHealthCheck {
     /// Whether it is enough that the instance accepts a connection.
     #[serde(rename = "TCP", skip_serializing_if = "is_default")]
     pub tcp: bool,
+    /// The time between two probes.
     #[serde(skip_serializing_if = "is_default")]
     pub interval: GoDuration,
+    /// How long a probe may take.
     #[serde(skip_serializing_if = "is_default")]
     pub timeout: GoDuration,
 }
 
 /// `RetryBudget`: the share of the active requests that may be retries.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RetryBudget {
     /// `None`: 20.
@@ -101,6 +117,7 @@ pub struct RetryBudget {
 
 /// `Pool`: the limits of a connection to an instance. 0 means the default.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ConnectionPool {
     /// How long a connection without requests is kept.
@@ -122,11 +139,13 @@ pub const KEEPALIVE_PROBES_MAX: u32 = 127;
 
 /// `Keepalive`: the probes of TCP that find dead connections. 0 means the default.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Keepalive {
     /// How long a connection is idle before the first probe.
     #[serde(skip_serializing_if = "is_default")]
     pub time: GoDuration,
+    /// The time between two probes.
     #[serde(skip_serializing_if = "is_default")]
     pub interval: GoDuration,
     /// The number of unanswered probes after which the connection is closed.
@@ -136,13 +155,19 @@ pub struct Keepalive {
 
 /// `PassiveHealthCheck`: Envoy's outlier detection. The fields from `gateway_failures` on are not part of Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PassiveHealthCheck {
+    /// The time between two sweeps that eject instances and take them back.
     pub interval: GoDuration,
+    /// The number of consecutive failures after which an instance is ejected.
     pub max_failures: u32,
+    /// The probability of that ejection, in percent.
     #[serde(rename = "EnforcingConsecutive5xx")]
     pub enforcing_consecutive_5xx: Option<u32>,
+    /// The largest share of the instances that may be ejected.
     pub max_ejection_percent: Option<u32>,
+    /// The time of a first ejection. Repeated ones last longer.
     pub base_ejection_time: Option<GoDuration>,
     /// The number of consecutive responses with the status 502, 503 or 504, or without a response, that lead to an
     /// ejection.

@@ -15,6 +15,7 @@ pub const DIMENSIONS: usize = 8;
 
 /// The network coordinate of a node. All values are in seconds, except `error`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Coordinate {
     pub vec: Vec<f64>,
@@ -28,6 +29,7 @@ pub struct Coordinate {
 
 /// A node with its network coordinate.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Node", "Coord"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeCoordinate {
     pub node: NodeName,

@@ -72,6 +72,7 @@ pub struct Overrides {
 
 /// The discovery chain of a service.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledChain {
     pub service_name: String,
@@ -95,6 +96,7 @@ pub struct CompiledChain {
 
 /// A node of a discovery chain: a router, a splitter or a resolver.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ChainNode"))]
 #[serde(rename_all = "PascalCase")]
 pub struct Node {
     #[serde(rename = "Type")]
@@ -118,6 +120,7 @@ pub struct Node {
 
 /// The type of a node in a discovery chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ChainNodeKind"))]
 #[serde(rename_all = "lowercase")]
 pub enum NodeKind {
     Router,
@@ -127,6 +130,7 @@ pub enum NodeKind {
 
 /// A route of a router node in a discovery chain: sends matching requests to the next node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledRoute {
     pub definition: Route,
@@ -138,6 +142,7 @@ pub struct CompiledRoute {
 
 /// A split of a splitter node in a discovery chain: sends a share of the requests to the next node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledSplit {
     pub definition: Split,
@@ -149,6 +154,7 @@ pub struct CompiledSplit {
 
 /// A resolver node of a discovery chain: a target with its failover targets.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledResolver {
     pub connect_timeout: GoDuration,
@@ -164,6 +170,7 @@ pub struct CompiledResolver {
 
 /// The failover targets, in the order in which they are tried.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ChainFailover"))]
 #[serde(rename_all = "PascalCase")]
 pub struct Failover {
     pub targets: Vec<String>,

@@ -15,6 +15,7 @@ use crate::{Datacenter, NodeName, ServiceName};
 
 /// A target in a compiled discovery chain, with the settings from its service's config entries.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ChainTarget"))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledTarget {
     #[serde(rename = "ID")]

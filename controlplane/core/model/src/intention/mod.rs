@@ -17,6 +17,7 @@ pub use token::{JwtRequirement, RequiredClaim, RequiredProvider};
 
 /// Whether an intention or permission allows or denies calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
     Allow,
@@ -167,6 +168,7 @@ pub enum Rule {
 
 /// Whether calls are allowed if no intention matches: `default_intention_policy`, else the ACL default policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "DefaultAction"))]
 #[serde(rename_all = "lowercase")]
 pub enum DefaultPolicy {
     #[default]

@@ -8,6 +8,7 @@ use crate::faults::Faults;
 
 /// A permission of an L7 intention. The first permission that matches a request decides whether it is allowed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Permission {
     /// Whether matching requests are allowed or denied. Validation refuses `None`.
@@ -65,16 +66,21 @@ const METHODS: [&str; 34] = [
 /// The conditions of an intention's permission for a request. It must match the path, if one is set, all headers, and
 /// one of the methods, if any are set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpPermission {
+    /// Matches this path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_exact: String,
+    /// Matches the paths that begin with this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_prefix: String,
+    /// Matches the whole path against this RE2 expression.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_regex: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub header: Vec<HeaderPermission>,
+    /// Matches these HTTP methods; by default all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub methods: Vec<String>,
 }
@@ -119,23 +125,33 @@ impl HttpPermission {
 
 /// The condition of an intention's permission for a header. Exactly one of the match fields must be set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HeaderPermission {
+    /// The name of the header.
     pub name: String,
+    /// Matches any value.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub present: bool,
+    /// Matches this value.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub exact: String,
+    /// Matches the values that begin with this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub prefix: String,
+    /// Matches the values that end with this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub suffix: String,
+    /// Matches the values that contain this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub contains: String,
+    /// Matches the whole value against this RE2 expression.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub regex: String,
+    /// Negates the match.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub invert: bool,
+    /// Compares the value without regard to case.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ignore_case: bool,
 }

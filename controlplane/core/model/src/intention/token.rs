@@ -6,6 +6,7 @@ use crate::faults::Faults;
 
 /// Requests need a valid JWT of one of these providers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtRequirement {
     pub providers: Vec<RequiredProvider>,
@@ -13,8 +14,10 @@ pub struct JwtRequirement {
 
 /// A `jwt-provider`, with claims that its JWTs must contain.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RequiredProvider {
+    /// The name of a `jwt-provider` entry.
     pub name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub verify_claims: Vec<RequiredClaim>,
@@ -22,9 +25,12 @@ pub struct RequiredProvider {
 
 /// The value that the claim at a path in a JWT must have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RequiredClaim {
+    /// The name of the claim, followed by the names of nested claims.
     pub path: Vec<String>,
+    /// The value that the claim must have.
     pub value: String,
 }
 

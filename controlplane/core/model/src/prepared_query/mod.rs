@@ -23,14 +23,17 @@ pub const REDACTED_TOKEN: &str = "<hidden>";
 
 /// A prepared query. The serde names are Consul's, because request bodies are decoded into this type.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Service"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PreparedQuery {
     #[serde(rename = "ID")]
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub id: Uuid,
     /// The prepared query's name, which is unique without regard to case. It can be empty. For a template, it is the
     /// prefix of the names that match.
     pub name: String,
     /// The prepared query is removed when this session ends.
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub session: Option<SessionId>,
     /// An ACL token, sealed if the servers have a sealing key. Queries run with the token of their caller.
     pub token: Secret,
@@ -42,10 +45,12 @@ pub struct PreparedQuery {
 
 /// Lets one prepared query match many names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "QueryTemplate"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Template {
     /// The type of template: `name_prefix_match`, or empty if the query is not a template.
     #[serde(rename = "Type")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "name_prefix_match"])))]
     pub kind: String,
     /// A regular expression for the name under which a client runs the query. Its capture groups are the values of
     /// `${match(N)}`.
@@ -55,6 +60,7 @@ pub struct Template {
 
 /// The service that a prepared query looks up, and the filters for its instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceQuery {
     pub service: ServiceName,
@@ -79,10 +85,12 @@ pub struct ServiceQuery {
 
 /// Where a prepared query looks for instances if there is no instance in the local datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "QueryFailover"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Failover {
     /// The number of nearest datacenters in which a prepared query looks for instances before `datacenters`.
     pub nearest_n: i64,
+    /// The datacenters to try, in this order.
     pub datacenters: Vec<String>,
     /// An alternative to `nearest_n` and `datacenters`: datacenters and peers in the order in which they are tried.
     pub targets: Vec<FailoverTarget>,
@@ -118,9 +126,12 @@ impl Failover {
 
 /// A datacenter or cluster peer in which a prepared query looks for instances after a failover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverTarget {
+    /// The cluster peer that exports the service.
     pub peer: String,
+    /// The datacenter of the service.
     pub datacenter: String,
     pub partition: String,
     pub namespace: String,
@@ -128,6 +139,7 @@ pub struct FailoverTarget {
 
 /// A prepared query's options for DNS responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DnsOptions {
     /// The TTL of DNS responses as the client wrote it. Empty means the server's default.

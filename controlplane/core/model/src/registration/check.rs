@@ -11,6 +11,7 @@ use crate::time::GoDuration;
 
 /// The definition of a health check in a request body or a configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckBody {
     #[serde(rename = "ID")]
@@ -19,22 +20,32 @@ pub struct CheckBody {
     pub check_id: String,
     pub name: String,
     pub notes: String,
+    /// The instance of the check; without one, it is a check of the node.
     #[serde(rename = "ServiceID")]
     pub service_id: String,
+    /// The status until the first result; `critical` by default.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "passing", "warning", "critical"])))]
     pub status: String,
+    /// The time within which the application must report its status.
     #[serde(rename = "TTL")]
     pub ttl: GoDuration,
+    /// The time between two probes.
     pub interval: GoDuration,
+    /// How long a probe may take.
     pub timeout: GoDuration,
+    /// The URL of an HTTP check.
     #[serde(rename = "HTTP")]
     pub http: String,
     pub header: BTreeMap<String, Vec<String>>,
     pub method: String,
     pub body: String,
+    /// The address and port of a TCP check.
     #[serde(rename = "TCP")]
     pub tcp: String,
+    /// The address and port of a UDP check.
     #[serde(rename = "UDP")]
     pub udp: String,
+    /// The address and port of a gRPC check, optionally followed by `/SERVICE`.
     #[serde(rename = "GRPC")]
     pub grpc: String,
     #[serde(rename = "GRPCUseTLS")]
@@ -45,6 +56,7 @@ pub struct CheckBody {
     pub tls_skip_verify: bool,
     #[serde(rename = "TCPUseTLS")]
     pub tcp_use_tls: bool,
+    /// The address and port of an HTTP/2 ping check.
     #[serde(rename = "H2PING")]
     pub h2ping: String,
     #[serde(rename = "H2PingUseTLS")]
@@ -53,6 +65,7 @@ pub struct CheckBody {
     pub os_service: String,
     pub disable_redirects: bool,
     pub script_args: Vec<String>,
+    /// The command of a script check.
     pub args: Vec<String>,
     /// A shell command line, which older configuration files have instead of `args`.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -60,11 +73,17 @@ pub struct CheckBody {
     #[serde(rename = "DockerContainerID")]
     pub docker_container_id: String,
     pub shell: String,
+    /// The instance whose health the check mirrors.
     pub alias_service: String,
+    /// The node whose health the check mirrors, or the node of that instance.
     pub alias_node: String,
+    /// The number of consecutive successes after which the check passes.
     pub success_before_passing: i64,
+    /// The number of consecutive failures after which the check warns.
     pub failures_before_warning: i64,
+    /// The number of consecutive failures after which the check is critical.
     pub failures_before_critical: i64,
+    /// Removes the instance when the check has been critical for this time.
     pub deregister_critical_service_after: GoDuration,
     pub output_max_size: i64,
     pub token: Secret,

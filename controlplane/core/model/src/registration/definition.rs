@@ -16,21 +16,25 @@ use crate::secret::Secret;
 
 /// A service definition in a request body or a configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceDefinition {
     pub kind: ServiceKind,
     /// The id of the service instance. Empty means the service name.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The name of the service.
     pub name: ServiceName,
     pub tags: Vec<String>,
     pub meta: Meta,
     pub port: u16,
     pub ports: Vec<ServicePort>,
     pub address: String,
+    /// The Unix socket of the instance, instead of an address and a port.
     pub socket_path: String,
     pub tagged_addresses: BTreeMap<String, ServiceAddress>,
     pub weights: Option<Weights>,
+    /// Lets writes to the catalog change the tags.
     pub enable_tag_override: bool,
     pub check: Option<CheckBody>,
     pub checks: Vec<CheckBody>,
@@ -46,8 +50,10 @@ pub struct ServiceDefinition {
 
 /// The settings for the mesh: `Connect` of a service definition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ConnectBody {
+    /// Whether the application speaks the mesh's TLS itself.
     pub native: bool,
     pub sidecar_service: Option<Box<ServiceDefinition>>,
 }

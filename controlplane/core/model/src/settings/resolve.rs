@@ -7,6 +7,7 @@ use super::{About, Release, Setting, SettingValue};
 
 /// Where the value of a setting comes from, in descending precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "SettingSource"))]
 #[serde(rename_all = "kebab-case")]
 pub enum Source {
     /// The `Config` of one proxy.

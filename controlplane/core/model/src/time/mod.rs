@@ -13,6 +13,7 @@ pub use timeout::Timeout;
 
 /// Nanoseconds since the Unix epoch. Apply uses only timestamps that the proposer has put into the command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct Timestamp(pub i64);
 

@@ -64,6 +64,7 @@ pub struct Revision {
 
 /// The kind of log entry that has made a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RevisionCause"))]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
     Write,

@@ -13,6 +13,7 @@ use crate::row_list;
 
 /// A health check in Consul's JSON, with the fields that all endpoints return.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckRow<'a> {
     pub node: Cow<'a, NodeName>,
@@ -34,6 +35,7 @@ pub struct CheckRow<'a> {
     #[serde(rename = "Type", skip_deserializing)]
     kind: &'a str,
     #[serde(skip_deserializing)]
+    #[cfg_attr(feature = "schema", schemars(with = "CheckDefinition"))]
     definition: Definition<'a>,
     #[serde(skip_deserializing)]
     create_index: u64,

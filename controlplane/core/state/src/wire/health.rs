@@ -10,11 +10,14 @@ use super::node::NodeRow;
 use super::service::ServiceRow;
 use crate::row_list;
 
+/// A service instance with its node and its health checks.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "HealthService"))]
 #[serde(rename_all = "PascalCase")]
 pub struct HealthRow<'a> {
     node: NodeRow<'a>,
     service: ServiceRow<'a>,
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Vec<super::check::CheckRow<'static>>>"))]
     checks: Checks<'a>,
 }
 

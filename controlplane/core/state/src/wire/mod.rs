@@ -28,6 +28,7 @@ macro_rules! row_list {
 
 /// A JSON object without fields.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Nothing {}
 
 // The parameter is a reference because serde's `skip_serializing_if` passes one.

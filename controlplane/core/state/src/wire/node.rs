@@ -12,6 +12,7 @@ use crate::row_list;
 
 /// A node in Consul's JSON, as in lists of nodes and in health results.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeRow<'a> {
     #[serde(rename = "ID")]

@@ -18,7 +18,9 @@ pub enum Viewer {
     Catalog,
 }
 
+/// The settings of a registered proxy.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CatalogProxy"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyRow<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,6 +40,7 @@ pub struct ProxyRow<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<Cow<'a, Map<String, Value>>>,
     #[serde(skip_serializing_if = "Upstreams::is_empty", skip_deserializing)]
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<Upstream>"))]
     upstreams: Upstreams<'a>,
     #[serde(skip_deserializing)]
     mesh_gateway: Cow<'a, MeshGateway>,

@@ -48,3 +48,19 @@ impl<E: Serialize> fmt::Display for OpenEnum<E> {
         self.serialize(f)
     }
 }
+
+/// A server sends only the values that it knows.
+#[cfg(feature = "schema")]
+impl<E: schemars::JsonSchema> schemars::JsonSchema for OpenEnum<E> {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        E::schema_name()
+    }
+
+    fn schema_id() -> std::borrow::Cow<'static, str> {
+        E::schema_id()
+    }
+
+    fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        E::json_schema(generator)
+    }
+}

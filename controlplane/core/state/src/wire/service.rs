@@ -14,6 +14,7 @@ use super::{OpenEnum, or_default, stable_hash};
 
 /// The `Connect` field of a service instance in Consul's JSON. It is empty unless the instance is Connect-native.
 #[derive(Default, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ConnectRow {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -22,6 +23,7 @@ pub struct ConnectRow {
 
 /// A service instance in Consul's JSON, as in health results and in the services of a node.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceRow<'a> {
     #[serde(skip_serializing_if = "is_typical")]
@@ -96,6 +98,7 @@ pub fn service_value(service: &Indexed<Service>) -> Result<Value, weft_codec::Er
 
 /// A service instance in Consul's JSON, as agent endpoints return it.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentService<'a> {
     #[serde(skip_serializing_if = "is_typical")]
@@ -204,6 +207,7 @@ impl Serialize for HashedService {
 
 /// Where an agent writes the tokens of its services; nowhere unless it has joined with a token.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceTokensAnswer {
     pub directory: Option<String>,
@@ -211,6 +215,7 @@ pub struct ServiceTokensAnswer {
 
 /// What the rules of a transparent machine need to know of its agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MachineAddresses {
     /// The addresses by which transparent proxies know the node.

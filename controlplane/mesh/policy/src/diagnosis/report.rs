@@ -5,13 +5,16 @@ use weft_model::NodeName;
 
 /// The steps of a call in their order. The first one that has failed is the cause.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Diagnosis {
     pub verdict: Verdict,
     pub steps: Vec<Step>,
 }
 
+/// Whether the call works.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "DiagnosisVerdict"))]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
     Works,
@@ -21,7 +24,9 @@ pub enum Verdict {
     Unknown,
 }
 
+/// One thing that a diagnosis has checked.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "DiagnosisStep"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Step {
     pub outcome: StepStatus,
@@ -39,7 +44,9 @@ pub struct Step {
     pub node: Option<NodeName>,
 }
 
+/// The result of one step of a diagnosis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum StepStatus {
     Passed,

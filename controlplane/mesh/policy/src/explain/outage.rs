@@ -11,6 +11,7 @@ use weft_state::StateView;
 
 /// Why no call reaches a target, whatever the intentions say.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Outage {
     pub reason: String,

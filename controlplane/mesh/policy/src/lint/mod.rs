@@ -96,6 +96,7 @@ pub enum Code {
 
 /// How sure it is that a finding needs a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     Error,
@@ -106,6 +107,7 @@ pub enum Severity {
 /// A likely mistake in one config entry or in the registration of a service. A client reads it with types that also hold
 /// the values of other versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!default))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Finding<Text = &'static str, Level = Severity> {
     pub severity: Level,

@@ -22,6 +22,7 @@ pub type OtherCatalogs = BTreeMap<Datacenter, Result<Catalog, String>>;
 
 /// The names of a datacenter's services that a token may read.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Catalog {
     pub registered: BTreeSet<ServiceName>,

@@ -45,6 +45,7 @@ impl EdgeQuery {
 
 /// The statistics of calls, as their callers see them. Times are in milliseconds; `None` is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrafficStats {
     pub requests: u64,

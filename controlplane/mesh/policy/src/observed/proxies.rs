@@ -12,7 +12,9 @@ use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 use weft_calls::ServersAsked;
 use weft_state::wire::OpenEnum;
 
+/// The registered proxies, with their state on any server.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AllProxies {
     pub servers: ServersAsked,
@@ -26,7 +28,9 @@ pub struct AllProxies {
     pub other_datacenters: Vec<Datacenter>,
 }
 
+/// A registered proxy, and whether it has its configuration.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProxyStatus"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyRow {
     pub node: NodeName,
@@ -62,6 +66,7 @@ pub struct ProxyRow {
 
 /// The record `R` that the ledger has of an xDS stream, and the worst status of the checks of its proxy and node.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "XdsStream"))]
 pub struct StreamRow<R> {
     #[serde(flatten)]
     pub record: R,
@@ -71,6 +76,7 @@ pub struct StreamRow<R> {
 
 /// The resources of a proxy. Servers pass on each other's rows `R` as JSON.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!default))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyResources<R = ResourceRow> {
     pub servers: ServersAsked,
@@ -83,7 +89,9 @@ pub struct ProxyResources<R = ResourceRow> {
     pub resources: Vec<R>,
 }
 
+/// An upstream of a proxy, with the names of its xDS resources.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProxyUpstream"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamRow {
     #[serde(rename = "ID")]
@@ -101,7 +109,9 @@ pub struct UpstreamRow {
     pub not_requested: bool,
 }
 
+/// An xDS resource, with the version that was sent and the one that the proxy holds.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProxyResource"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ResourceRow {
     /// The short name of the type: `cds`.
@@ -124,7 +134,9 @@ pub struct ResourceRow {
     pub held_body: Option<Value>,
 }
 
+/// A certificate in an xDS secret.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProxyCertificate"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CertificateRow {
     #[serde(rename = "URI")]
@@ -136,6 +148,7 @@ pub struct CertificateRow {
 
 /// Whether a proxy has its resources, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum SyncState {
     InStep,
@@ -147,6 +160,7 @@ pub enum SyncState {
 
 /// A proxy's rejection of resources (NACK).
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ProxyRefusal {
     /// The names of the rejected resources, separated by commas.

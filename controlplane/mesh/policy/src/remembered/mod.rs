@@ -22,6 +22,7 @@ const ROLLOUT_MAX: Duration = Duration::from_secs(3600);
 
 /// The remembered edges of a period, from one or more datacenters.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Remembered {
     pub period: Period,

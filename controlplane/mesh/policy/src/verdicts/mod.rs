@@ -15,6 +15,7 @@ const DEGRADED: f64 = 0.01;
 
 /// The state of calls or of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
     Healthy,

@@ -186,6 +186,7 @@ fn allows_calls(rule: &Rule) -> bool {
 
 /// An intention that allows calls, and has had none in the window.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UnusedRow {
     pub from: ServiceName,

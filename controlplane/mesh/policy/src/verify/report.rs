@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use weft_model::ServiceName;
 use weft_probe::Answer;
 
+/// What real connections have shown about a service.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Verification {
     /// The worst outcome of the results; not known if there are none.
@@ -16,6 +18,7 @@ pub struct Verification {
 
 /// From best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "VerificationOutcome"))]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
     Verified,
@@ -24,7 +27,9 @@ pub enum Outcome {
     Failed,
 }
 
+/// What is tested: that a service is closed to strangers, or reachable for its callers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "VerificationCheck"))]
 #[serde(rename_all = "lowercase")]
 pub enum Check {
     #[default]
@@ -34,6 +39,7 @@ pub enum Check {
 
 /// The place that a call has not reached or passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Hop {
     Caller,
@@ -43,7 +49,9 @@ pub enum Hop {
     Application,
 }
 
+/// The result of probing one address or path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "VerificationResult"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckResult {
     pub check: Check,

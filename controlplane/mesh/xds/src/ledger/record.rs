@@ -16,6 +16,7 @@ const REJECTED_SECRETS_MAX: usize = 50;
 
 /// The identity of the xDS client of a stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!default))]
 #[serde(default)]
 pub struct Identity<P = Protocol> {
     /// The xDS node ID, which is the proxy's service ID.
@@ -42,6 +43,7 @@ pub struct Identity<P = Protocol> {
 
 /// The ledger's record of an open ADS stream. A client reads the xDS variant `P` as a text.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!default))]
 #[serde(default, bound(deserialize = "P: Deserialize<'de> + Default"))]
 pub struct ProxyRecord<P = Protocol> {
     /// The stream number.
@@ -73,6 +75,7 @@ pub struct ProxyRecord<P = Protocol> {
 
 /// The record of one resource type on one ADS stream. An index or a time of 0 means never.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct TypeRecord {
     /// The version of the last xDS response.
@@ -103,6 +106,7 @@ pub struct TypeRecord {
 
 /// A rejected response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NackRecord {
     /// The nonce of the rejected xDS response.

@@ -7,6 +7,7 @@ use crate::set::{Name, Resource, ResourceType, Version};
 
 /// The xDS variant of an ADS stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "XdsProtocol"))]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
     /// Incremental xDS: the ADS method `DeltaAggregatedResources`.

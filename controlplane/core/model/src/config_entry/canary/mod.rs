@@ -31,11 +31,14 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// The `canary` config entry. Not part of Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CanarySettings"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Canary {
+    /// The name of the service.
     pub name: String,
-    /// The old and the new version: each is a subset of the service, or else a service.
+    /// The old version: a subset of the service, or else a service.
     pub from: String,
+    /// The new version: a subset of the service, or else a service.
     pub to: String,
     /// Any text, such as the tag of an image. Another text starts the canary again.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -48,35 +51,46 @@ pub struct Canary {
     pub header: Vec<RouteHeader>,
     /// The weights of the new version in percent.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = STEPS)))]
     pub steps: Vec<f64>,
+    /// The shortest time of a step; one minute by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interval: Option<GoDuration>,
+    /// The longest time of a step; by default twice the interval, and at least ten minutes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<GoDuration>,
+    /// The number of requests to the new version without which no step passes.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = Canary::default().min_requests())))]
     pub min_requests: Option<u64>,
-    /// In percent.
+    /// The highest error rate of the new version, in percent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_error_rate: Option<f64>,
-    /// In percentage points above the old version.
+    /// How far the error rate may exceed that of the old version, in percentage points.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_error_increase: Option<f64>,
+    /// How far the rate of 4xx responses may exceed that of the old version, in percentage points.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_client_error_increase: Option<f64>,
+    /// The highest latency of the new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_latency: Option<GoDuration>,
+    /// The highest latency of the new version, as a multiple of that of the old one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_latency_ratio: Option<f64>,
     /// The percentile to which the bounds of the latency apply.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = Canary::default().percentile())))]
     pub percentile: Option<f64>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
     /// Only servers write the progress. Responses have its [`Status`] instead.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub progress: Option<Box<Progress>>,
     /// The results of earlier canaries that the service's own entries do not have yet. Only servers write them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub promotions: Vec<Promotion>,
 }
 

@@ -32,6 +32,7 @@ pub struct Progress {
 
 /// What a canary does, or how it has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CanaryPhase"))]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
     /// The checks before the first step have not passed yet.
@@ -67,6 +68,7 @@ pub struct Event {
 
 /// The part of the progress that a read of the config entry shows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Status {
     pub phase: Phase,
@@ -80,6 +82,7 @@ pub struct Status {
 
 /// The figures of one version in a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CanaryFigures"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Summary {
     pub requests: u64,

@@ -15,6 +15,7 @@ pub const ROUTE: &str = "weft-canary";
 
 /// A service, or one of its subsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CanaryVersion"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Version {
     pub service: ServiceName,

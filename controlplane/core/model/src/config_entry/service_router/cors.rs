@@ -14,17 +14,22 @@ const BYTES_MAX: usize = 8192;
 
 /// What the scripts of other origins may send and read. In each list, `*` stands for all.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteCors {
     /// Each is `SCHEME://HOST` or `SCHEME://HOST:PORT`. The host may be `*`, or begin with `*.`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allow_origins: Vec<String>,
+    /// The methods that a page may use.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allow_methods: Vec<String>,
+    /// The request headers that a page may send.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allow_headers: Vec<String>,
+    /// The response headers that a page may read.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expose_headers: Vec<String>,
+    /// Lets a page send cookies and other credentials.
     #[serde(skip_serializing_if = "is_default")]
     pub allow_credentials: bool,
     /// How long a browser may cache the response to a preflight request.

@@ -12,6 +12,7 @@ const NAME_MAX: usize = 1024;
 
 /// The requests that a route of a `service-router` applies to.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteMatch {
     #[serde(rename = "HTTP", skip_serializing_if = "Option::is_none")]
@@ -21,20 +22,26 @@ pub struct RouteMatch {
 /// The conditions of a `service-router`'s route for a request, all of which must hold. The fields from `path_segments`
 /// on are not part of Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteHttpMatch {
+    /// Matches this path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_exact: String,
+    /// Matches the paths that begin with this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_prefix: String,
+    /// Matches the whole path against this RE2 expression.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_regex: String,
+    /// Compares the path without regard to case.
     #[serde(skip_serializing_if = "is_default")]
     pub case_insensitive: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub header: Vec<RouteHeader>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub query_param: Vec<RouteQueryParam>,
+    /// Matches these HTTP methods; by default all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub methods: Vec<String>,
     /// A prefix of whole path segments: `/api` matches `/api/x`, but not `/apix`.
@@ -57,19 +64,27 @@ pub struct RouteHttpMatch {
 
 /// The condition of a `service-router`'s route for a header.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteHeader {
+    /// The name of the header.
     pub name: String,
+    /// Matches any value.
     #[serde(skip_serializing_if = "is_default")]
     pub present: bool,
+    /// Matches this value.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub exact: String,
+    /// Matches the values that begin with this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub prefix: String,
+    /// Matches the values that end with this text.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub suffix: String,
+    /// Matches the whole value against this RE2 expression.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub regex: String,
+    /// Negates the match.
     #[serde(skip_serializing_if = "is_default")]
     pub invert: bool,
     /// The value is a number in this range. Not part of Consul.
@@ -79,40 +94,54 @@ pub struct RouteHeader {
 
 /// A range of numbers that contains its start but not its end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteRange {
+    /// The smallest number that matches.
     pub start: i64,
+    /// The first number that no longer matches.
     pub end: i64,
 }
 
 /// The condition of a `service-router`'s route for a query parameter.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteQueryParam {
+    /// The name of the query parameter.
     pub name: String,
+    /// Matches any value.
     #[serde(skip_serializing_if = "is_default")]
     pub present: bool,
+    /// Matches this value.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub exact: String,
+    /// Matches the whole value against this RE2 expression.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub regex: String,
 }
 
 /// The condition of a `service-router`'s route for a cookie.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteCookie {
+    /// The name of the cookie.
     pub name: String,
+    /// Matches any value.
     #[serde(skip_serializing_if = "is_default")]
     pub present: bool,
+    /// Matches this value.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub exact: String,
+    /// Matches the whole value against this RE2 expression.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub regex: String,
 }
 
 /// The gRPC method of a `service-router`'s route.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteGrpc {
     /// The service with its package: `shop.Cart`.

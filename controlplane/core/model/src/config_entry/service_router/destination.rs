@@ -13,29 +13,38 @@ use crate::time::{GoDuration, Timeout};
 /// The target of the requests that match a route, with timeouts, retries and header changes. The fields from
 /// `host_rewrite` on are not part of Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteDestination {
     /// Empty means the service of the router.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service: String,
+    /// A subset of the service; by default its default subset.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub partition: String,
+    /// The text that replaces the matched prefix of the path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub prefix_rewrite: String,
+    /// The longest time of a request, including its retries.
     #[serde(skip_serializing_if = "is_default")]
     pub request_timeout: Timeout,
+    /// How long a request may go without any data.
     #[serde(skip_serializing_if = "is_default")]
     pub idle_timeout: Timeout,
+    /// The largest number of retries of a request.
     #[serde(skip_serializing_if = "is_default")]
     pub num_retries: u32,
+    /// Retries a request whose connection has failed.
     #[serde(skip_serializing_if = "is_default")]
     pub retry_on_connect_failure: bool,
+    /// The conditions for a retry, such as `5xx` or `reset`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retry_on: Vec<String>,
+    /// The HTTP statuses after which a request is retried.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retry_on_status_codes: Vec<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,8 +79,10 @@ pub struct RouteDestination {
 
 /// Replaces each match of a regular expression in the path.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteRegexRewrite {
+    /// The RE2 expression for the parts of the path to replace.
     pub pattern: String,
     /// The new text, with `\1` for the first group.
     pub substitution: String,
@@ -79,18 +90,23 @@ pub struct RouteRegexRewrite {
 
 /// A service that gets a copy of a share of the requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteMirror {
+    /// The service that gets the copies.
     pub service: String,
+    /// A subset of the service; by default its default subset.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
     /// `None`: all requests.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = 100)))]
     pub percent: Option<f64>,
 }
 
 /// Delays or aborts requests, to test how their callers react.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteFault {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -101,29 +117,38 @@ pub struct RouteFault {
 
 /// An injected delay.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteDelay {
+    /// How long a request is held back.
     pub duration: GoDuration,
     /// `None`: all requests.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = 100)))]
     pub percent: Option<f64>,
 }
 
 /// An injected error response.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteAbort {
+    /// The HTTP status of the response.
     pub status: u32,
     /// `None`: all requests.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = 100)))]
     pub percent: Option<f64>,
 }
 
 /// The pause before a retry: random, and longer with each retry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteBackOff {
+    /// The base of the exponentially growing pause between retries.
     pub base: GoDuration,
+    /// The longest pause between retries.
     #[serde(skip_serializing_if = "is_default")]
     pub max: GoDuration,
 }

@@ -23,8 +23,10 @@ pub use reply::{RouteRedirect, RouteRespond};
 
 /// The `service-router` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceRouter {
+    /// The name of the service.
     pub name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
@@ -34,6 +36,7 @@ pub struct ServiceRouter {
 
 /// A route of a `service-router`: sends matching requests to a destination, redirects them or answers them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Route {
     /// The name of the route in access logs and in `weft explain`. Consul's routes have no name.

@@ -13,13 +13,16 @@ const BODY_MAX: usize = 4096;
 
 /// Redirects requests. Empty fields keep the part of the URL.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteRedirect {
     /// `http` or `https`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub scheme: String,
+    /// The new host; by default that of the request.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub host: String,
+    /// The new port.
     #[serde(skip_serializing_if = "is_default")]
     pub port: u16,
     /// The new path.
@@ -28,6 +31,7 @@ pub struct RouteRedirect {
     /// Replaces the matched prefix of the path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_prefix: String,
+    /// Removes the query.
     #[serde(skip_serializing_if = "is_default")]
     pub strip_query: bool,
     /// 301, 302, 303, 307 or 308; 0 means 301.
@@ -40,11 +44,15 @@ pub struct RouteRedirect {
 
 /// Answers requests with a fixed response.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteRespond {
+    /// The HTTP status of the response.
     pub status: u32,
+    /// The body of the response.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub body: String,
+    /// The headers of the response.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
 }

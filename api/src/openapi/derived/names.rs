@@ -1,0 +1,230 @@
+//! The type behind each name of a schema in the route table. A struct has this name wherever it occurs.
+
+use std::collections::BTreeMap;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde_json::{Map, Value};
+
+use crate::{v1, wire};
+
+pub(super) struct Named {
+    pub(super) name: &'static str,
+    /// For a list, a map or a choice. A struct has its own description.
+    pub(super) description: &'static str,
+    pub(super) schema: fn(&mut SchemaGenerator) -> Schema,
+}
+
+macro_rules! named {
+    ($($(#[doc = $line:literal])* $name:ident => $type:ty,)+) => {
+        &[$(Named {
+            name: stringify!($name),
+            description: concat!($($line),*),
+            schema: |generator| generator.subschema_for::<$type>(),
+        },)+]
+    };
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+#[allow(dead_code, reason = "only its schema is used")]
+enum Either<A, B> {
+    First(A),
+    Second(B),
+}
+
+pub(super) const REQUESTS: &[Named] = named! {
+    AclAuthMethodRequest => v1::acl::auth_method::MethodBody,
+    AclBindingRuleRequest => v1::acl::binding_rule::RuleBody,
+    AclBootstrapRequest => weft_host::documents::acl::BootstrapRequest,
+    AclCloneRequest => weft_host::documents::acl::CloneBody,
+    AclLoginRequest => weft_host::documents::acl::LoginRequest,
+    AclPolicyRequest => weft_host::documents::acl::PolicyBody,
+    AclQuestion => v1::acl::authorize::Question,
+    AclQuestions => Vec<v1::acl::authorize::Question>,
+    AclRoleRequest => weft_host::documents::acl::RoleBody,
+    AclTokenRequest => weft_host::documents::acl::TokenBody,
+    AclVariables => weft_host::documents::acl::VariablesBody,
+    AgentTokenRequest => weft_host::documents::acl::AgentTokenRequest,
+    AuthorizeRequest => v1::agent::connect::AuthorizeRequest,
+    Autopilot => wire::operator::AutopilotRow,
+    BackupReport => wire::backups::BackupReport,
+    CaConfigurationRequest => v1::connect::ca::ConfigureRequest,
+    CanarySettings => weft_model::config_entry::Canary,
+    CatalogDeregistration => v1::catalog::write::DeregisterRequest,
+    CatalogRegistration => weft_host::documents::catalog::RegisterRequest,
+    ChainOverrides => v1::discovery_chain::Customization,
+    CheckDefinition => weft_model::registration::CheckBody,
+    CheckUpdate => v1::agent::check::CheckUpdate,
+    CreateRequest => wire::session::CreateRequest,
+    DefaultPolicy => wire::intention::DefaultPolicyDocument,
+    ExactIntentionRequest => v1::connect::intention_exact::ExactRequest,
+    IntentionRequest => v1::connect::intention_by_id::IntentionRequest,
+    JoinTokenRequest => wire::datacenters::JoinTokenRequest,
+    MachineTokenRequest => wire::machine::MachineTokenRequest,
+    NodeCoordinate => weft_model::coordinate::NodeCoordinate,
+    Patch => weft_policy::patch::Patch,
+    PeeringEstablishRequest => wire::peering::EstablishRequest,
+    PeeringTokenRequest => wire::peering::PeeringTokenRequest,
+    PreparedQueryRequest => weft_model::prepared_query::PreparedQuery,
+    /// Either config entries, or the `Config` operations of a transaction.
+    ProposedChanges => Vec<Either<wire::config_entry::Entry, v1::txn::request::OpRequest>>,
+    RevocationRequests => Vec<wire::revocation::RevocationRequest>,
+    ServiceDefinition => weft_model::registration::ServiceDefinition,
+    Transaction => Vec<v1::txn::request::OpRequest>,
+    VirtualIpRequest => v1::virtual_ip::Assignment,
+};
+
+pub(super) const ANSWERS: &[Named] = named! {
+    AclAuthMethod => wire::acl::MethodRow,
+    AclAuthMethods => Vec<wire::acl::MethodRow>,
+    AclBindingRule => wire::acl::RuleRow,
+    AclBindingRules => Vec<wire::acl::RuleRow>,
+    AclPolicies => Vec<wire::acl::PolicyRow>,
+    AclPolicy => wire::acl::PolicyRow,
+    AclReplication => wire::acl::Replication,
+    AclRole => wire::acl::RoleRow,
+    AclRoles => Vec<wire::acl::RoleRow>,
+    AclTemplate => wire::acl::TemplateRow,
+    /// The templated policies, by name.
+    AclTemplates => BTreeMap<String, wire::acl::TemplateRow>,
+    AclToken => wire::acl::TokenRow,
+    AclTokens => Vec<wire::acl::TokenRow>,
+    AclVerdicts => Vec<wire::acl::Allowed>,
+    /// The health checks of an agent, by ID.
+    AgentChecks => BTreeMap<String, weft_state::wire::check::CheckRow>,
+    AgentHost => v1::agent::host::HostAnswer,
+    AgentSelf => wire::agent::SelfRow,
+    AgentService => weft_state::wire::service::AgentService,
+    /// The service instances of an agent, by ID.
+    AgentServices => BTreeMap<String, weft_state::wire::service::AgentService>,
+    AgentVersion => wire::agent::VersionAnswer,
+    AgentXds => wire::agent::XdsAnswer,
+    Arrival => wire::arrival::ArrivalRow,
+    Authorization => v1::agent::connect::Authorization,
+    AutopilotHealth => wire::operator::HealthAnswer,
+    AutopilotState => wire::operator::StateAnswer,
+    Backups => wire::backups::Backups,
+    /// Whether the write has taken effect.
+    Bool => bool,
+    BoundApiGateway => wire::api_gateway::BoundApiGateway,
+    CaConfiguration => wire::ca::Configuration,
+    Canaries => Vec<wire::canary::CanaryRow>,
+    CanaryProgress => wire::canary::CanaryRow,
+    CanaryStatus => weft_model::config_entry::canary::Status,
+    /// Null if the node does not exist.
+    CatalogNode => Option<wire::catalog::NodeServicesRow<BTreeMap<String, weft_state::wire::service::ServiceRow>>>,
+    CatalogNodeServices => wire::catalog::NodeServicesRow<Option<Vec<weft_state::wire::service::ServiceRow>>>,
+    CatalogOverview => wire::ui::Overview,
+    CatalogServices => Vec<wire::catalog::CatalogRow>,
+    ChangeReport => wire::changes::ChangeReport,
+    Checks => Vec<weft_state::wire::check::CheckRow>,
+    /// Addresses with their ports.
+    ClosedPorts => Vec<String>,
+    ClusterPeering => wire::peering::PeeringRow,
+    ClusterPeerings => Vec<wire::peering::PeeringRow>,
+    /// With `cas`, whether the entry was deleted.
+    ConfigDeleted => Either<bool, weft_state::wire::Nothing>,
+    ConfigEntries => Vec<wire::config_entry::Entry>,
+    DatacenterCoordinates => Vec<wire::coordinate::DatacenterRow<Vec<wire::coordinate::NodeCoordinateRow>>>,
+    Datacenters => wire::datacenters::Overview,
+    Defaults => wire::defaults::Defaults,
+    Diagnosis => weft_policy::diagnosis::report::Diagnosis,
+    DiscoveryChain => v1::discovery_chain::ChainAnswer,
+    EdgeHistory => v1::edges::EdgeHistoryAnswer,
+    Edges => wire::edges::EdgesAnswer,
+    Empty => weft_state::wire::Nothing,
+    Event => wire::event::EventRow,
+    Events => Vec<wire::event::EventRow>,
+    Explanation => wire::explain::ExplanationRow,
+    /// The mesh gateways, by datacenter.
+    FederationGateways => BTreeMap<String, Vec<weft_state::wire::health::HealthRow>>,
+    FederationStateAnswer => wire::federation::WholeState,
+    FederationStates => Vec<wire::federation::FederationState>,
+    Findings => Vec<weft_policy::lint::Finding>,
+    GatewayServices => Vec<v1::catalog::gateway::Link>,
+    GatewayStatus => wire::api_gateway::GatewayStatus,
+    HealthServices => Vec<weft_state::wire::health::HealthRow>,
+    Identified => wire::Identified,
+    Impact => wire::impact::Impact,
+    ImportedServices => Vec<v1::exported::ImportedService>,
+    Intention => wire::intention::IntentionRow,
+    /// The matching intentions, by the name in the request.
+    IntentionMatches => BTreeMap<String, Vec<wire::intention::IntentionRow>>,
+    IntentionSourceShown => wire::config_entry::SourceRow,
+    IntentionVerdict => wire::intention::CheckAnswer,
+    Intentions => Vec<wire::intention::IntentionRow>,
+    /// Data for weft's own servers and tests, whose fields may change in any version.
+    InternalData => Map<String, Value>,
+    JoinToken => wire::datacenters::JoinTokenAnswer,
+    /// The entries, or with `keys` only their keys.
+    KeysOrNames => Vec<Either<wire::kv::KvRow, String>>,
+    KnownCalls => wire::impact::KnownCalls,
+    Leaf => wire::ca::LeafRow,
+    LimitUsages => wire::limits::LimitsAnswer,
+    Links => wire::links::Links,
+    LintCatalog => weft_policy::lint::Catalog,
+    LocalCertificates => wire::revocation::LocalCertificates,
+    LocalEdges => weft_policy::remembered::Remembered,
+    Machines => Vec<wire::machine::MachineRow>,
+    Members => Vec<wire::agent::Member>,
+    Metrics => weft_metrics::Report,
+    Namespaces => Vec<v1::namespaces::NamespaceRow>,
+    NetworkAccess => weft_policy::network_access::NetworkAccess,
+    NodeCoordinates => Vec<wire::coordinate::NodeCoordinateRow>,
+    NodeDump => wire::ui::DumpRow,
+    NodeDumps => Vec<wire::ui::DumpRow>,
+    NodeSummaries => Vec<v1::nodes::NodeRow>,
+    Nodes => Vec<weft_state::wire::node::NodeRow>,
+    /// A document of OpenAPI 3.1.
+    OpenApiDocument => Map<String, Value>,
+    OutsideCalls => wire::access_logs::OutsideAnswer,
+    PeeringToken => wire::peering::PeeringTokenAnswer,
+    PlainCallers => wire::access_logs::PlainCallersAnswer,
+    PolicyDiff => wire::revision::DiffAnswer,
+    PreparedQueries => Vec<wire::prepared_query::QueryRow>,
+    Proofs => wire::prove::ProofsRow,
+    /// With `all`, the registered proxies; otherwise the xDS streams of this server.
+    Proxies => Either<weft_policy::observed::proxies::AllProxies, Vec<weft_policy::observed::proxies::StreamRow<weft_xds::ledger::ProxyRecord>>>,
+    ProxyResources => weft_policy::observed::proxies::ProxyResources,
+    QueryExplained => wire::prepared_query::ExplanationRow,
+    QueryResult => wire::prepared_query::ExecutionRow,
+    RaftConfiguration => wire::operator::RaftAnswer,
+    Refusals => wire::access_logs::RefusalsAnswer,
+    RememberedEdges => wire::remembered::RememberedAnswer,
+    ReportInterval => wire::agent::ReportInterval,
+    ResolvedExports => Vec<v1::exported::ResolvedExport>,
+    Revision => wire::revision::RevisionAnswer,
+    Revisions => wire::revision::HistoryAnswer,
+    Revived => Vec<wire::impact::RevivedRow>,
+    Revocations => wire::revocation::Revocations,
+    /// With `dry-run`, the plan; otherwise what was undone.
+    Rollback => Either<wire::plan::Plan, wire::revision::RollbackAnswer>,
+    Roots => wire::ca::Roots,
+    Rotation => wire::rotation::RotationAnswer,
+    ServiceHealth => wire::agent::Verdict,
+    ServiceHealths => Vec<wire::agent::Verdict>,
+    ServiceSummaries => Vec<wire::ui::Summary>,
+    /// The tags of each service, by its name.
+    ServiceTags => BTreeMap<String, Vec<String>>,
+    ServiceTokens => weft_state::wire::service::ServiceTokensAnswer,
+    ServiceTopology => wire::ui::Topology,
+    Sessions => Vec<wire::session::SessionRow>,
+    SetAside => wire::datacenters::SetAsideRows,
+    SnapshotReport => wire::impact::RestoreDryRun,
+    /// Null if the change concerns no intention.
+    StartedTrial => Option<wire::trial::TrialReport>,
+    Success => wire::operator::TransferAnswer,
+    /// A string.
+    Text => String,
+    /// A list of strings.
+    Texts => Vec<String>,
+    Topology => wire::topology::Topology,
+    /// With `dry-run`, the plan. With `trial`, its report, or null if the change concerns no intention. Otherwise the outcome.
+    TransactionAnswer => Either<Either<wire::txn::TxnAnswer<Vec<wire::txn::ResultRow>>, wire::plan::Plan>, Option<wire::trial::TrialReport>>,
+    Trial => wire::trial::TrialReport,
+    /// Always true; a failure is an error.
+    True => bool,
+    UsageAnswer => wire::operator::UsageAnswer,
+    Verification => weft_policy::verify::report::Verification,
+    VirtualIpAnswer => v1::virtual_ip::Assigned,
+};
