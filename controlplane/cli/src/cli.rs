@@ -8,8 +8,8 @@ use weft_client::failure::{CommandResult, Context};
 use crate::commands::{
     acl, agent, apply, catalog, completion, config, connect, container, datacenter, debug, edges, event, exec, explain,
     force_leave, history, info, init, intention, join, keygen, keyring, kv, leave, lint, lock, login, logout, machine,
-    maint, man, members, monitor, operator, peering, prove, proxies, proxy, reload, rollback, rtt, services, session,
-    snapshot, stat, tap, tls, troubleshoot, validate, version, watch,
+    maint, man, members, monitor, operator, peering, prove, proxies, proxy, reload, rollback, rtt, schema, services,
+    session, snapshot, stat, tap, tls, troubleshoot, validate, version, watch,
 };
 
 const FIRST_STEPS: &str = "\
@@ -104,6 +104,7 @@ enum Command {
     Reload(reload::Reload),
     Rollback(rollback::Rollback),
     Rtt(rtt::Rtt),
+    Schema(schema::Schema),
     #[command(subcommand, alias = "service")]
     Services(services::Services),
     #[command(subcommand)]
@@ -177,6 +178,7 @@ impl Cli {
             Command::Reload(reload) => run_async(reload.run(env)),
             Command::Rollback(rollback) => run_async(rollback.run(env)),
             Command::Rtt(rtt) => run_async(rtt.run(env)),
+            Command::Schema(schema) => schema.run(),
             Command::Services(services) => run_async(services.run(env)),
             Command::Session(session) => run_async(session.run(env)),
             Command::Snapshot(snapshot) => run_async(snapshot.run(env)),

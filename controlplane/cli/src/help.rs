@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Tokens and certificates", "acl login logout tls keygen"),
     ("Servers and datacenters", "snapshot members operator datacenter peering join leave force-leave maint"),
     ("Keys and locks", "kv lock session watch"),
-    ("Other commands", "options completion version"),
+    ("Other commands", "options completion schema version"),
 ];
 
 const CONNECTION: &str = "Connection flags, such as --http-addr, --token and --namespace: see \"weft options\".";

@@ -51,6 +51,7 @@ pub(crate) mod proxy;
 pub(crate) mod reload;
 pub(crate) mod rollback;
 pub(crate) mod rtt;
+pub(crate) mod schema;
 pub(crate) mod services;
 pub(crate) mod session;
 pub(crate) mod snapshot;
