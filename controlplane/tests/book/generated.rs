@@ -1,10 +1,9 @@
 //! The reference pages that are generated from the code. `UPDATE_GOLDEN=1` writes them; otherwise the tests compare them.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use serde_json::Value;
 use weft_model::config_entry::KINDS;
-use weft_model::decode::shape::{Asked, Tracer};
 use weft_model::feature::FEATURES;
 use weft_model::settings::{About, Adoption, Release, Row, Scope, TABLE};
 use weft_testkit::repository;
@@ -12,55 +11,68 @@ use weft_testkit::repository;
 #[test]
 fn the_page_of_fields_is_current() {
     let mut page = "The fields of each kind of [config entry](../config-entries.md), as the REST API spells them. Files may also use \
-        snake_case. Each row lists the fields of one object: `[]` is an item of a list, and `*` a value of a map. Durations have \
-        the type `any`, and are strings such as `\"5s\"`. The pages of each subject explain the fields, and [Fields that Consul does \
-        not have](extra-fields.md) lists weft's additions.\n"
+        snake_case. Each row lists the fields of one object: `[]` is an item of a list, and `*` a value of a map. Each entry also \
+        has a `Kind`, and names of services can have a `Namespace` beside them. The [API reference](api.md) describes each field, \
+        and [Fields that Consul does not have](extra-fields.md) lists weft's additions.\n"
         .to_owned();
+
+    // The file may be newer than its copy in this binary.
+    let text = std::fs::read_to_string(repository().join("api/src/openapi/components.json")).unwrap();
+    let mut schemas: Value = serde_json::from_str(&text).unwrap();
     for row in KINDS {
+        let mut entry = schemas[format!("{:?}", row.kind)].take();
+        entry["properties"].as_object_mut().unwrap().shift_remove("Kind");
         write!(page, "\n## {}\n\n| object | fields |\n|---|---|\n", row.name).unwrap();
-        add_objects(&mut page, row.kind.shape(), &[], "");
+        add_objects(&mut page, &schemas, &entry, "");
     }
     compare("config-entry-fields.md", "Fields of config entries", &page);
 }
 
-/// Adds a row for each object at or below `steps`, whose path the page writes as `path`.
-fn add_objects(page: &mut String, shape: Tracer, steps: &[&'static str], path: &str) {
-    let below = |step| [steps, &[step]].concat();
-    match shape(steps).unwrap() {
-        Asked::Plain(_) => {}
-        Asked::List => add_objects(page, shape, &below(""), &format!("{path}[]")),
-        Asked::Map => add_objects(page, shape, &below(""), &format!("{path}.*")),
-        Asked::Fields(names) => {
-            // Only servers set the first three fields. The aliases of a field differ in case and underscores only.
-            let mut seen = BTreeSet::from(["legacy", "parsedfromcheck", "progress", "promotions"].map(str::to_owned));
-            let names =
-                Vec::from_iter(names.iter().copied().filter(|name| seen.insert(name.to_lowercase().replace('_', ""))));
-            let fields =
-                Vec::from_iter(names.iter().map(|&name| format!("`{name}` ({})", type_name(shape, &below(name)))));
-            let object = if path.is_empty() { "the entry".to_owned() } else { format!("`{}`", &path[1..]) };
-            writeln!(page, "| {object} | {} |", if fields.is_empty() { "none".to_owned() } else { fields.join(", ") })
-                .unwrap();
-            for name in names {
-                add_objects(page, shape, &below(name), &format!("{path}.{name}"));
+/// Adds a row for each object in a schema, whose path the page writes as `path`.
+fn add_objects(page: &mut String, schemas: &Value, schema: &Value, path: &str) {
+    let schema = target(schema).map_or(schema, |name| &schemas[name]);
+    let Some(fields) = schema["properties"].as_object() else {
+        for (keyword, step) in [("items", "[]"), ("additionalProperties", ".*")] {
+            if let Some(inner) = schema.get(keyword) {
+                add_objects(page, schemas, inner, &format!("{path}{step}"));
             }
         }
+        return;
+    };
+
+    let is_listed =
+        |field: &Value| field["readOnly"] != true && !matches!(target(field), Some("Namespace" | "Partition"));
+    let fields = Vec::from_iter(fields.iter().filter(|(_, field)| is_listed(field)));
+    let listed = Vec::from_iter(fields.iter().map(|(name, field)| format!("`{name}` ({})", type_name(schemas, field))));
+    let object = if path.is_empty() { "the entry".to_owned() } else { format!("`{}`", &path[1..]) };
+    writeln!(page, "| {object} | {} |", listed.join(", ")).unwrap();
+
+    for (name, field) in fields {
+        add_objects(page, schemas, field, &format!("{path}.{name}"));
     }
 }
 
-fn type_name(shape: Tracer, steps: &[&'static str]) -> String {
-    let item = || type_name(shape, &[steps, &[""]].concat());
-    match shape(steps).unwrap() {
-        Asked::Plain(schema) => schema["type"].as_str().unwrap_or("any").to_owned(),
-        Asked::Fields(_) => "object".to_owned(),
-        Asked::List => format!("list of {}", item()),
-        Asked::Map => format!("map of {}", item()),
+fn type_name(schemas: &Value, schema: &Value) -> String {
+    match (target(schema), schema["type"].as_str().or(schema["type"][0].as_str())) {
+        (Some("Duration"), _) => "duration".to_owned(),
+        (Some(name), _) => type_name(schemas, &schemas[name]),
+        (None, Some("array")) => format!("list of {}", type_name(schemas, &schema["items"])),
+        (None, Some("object")) if schema["properties"].is_null() => {
+            format!("map of {}", type_name(schemas, &schema["additionalProperties"]))
+        }
+        (None, other) => other.unwrap_or("any").to_owned(),
     }
+}
+
+/// The name of the schema to which a field refers, also if the field can be null.
+fn target(field: &Value) -> Option<&str> {
+    field["$ref"].as_str().or(field["anyOf"][0]["$ref"].as_str())?.rsplit('/').next()
 }
 
 #[test]
 fn the_index_of_endpoints_is_current() {
     let mut page =
-        "These endpoints are weft's additions to Consul's REST API. `GET /v1/openapi.json` describes the parameters, \
+        "These endpoints are weft's additions to Consul's REST API. The [API reference](api.md) describes the parameters, \
         bodies and statuses of all endpoints. The permission applies while [access control](../acl.md) is on; lists omit \
         what the token may not read.\n\n| endpoint | what it does | permission |\n|---|---|---|\n"
             .to_owned();

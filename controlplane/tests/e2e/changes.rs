@@ -158,7 +158,7 @@ fn missing(tracer: Tracer, path: &[&'static str], values: &[&Value]) -> Vec<Stri
     let below = |step, values: Vec<&Value>| missing(tracer, &[path, &[step]].concat(), &values);
     match tracer(path).unwrap() {
         _ if values.is_empty() => vec![path.join(".").replace("..", ".")],
-        Asked::Plain(_) => Vec::new(),
+        Asked::Plain { .. } => Vec::new(),
         Asked::List => below("", values.iter().filter_map(|value| value.as_array()).flatten().collect()),
         Asked::Map => below("", values.iter().filter_map(|it| it.as_object()).flat_map(|map| map.values()).collect()),
         Asked::Fields(names) => {

@@ -69,6 +69,39 @@ fn the_definitions_of_the_chart_are_current() {
 }
 
 #[test]
+fn the_definitions_accept_what_the_released_ones_accept() {
+    let released = std::fs::read_to_string(repository().join("controlplane/k8s/testdata/released-specs.json")).unwrap();
+    let released: Value = serde_json::from_str(&released).unwrap();
+    for (name, spec) in released.as_object().unwrap() {
+        let kind = CUSTOM_KINDS.iter().find(|kind| kind.resource.kind == name.as_str()).unwrap();
+        assert_accepts(&schema::of(kind.entry), spec, name);
+    }
+}
+
+/// Asserts that a schema has all fields of a released one, and no further constraint.
+fn assert_accepts(today: &Value, released: &Value, path: &str) {
+    let keywords = today.as_object().unwrap_or_else(|| panic!("{path} is missing"));
+    for keyword in keywords.keys().chain(released.as_object().unwrap().keys()).collect::<BTreeSet<_>>() {
+        let new = &today[keyword];
+        let old = &released[keyword];
+        match keyword.as_str() {
+            "description" => {}
+            "items" | "additionalProperties" => assert_accepts(new, old, path),
+            "properties" => {
+                for (name, field) in old.as_object().expect(path) {
+                    assert_accepts(&new[name], field, &format!("{path}.{name}"));
+                }
+            }
+            "enum" => {
+                let values = new.as_array().expect(path);
+                assert!(old.as_array().expect(path).iter().all(|value| values.contains(value)), "{path}");
+            }
+            _ => assert_eq!(new, old, "{keyword} of {path}"),
+        }
+    }
+}
+
+#[test]
 fn the_rights_of_the_chart_are_current() {
     let lines: Vec<_> = rights().iter().map(|right| format!("- {}\n", json!(right))).collect();
     compare(&chart().join("generated/rights.yaml"), &format!("# {HEADER}\n{}", lines.concat()));

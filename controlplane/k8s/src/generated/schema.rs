@@ -1,24 +1,32 @@
-//! The schema of a resource's `spec`, found by watching what the type of its config entry asks a deserializer for. A new
-//! field of an entry thereby becomes a field of the resource.
+//! The schema of a resource's `spec`, from the schema that its config entry has in the REST API. Kubernetes checks types
+//! only: the servers judge the values, and the controller reports their answer in the status.
 
-use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 use weft_model::config_entry::Kind;
-use weft_model::decode::shape::{Asked, Tracer};
 
-/// The fields that only the servers set.
-const LEFT_OUT: [&str; 4] = ["Legacy", "Progress", "Promotions", "ParsedFromCheck"];
+use crate::testing::repository;
+
+static SCHEMAS: LazyLock<Value> = LazyLock::new(|| {
+    let text = std::fs::read_to_string(repository().join("api/src/openapi/components.json")).unwrap();
+    serde_json::from_str(&text).unwrap()
+});
+
+/// The enums that released definitions check. A further one would refuse resources that clusters have stored.
+const CHECKED_ENUMS: [&str; 3] = ["Action", "DefaultAction", "ProxyMode"];
 
 pub(super) fn of(kind: Kind) -> Value {
-    let mut schema = at(kind.shape(), &[]);
+    let mut schema = structural(&SCHEMAS[format!("{kind:?}")]);
+    schema["properties"].as_object_mut().unwrap().shift_remove("kind");
+
     if kind == Kind::ServiceIntentions {
         let fields = schema["properties"].as_object_mut().unwrap();
         let name = fields.shift_remove("name").unwrap();
         fields.shift_insert(
             0,
             "destination".to_owned(),
-            json!({"type": "object", "properties": {"name": name, "namespace": name}}),
+            json!({"type": "object", "properties": {"name": name, "namespace": {"type": "string"}}}),
         );
     }
     // The decoder joins these namespaces with the name beside them, so no type has the field.
@@ -33,24 +41,50 @@ pub(super) fn of(kind: Kind) -> Value {
     schema
 }
 
-fn at(tracer: Tracer, path: &[&'static str]) -> Value {
-    let below = |step| at(tracer, &[path, &[step]].concat());
-    match tracer(path).unwrap_or_else(|| panic!("the type asks for nothing at {path:?}")) {
-        Asked::Plain(schema) => schema,
-        Asked::List => json!({"type": "array", "items": below("")}),
-        Asked::Map => match below("") {
-            any if any["type"].is_null() => json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true}),
-            values => json!({"type": "object", "additionalProperties": values}),
-        },
-        Asked::Fields(names) => {
-            // The aliases of a field differ in case and underscores only.
-            let mut seen = BTreeSet::new();
-            let names = names
-                .iter()
-                .filter(|name| !LEFT_OUT.contains(name) && seen.insert(name.to_lowercase().replace('_', "")));
-            json!({"type": "object", "properties": names.map(|name| (camel_case(name), below(name))).collect::<Map<_, _>>()})
+/// A schema in the form that Kubernetes requires: without references, and with one type for each value.
+fn structural(schema: &Value) -> Value {
+    let mut result = if schema["anyOf"][1]["type"] == "null" {
+        structural(&schema["anyOf"][0])
+    } else if let Some(name) = target(schema) {
+        let mut named = structural(&SCHEMAS[name]);
+        if CHECKED_ENUMS.contains(&name) {
+            named["enum"] = SCHEMAS[name]["enum"].clone();
         }
+        named
+    } else {
+        of_type(schema)
+    };
+
+    if let Some(description) = schema.get("description") {
+        result["description"] = description.clone();
     }
+    result
+}
+
+fn of_type(schema: &Value) -> Value {
+    let values = &schema["additionalProperties"];
+    match schema["type"].as_str().or(schema["type"][0].as_str()) {
+        None => json!({"x-kubernetes-preserve-unknown-fields": true}),
+        Some("array") => json!({"type": "array", "items": structural(&schema["items"])}),
+        Some("object") if schema["properties"].is_object() => json!({"type": "object", "properties": fields(schema)}),
+        Some("object") if values.is_object() => json!({"type": "object", "additionalProperties": structural(values)}),
+        Some("object") => json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true}),
+        Some("integer") if schema["maximum"] == 65535 => json!({"type": "integer", "minimum": 0, "maximum": 65535}),
+        Some("integer") if schema["minimum"] == 0 => json!({"type": "integer", "minimum": 0}),
+        Some(other) => json!({"type": other}),
+    }
+}
+
+/// The fields that the author of a resource sets. The namespace of its entry is that of the resource.
+fn fields(schema: &Value) -> Map<String, Value> {
+    let is_written =
+        |field: &Value| field["readOnly"] != true && !matches!(target(field), Some("Namespace" | "Partition"));
+    let written = schema["properties"].as_object().unwrap().iter().filter(|(_, field)| is_written(field));
+    written.map(|(name, field)| (camel_case(name), structural(field))).collect()
+}
+
+fn target(schema: &Value) -> Option<&str> {
+    schema["$ref"].as_str()?.rsplit('/').next()
 }
 
 /// `TLSMinVersion` becomes `tlsMinVersion`, as in Consul's resources.

@@ -2,13 +2,14 @@
 //! derived from it contain each new field.
 
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
-use weft_codec::{Error, Hint, Integer, Source, Token};
+use weft_codec::{Error, Hint, Source, Token};
 
 /// What a type expects at a path.
 pub enum Asked {
-    /// A value without parts, with its schema in OpenAPI's form.
-    Plain(Value),
+    /// A value without parts.
+    Plain {
+        is_flag: bool,
+    },
     /// A block with these fields, and their aliases.
     Fields(&'static [&'static str]),
     List,
@@ -58,16 +59,17 @@ impl Source for Probe<'_> {
             (Hint::List, None) => Asked::List,
             (Hint::Map, None) => Asked::Map,
             (Hint::Struct(_, fields), None) => Asked::Fields(fields),
-            (Hint::Any(_) | Hint::Tuple, _) => Asked::Plain(json!({"x-kubernetes-preserve-unknown-fields": true})),
-            (Hint::Bool, _) => Asked::Plain(json!({"type": "boolean"})),
-            (Hint::Integer(integer), _) => Asked::Plain(match integer {
-                Integer { is_signed: true, .. } => json!({"type": "integer"}),
-                Integer { bits: 16, .. } => json!({"type": "integer", "minimum": 0, "maximum": 65535}),
-                Integer { .. } => json!({"type": "integer", "minimum": 0}),
-            }),
-            (Hint::Float, _) => Asked::Plain(json!({"type": "number"})),
-            (Hint::String | Hint::Bytes, _) => Asked::Plain(json!({"type": "string"})),
-            (Hint::Enum(variants), _) => Asked::Plain(json!({"type": "string", "enum": variants})),
+            (Hint::Bool, _) => Asked::Plain { is_flag: true },
+            (
+                Hint::Any(_)
+                | Hint::Tuple
+                | Hint::Integer(_)
+                | Hint::Float
+                | Hint::String
+                | Hint::Bytes
+                | Hint::Enum(_),
+                _,
+            ) => Asked::Plain { is_flag: false },
         };
 
         // Only an error stops the type from reading further.

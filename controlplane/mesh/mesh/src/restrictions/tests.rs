@@ -20,7 +20,7 @@ fn leaves(tracer: Tracer, path: &[&'static str]) -> Vec<Vec<&'static str>> {
     match tracer(path).unwrap() {
         // Upstreams have a section of their own, and only servers write `Legacy`, `Progress` and `Promotions`.
         _ if matches!(path, ["Upstreams" | "Progress" | "Promotions"] | [.., "Legacy"]) => vec![path.to_vec()],
-        Asked::Plain(_) => vec![path.to_vec()],
+        Asked::Plain { .. } => vec![path.to_vec()],
         Asked::List | Asked::Map => below(""),
         Asked::Fields(names) => names.iter().copied().flat_map(below).collect(),
     }
@@ -114,13 +114,13 @@ fn a_write_with_a_refused_field_gets_an_error_that_names_it() {
     for (section, tracer) in types() {
         let is_refused = |steps: &Vec<&str>| TABLE[section].contains(&(written(steps), "refused"));
         for steps in leaves(tracer, &[]).into_iter().filter(is_refused) {
-            let is_flag = matches!(tracer(&steps).unwrap(), Asked::Plain(schema) if schema["type"] == "boolean");
+            let is_flag = matches!(tracer(&steps).unwrap(), Asked::Plain { is_flag: true });
             let mut document = if is_flag { json!(true) } else { json!("7") };
             for (position, step) in steps.iter().enumerate().rev() {
                 document = match tracer(&steps[..position]).unwrap() {
                     Asked::List => json!([document]),
                     Asked::Map => json!({ "*": document }),
-                    Asked::Fields(_) | Asked::Plain(_) => json!({ *step: document }),
+                    Asked::Fields(_) | Asked::Plain { .. } => json!({ *step: document }),
                 };
             }
             if section == EXT_AUTHZ {
