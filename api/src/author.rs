@@ -1,10 +1,8 @@
 //! The author of a request's writes, and the note that a client may add to them. Both are stored in the log entry.
 
 use http::{HeaderMap, HeaderName};
-use weft_host::access::BearerName;
 use weft_host::cut;
 use weft_model::Author;
-use weft_state::StateView;
 
 use crate::call::ApiCall;
 use crate::query::Query;
@@ -22,12 +20,7 @@ impl ApiCall {
             let name = self.caller.map_or_else(|| "unix socket".to_owned(), |address| address.to_string());
             return Author { accessor: String::new(), name };
         };
-        let token = match bearer.name {
-            BearerName::Token(accessor) => StateView::new(&state).token(accessor),
-            BearerName::Recovery => None,
-        };
-        let name = token.map(|token| cut(&token.value.description)).unwrap_or_default();
-        Author { accessor: bearer.name.accessor(), name }
+        Author { accessor: bearer.name.accessor(), name: bearer.label.name().to_owned() }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::route::Access::{AclRead, AclWrite, AgentWrite, Open, Own};
 use crate::route::Verb::{Delete, Post, Put};
 use crate::route::{Form, Route};
 use crate::v1::acl::{
-    auth_method, authorize, binding_rule, bootstrap, login, policy, replication, role, templated_policy, token,
+    auth_method, authorize, binding_rule, bootstrap, login, oidc, policy, replication, role, templated_policy, token,
     translate,
 };
 use crate::v1::agent;
@@ -23,6 +23,17 @@ pub(super) const ROUTES: &[Route] = &[
         .body("AclLoginRequest")
         .answers("AclToken")
         .about("Log in through an auth method and get a token"),
+    Route::act(Post, "/v1/acl/oidc/auth-url", Open, Refused, task!(oidc::auth_url))
+        .body("OidcAuthUrlRequest")
+        .answers("OidcAuthUrl")
+        .about("Begin a login with a browser: get the address of the OpenID provider's page"),
+    Route::act(Post, "/v1/acl/oidc/callback", Open, Refused, task!(oidc::callback))
+        .body("OidcCallbackRequest")
+        .answers("AclToken")
+        .about("Finish a login with a browser: exchange the provider's code for a token"),
+    Route::look("/v1/internal/ui/oidc-auth-methods", Open, Refused, oidc::methods)
+        .answers("OidcAuthMethods")
+        .about("List the names of the auth methods for a login with a browser"),
     Route::act(Post, "/v1/acl/logout", Own, Refused, task!(login::logout))
         .params(&[super::REVOKE])
         .about("Log out: delete the request's token, which a login created"),

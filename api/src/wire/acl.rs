@@ -81,6 +81,9 @@ pub struct TokenRow {
     pub local: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
+    /// Who has logged in, for the token of a login. Not part of Consul.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub person: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration_time: Option<String>,
     pub create_time: String,
@@ -122,6 +125,7 @@ impl TokenRow {
             identities: (&value.identities).into(),
             local: value.local,
             auth_method: value.auth_method.clone(),
+            person: value.person.clone(),
             expiration_time: value.expires.map(rfc3339),
             create_time: rfc3339(value.created),
             hash: hash(&(&value.description, &value.policies, &value.roles, &value.identities)),
@@ -269,6 +273,25 @@ impl MethodRow {
             modify_index: method.modify_index,
         }
     }
+}
+
+/// Where a login with a browser continues.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OidcAuthUrl {
+    /// The address of the provider's page, to open in a browser.
+    #[serde(rename = "AuthURL")]
+    pub auth_url: String,
+}
+
+/// An auth method with which people log in through a browser.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OidcMethodRow {
+    /// The name of the auth method.
+    pub name: String,
+    /// The name to show on a button; may be empty.
+    pub display_name: String,
 }
 
 /// A binding rule.

@@ -10,7 +10,7 @@ use tower::ServiceExt as _;
 use uuid::Uuid;
 use weft_host::access::{
     AccessControl, AccessOff, AgentToken, AuthMethodError, Bearer, BearerName, LoginError, NoServer, SetTokenError,
-    UnknownToken, Verified,
+    TokenLabel, UnknownToken, Verified,
 };
 use weft_host::forwarded::OnBehalf;
 use weft_model::acl::{AclOp, AuthMethod, Authorizer, Fallback, Rules, Token, TokenForm};
@@ -66,9 +66,9 @@ impl AccessControl for OneToken {
         false
     }
 
-    fn bearer(&self, _: &Secret, _: &State) -> Result<Bearer, UnknownToken> {
+    fn bearer(&self, _: &Secret, state: &State) -> Result<Bearer, UnknownToken> {
         let authorizer = Arc::new(Authorizer::new(Rules::default(), Fallback::Off));
-        Ok(Bearer { authorizer, name: BearerName::Token(ACCESSOR) })
+        Ok(Bearer { authorizer, name: BearerName::Token(ACCESSOR), label: Arc::new(TokenLabel::of(state, ACCESSOR)) })
     }
 
     fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, Result<(), NoServer>> {

@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 use weft_model::GoDuration;
 use weft_model::acl::{AclOp, AuthMethod};
 use weft_model::decode::DefaultPartition;
+use weft_model::feature::SINGLE_SIGN_ON;
 use weft_model::revocation::Deletion;
 use weft_state::StateView;
 
@@ -76,6 +77,9 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
         keep_hidden(&mut method.config, &former.value.config);
     }
 
+    if method.is_oidc() && state.level() < SINGLE_SIGN_ON {
+        return Err(call.too_early("single sign-on", SINGLE_SIGN_ON));
+    }
     method.validate(call.host.store.current().level()).map_err(ApiError::failed)?;
     let fault = |text: String| ApiError::failed(format!("Invalid Auth Method: {text}"));
     let method = call.host.access.check_method(method, &state).map_err(|error| fault(error.to_string()))?;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
-use weft_host::access::{LoginError, binding};
+use weft_host::access::{LoginError, Verified, binding};
 use weft_host::documents::acl::LoginRequest;
 use weft_host::now;
 use weft_model::ErrorCode;
-use weft_model::acl::{AclOp, Token, TokenForm, TokenLocality};
+use weft_model::acl::{AclOp, AuthMethod, Token, TokenForm, TokenLocality};
+use weft_model::feature::SINGLE_SIGN_ON;
 use weft_model::revocation::Deletion;
 use weft_state::{StateView, secret_hash};
 
@@ -17,7 +18,7 @@ use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::v1::connect::revocation;
 
-const DECODE_FAILED: &str = "Bad request: Failed to decode request body";
+pub(super) const DECODE_FAILED: &str = "Bad request: Failed to decode request body";
 const META_MAX: usize = 64;
 
 /// Creates a token for an identity that the auth method verifies and that at least one binding rule matches.
@@ -29,19 +30,34 @@ pub(crate) async fn login(call: ApiCall) -> ApiResult {
         )));
     }
 
-    let state = call.caught_up().await?;
-    let method = StateView::new(&state).auth_method(&request.auth_method);
-    let method = method.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?.value;
-    let verified = call.host.access.verify((*method).clone(), request.bearer_token).await;
+    let method = method(&call, &request.auth_method).await?;
+    let verified = call.host.access.verify(method.clone(), request.bearer_token).await;
     let verified = verified.map_err(|error| refused(&call, &method.name, error))?;
+    create_token(&call, &method, &verified, &request.meta).await
+}
 
+/// The auth method that a login names.
+pub(super) async fn method(call: &ApiCall, name: &str) -> Result<AuthMethod, ApiError> {
+    let state = call.caught_up().await?;
+    let method = StateView::new(&state).auth_method(name);
+    let method = method.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
+    Ok(AuthMethod::clone(&method.value))
+}
+
+/// Creates the token of a verified identity, with what the binding rules grant.
+pub(super) async fn create_token(
+    call: &ApiCall,
+    method: &AuthMethod,
+    verified: &Verified,
+    meta: &BTreeMap<String, String>,
+) -> ApiResult {
     let created = now();
     let mut granted = Token {
         accessor: Uuid::new_v4(),
-        description: description(&request.meta),
+        description: description(meta),
         local: method.token_locality != TokenLocality::Global,
         auth_method: method.name.clone(),
-        expires: Some(method.max_token_ttl).filter(|ttl| !ttl.is_zero()).map(|ttl| created.plus(ttl.0)),
+        expires: method.token_ttl().map(|ttl| created.plus(ttl)),
         created,
         ..Token::default()
     };
@@ -50,19 +66,23 @@ pub(crate) async fn login(call: ApiCall) -> ApiResult {
     let state = call.host.store.current();
     for rule in StateView::new(&state).binding_rules() {
         if rule.value.auth_method == method.name {
-            binding::grant(&rule.value, &verified, call.host.agent.node.datacenter.as_str(), &mut granted);
+            binding::grant(&rule.value, verified, call.host.agent.node.datacenter.as_str(), &mut granted);
         }
     }
 
+    if state.level() >= SINGLE_SIGN_ON {
+        granted.person.clone_from(&verified.person);
+    }
+
     let secret = Uuid::new_v4().to_string();
-    secret::set(&call, &mut granted, &secret)?;
+    secret::set(call, &mut granted, &secret)?;
     let accessor = granted.accessor;
-    propose(&call, AclOp::TokenSet { token: Box::new(granted), form: TokenForm::Login }).await?;
-    tracing::info!(target: "weft::audit", %accessor, method = method.name, "logged in");
-    token::written(&call, accessor, secret)
+    propose(call, AclOp::TokenSet { token: Box::new(granted), form: TokenForm::Login }).await?;
+    tracing::info!(target: "weft::audit", %accessor, method = method.name, person = verified.person, "logged in");
+    token::written(call, accessor, secret)
 }
 
-fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiError {
+pub(super) fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiError {
     let (LoginError::Denied(text) | LoginError::Failed(text)) = &error;
     tracing::info!(
         target: "weft::audit",

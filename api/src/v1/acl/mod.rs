@@ -6,6 +6,7 @@ pub(crate) mod binding_rule;
 pub(crate) mod body;
 pub(crate) mod bootstrap;
 pub(crate) mod login;
+pub(crate) mod oidc;
 pub(crate) mod policy;
 pub(crate) mod replication;
 pub(crate) mod role;

@@ -23,11 +23,13 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use weft_ca::seal::Keyring;
 use weft_host::access::{
-    AccessControl, AgentToken, AuthMethodError, Bearer, BearerName, LoginError, NoServer, SetTokenError, UnknownToken,
-    Verified,
+    AccessControl, AgentToken, AuthMethodError, Bearer, BearerName, LoginError, NoServer, OidcError, OidcLogin,
+    SetTokenError, TokenLabel, UnknownToken, Verified,
 };
+use weft_host::documents::acl::{OidcAuthUrlRequest, OidcCallbackRequest};
 use weft_model::acl::{AuthMethod, Authorizer, Fallback, NamedResource, Rule, RulePolicy, Rules, SecretHash, Token};
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
@@ -44,6 +46,9 @@ use weft_host::now;
 /// The file in the data directory that allows the ACL system to be bootstrapped again. It contains the reset index from
 /// the error message of the refused bootstrap.
 const RESET_FILE: &str = "acl-bootstrap-reset";
+
+/// How many requests may wait for OpenID providers. Anybody can send one.
+const OIDC_REQUESTS_MAX: usize = 128;
 
 /// The agent's ACL system, which resolves tokens to permissions. Cheap to clone.
 #[derive(Clone)]
@@ -67,6 +72,7 @@ struct Shared {
     down: DownPolicy,
     /// The keys that encrypt the secrets of auth methods.
     seal_keys: Keyring,
+    oidc_requests: Semaphore,
 }
 
 impl Acl {
@@ -100,6 +106,7 @@ impl Acl {
                 token_ttl,
                 down: config.acl.down_policy,
                 seal_keys: config.ca_seal_keys.clone(),
+                oidc_requests: Semaphore::new(OIDC_REQUESTS_MAX),
             }),
         })
     }
@@ -158,7 +165,9 @@ impl Acl {
         let shared = &*self.shared;
         match remote.known(&hash) {
             Some(Some(known)) if known.expires.is_some_and(|expires| expires <= now()) => Err(UnknownToken),
-            Some(Some(Known { accessor, rules, .. })) => Ok(self.with_rules(accessor, rules)),
+            Some(Some(Known { accessor, rules, label, .. })) => {
+                Ok(self.with_rules(accessor, rules, label.unwrap_or_default()))
+            }
             Some(None) if hash == shared.anonymous => Ok(anonymous(shared.fallback)),
             Some(None) => Err(UnknownToken),
             // No server was reachable: apply `acl.down_policy`.
@@ -187,20 +196,26 @@ impl Acl {
         if grant.expires.is_some_and(|expires| expires <= now()) {
             return Err(UnknownToken);
         }
-        let found = self.with_rules(grant.accessor, grant.rules);
+        let found = self.with_rules(grant.accessor, grant.rules, TokenLabel::of(state, grant.accessor));
         shared.cache.lock().put(hash, state.acl_changed_at(), found.clone(), grant.expires);
         Ok(found)
     }
 
     /// A token whose rules cannot be read has no permissions.
-    fn with_rules(&self, accessor: uuid::Uuid, rules: Option<Rules>) -> Bearer {
+    fn with_rules(&self, accessor: uuid::Uuid, rules: Option<Rules>, label: TokenLabel) -> Bearer {
         let fallback = if rules.is_some() { self.shared.fallback } else { Fallback::Deny };
-        bearer(rules.unwrap_or_default(), fallback, BearerName::Token(accessor))
+        Bearer { label: Arc::new(label), ..bearer(rules.unwrap_or_default(), fallback, BearerName::Token(accessor)) }
+    }
+
+    fn oidc_permit(&self) -> Result<SemaphorePermit<'_>, OidcError> {
+        let busy =
+            |_| OidcError::Failed(format!("{OIDC_REQUESTS_MAX} logins are waiting for their provider: try again"));
+        self.shared.oidc_requests.try_acquire().map_err(busy)
     }
 }
 
 fn bearer(rules: Rules, fallback: Fallback, name: BearerName) -> Bearer {
-    Bearer { authorizer: Arc::new(Authorizer::new(rules, fallback)), name }
+    Bearer { authorizer: Arc::new(Authorizer::new(rules, fallback)), name, label: Arc::default() }
 }
 
 /// The anonymous token without any policy.
@@ -291,6 +306,24 @@ impl AccessControl for Acl {
 
     fn verify(&self, method: AuthMethod, bearer: Secret) -> BoxFuture<'_, Result<Verified, LoginError>> {
         async move { auth_methods::verify(&self.shared.seal_keys, &method, &bearer).await }.boxed()
+    }
+
+    fn begin_oidc(&self, method: AuthMethod, request: OidcAuthUrlRequest) -> BoxFuture<'_, Result<String, OidcError>> {
+        Box::pin(async move {
+            let _permit = self.oidc_permit()?;
+            auth_methods::oidc::begin(&self.shared.seal_keys, &method, request, now()).await
+        })
+    }
+
+    fn finish_oidc(
+        &self,
+        method: AuthMethod,
+        request: OidcCallbackRequest,
+    ) -> BoxFuture<'_, Result<OidcLogin, OidcError>> {
+        Box::pin(async move {
+            let _permit = self.oidc_permit()?;
+            auth_methods::oidc::finish(&self.shared.seal_keys, &method, request, now()).await
+        })
     }
 }
 

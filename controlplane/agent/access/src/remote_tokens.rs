@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use uuid::Uuid;
 use weft_base::recent::Recent;
+use weft_host::access::TokenLabel;
 use weft_model::Timestamp;
 use weft_model::acl::{Rules, SecretHash};
 use weft_model::secret::Secret;
@@ -33,6 +34,9 @@ pub struct Known {
     /// The token's expiration time, which also ends the use of a cached answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
+    /// Older servers send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<TokenLabel>,
 }
 
 /// The error of the transport through which a [`TokenSource`] asks the servers.
@@ -141,8 +145,12 @@ mod tests {
     impl TokenSource for Servers {
         fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, ResolveError>> {
             self.asked.fetch_add(1, Ordering::SeqCst);
-            let known =
-                (token.reveal() == "good").then(|| Known { accessor: uuid::Uuid::nil(), rules: None, expires: None });
+            let known = (token.reveal() == "good").then(|| Known {
+                accessor: uuid::Uuid::nil(),
+                rules: None,
+                expires: None,
+                label: None,
+            });
             ready(if self.down.load(Ordering::SeqCst) { Err("down".into()) } else { Ok(known) }).boxed()
         }
     }
@@ -201,7 +209,7 @@ mod tests {
     fn tokens_in_use_outlast_a_full_cache_and_an_outage_and_unused_ones_end() {
         let remote = RemoteTokens::new(Arc::new(Servers::default()), TTL, DownPolicy::ExtendCache);
         let hash = |number: usize| weft_state::secret_hash(&number.to_string().as_str().into());
-        let valid = || Ok(Some(Known { accessor: Uuid::nil(), rules: None, expires: None }));
+        let valid = || Ok(Some(Known { accessor: Uuid::nil(), rules: None, expires: None, label: None }));
         let start = weft_host::now();
         for number in 0..=ENTRIES_MAX {
             remote.record(hash(number), valid(), start);

@@ -81,7 +81,7 @@ impl Envelope {
 pub struct Author {
     /// The accessor ID of the author's ACL token, or `anonymous`; empty without ACLs and for duties of the leader.
     pub accessor: String,
-    /// The description that the author's ACL token had at the time of the write. Without an accessor ID, the client's
+    /// The person of the author's ACL token, or else its description at the time. Without an accessor ID, the client's
     /// address or the name of the leader's periodic task.
     pub name: String,
 }

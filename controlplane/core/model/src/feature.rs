@@ -158,6 +158,9 @@ pub const PRUNING: u32 = VERSION_0_4;
 /// The feature level from which the state remembers who has called whom.
 pub const REMEMBERED_EDGES: u32 = VERSION_0_4;
 
+/// The feature level from which tokens name their person, and auth methods may be of the type `oidc`.
+pub const SINGLE_SIGN_ON: u32 = VERSION_0_4;
+
 /// The feature level from which groups of machines share a join token, and a joined machine can get further services.
 pub const MACHINE_GROUPS: u32 = VERSION_0_4;
 
@@ -342,6 +345,12 @@ pub const FEATURES: &[Feature] = &[
             let Command::Acl(op) = command else { return false };
             matches!(&**op, AclOp::Machine(op) if op.level() >= MACHINE_GROUPS)
         },
+    },
+    // The copy of a token needs no level: apply drops its person, as older servers do.
+    Feature {
+        level: SINGLE_SIGN_ON,
+        name: "single sign-on",
+        is_written_by: |command| matches!(command, Command::Acl(op) if op.has_single_sign_on()),
     },
     Feature {
         level: BACKUPS,

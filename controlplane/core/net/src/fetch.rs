@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
-use hyper::{Method, Request, Uri};
+use hyper::{Method, Request, Response, Uri};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::Value;
@@ -59,7 +59,14 @@ pub async fn post(url: &str, ca: &str, token: &Secret, body: &Value) -> Result<B
     with_timeout(url, exchange(Method::POST, url, ca, Some(token), body.to_string().into())).await
 }
 
-async fn with_timeout(url: &str, exchange: impl Future<Output = Result<Bytes, Failure>>) -> Result<Bytes, FetchError> {
+/// Sends any request, and returns the response whatever its status.
+pub async fn send(request: Request<Vec<u8>>, ca: &str) -> Result<Response<Vec<u8>>, FetchError> {
+    let url = request.uri().to_string();
+    let response = with_timeout(&url, round_trip(request.map(Bytes::from), ca)).await?;
+    Ok(response.map(Vec::from))
+}
+
+async fn with_timeout<T>(url: &str, exchange: impl Future<Output = Result<T, Failure>>) -> Result<T, FetchError> {
     match timeout(TIMEOUT, exchange).await {
         Ok(Ok(body)) => Ok(body),
         Ok(Err(error)) => Err(FetchError::Request { url: url.to_owned(), error }),
@@ -78,14 +85,22 @@ async fn exchange(method: Method, url: &str, ca: &str, token: Option<&Secret>, b
         value.set_sensitive(true);
         request = request.header(AUTHORIZATION, value);
     }
-    let trust = if ca.is_empty() { Trust::System } else { Trust::Pem(ca) };
-    let tls = Box::pin(async move { tls::client(trust).await.map_err(|error| error.to_string()) });
-    let options = Options { dialer: Dialer::Plain, server_name: "", tls };
-    let response = http_client::send(request.body(Full::from(body))?, options).await?;
+
+    let response = round_trip(request.body(body)?, ca).await?;
     if !response.status().is_success() {
         return Err(format!("unexpected HTTP status {}", response.status()).into());
     }
-    Ok(Limited::new(response.into_body(), ANSWER_MAX_BYTES).collect().await?.to_bytes())
+    Ok(response.into_body())
+}
+
+async fn round_trip(request: Request<Bytes>, ca: &str) -> Result<Response<Bytes>, Failure> {
+    let trust = if ca.is_empty() { Trust::System } else { Trust::Pem(ca) };
+    let tls = Box::pin(async move { tls::client(trust).await.map_err(|error| error.to_string()) });
+    let options = Options { dialer: Dialer::Plain, server_name: "", tls };
+
+    let (head, body) = http_client::send(request.map(Full::new), options).await?.into_parts();
+    let body = Limited::new(body, ANSWER_MAX_BYTES).collect().await?.to_bytes();
+    Ok(Response::from_parts(head, body))
 }
 
 /// Why a document could not be fetched.

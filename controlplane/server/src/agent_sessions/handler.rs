@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use weft_access::{Acl, Known};
 use weft_agent_link::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
 use weft_checks::CheckResult;
-use weft_host::access::{AccessControl as _, Bearer, UnknownToken};
+use weft_host::access::{AccessControl as _, Bearer, TokenLabel, UnknownToken};
 use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::coordinates::Coordinates;
 use weft_membership::heartbeats::LastSeen;
@@ -234,7 +234,10 @@ impl AgentHandler {
             drop(timeout(CATCH_UP_MAX, self.raft.read_index()).await);
             grant = self.acl.grant(token, &self.store.current());
         }
-        grant.map(|grant| Known { accessor: grant.accessor, rules: grant.rules, expires: grant.expires })
+
+        let grant = grant?;
+        let label = Some(TokenLabel::of(&self.store.current(), grant.accessor));
+        Some(Known { accessor: grant.accessor, rules: grant.rules, expires: grant.expires, label })
     }
 
     fn require(&self, token: &Secret, state: &State, need: &Permission) -> Result<(), AgentError> {

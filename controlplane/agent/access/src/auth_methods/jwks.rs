@@ -45,34 +45,49 @@ pub(super) async fn of(source: &KeySource) -> Result<Signers, LoginError> {
             Ok(Signers { keys: Key::read_set(&text).map_err(failed)?, issuer: None })
         }
         KeySource::Discovery { url, ca } => {
-            let issuer = url.trim_end_matches('/');
-            let text = fetch::get(&format!("{issuer}/.well-known/openid-configuration"), ca).await.map_err(failed)?;
-            let document: Discovery = weft_codec::json::from_slice(&text)
-                .map_err(|error| failed(format!("error reading {issuer}: {error}")))?;
-
-            if !is_same_issuer(&document.issuer, issuer) {
-                return Err(failed(format!(
-                    "the discovery document of {issuer} has another issuer: {:?}",
-                    document.issuer
-                )));
-            }
-            if issuer.starts_with("https:") && !document.jwks_uri.starts_with("https:") {
-                return Err(failed(format!(
-                    "the discovery document of {issuer} has a jwks_uri that is not an https URL: {:?}",
-                    document.jwks_uri
-                )));
-            }
-
-            let text = fetch::get(&document.jwks_uri, ca).await.map_err(failed)?;
-            Ok(Signers { keys: Key::read_set(&text).map_err(failed)?, issuer: Some(document.issuer) })
+            let document = discover(url, ca).await.map_err(failed)?;
+            document.signers(ca).await.map_err(failed)
         }
     }
 }
 
+/// Fetches the discovery document of an issuer.
+pub(super) async fn discover(url: &str, ca: &str) -> Result<Discovery, String> {
+    let issuer = url.trim_end_matches('/');
+    let text = fetch::get(&format!("{issuer}/.well-known/openid-configuration"), ca).await?;
+    let document: Discovery =
+        weft_codec::json::from_slice(&text).map_err(|error| format!("error reading {issuer}: {error}"))?;
+
+    if !is_same_issuer(&document.issuer, issuer) {
+        return Err(format!("the discovery document of {issuer} has another issuer: {:?}", document.issuer));
+    }
+    if issuer.starts_with("https:") && !document.jwks_uri.starts_with("https:") {
+        return Err(format!(
+            "the discovery document of {issuer} has a jwks_uri that is not an https URL: {:?}",
+            document.jwks_uri
+        ));
+    }
+    Ok(document)
+}
+
+/// An OIDC discovery document. Issuers of tokens for workloads have no endpoints.
 #[derive(Debug, Deserialize)]
-struct Discovery {
-    issuer: String,
+pub(super) struct Discovery {
+    pub(super) issuer: String,
     jwks_uri: String,
+    pub(super) authorization_endpoint: Option<String>,
+    pub(super) token_endpoint: Option<String>,
+    pub(super) userinfo_endpoint: Option<String>,
+    pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
+}
+
+impl Discovery {
+    /// Fetches the issuer's current keys.
+    pub(super) async fn signers(&self, ca: &str) -> Result<Signers, String> {
+        let text = fetch::get(&self.jwks_uri, ca).await?;
+        let keys = Key::read_set(&text).map_err(|error| error.to_string())?;
+        Ok(Signers { keys, issuer: Some(self.issuer.clone()) })
+    }
 }
 
 fn failed(reason: impl Into<String>) -> LoginError {

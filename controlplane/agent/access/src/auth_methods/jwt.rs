@@ -13,7 +13,7 @@ use weft_net::fetch;
 use super::jwks::{KeySource, Signers, is_same_issuer};
 use super::method_config::MethodConfig;
 
-const KNOWN: [&str; 16] = [
+pub(super) const KNOWN: [&str; 16] = [
     "JWTValidationPubKeys",
     "JWKSURL",
     "JWKSCACert",
@@ -54,8 +54,11 @@ pub(super) struct JwtConfig {
 
 impl JwtConfig {
     pub(super) fn read(config: &Map<String, Value>) -> Result<Self, String> {
-        let config = MethodConfig::new(config, &KNOWN)?;
-        let source = source(&config)?;
+        Self::of(&MethodConfig::new(config, &KNOWN)?)
+    }
+
+    pub(super) fn of(config: &MethodConfig<'_>) -> Result<Self, String> {
+        let source = source(config)?;
         let algorithms = config.texts("JWTSupportedAlgs")?;
         if let Some(unknown) = algorithms.iter().find(|name| !ALGORITHMS.contains(&name.as_str())) {
             return Err(format!("Invalid supported algorithm: {unknown}"));
@@ -77,7 +80,11 @@ impl JwtConfig {
     pub(super) fn variables(&self) -> Verified {
         let value = |(_, name): &(String, String)| (format!("value.{name}"), String::new());
         let list = |(_, name): &(String, String)| (format!("list.{name}"), Vec::new());
-        Verified { values: self.claims.iter().map(value).collect(), lists: self.list_claims.iter().map(list).collect() }
+        Verified {
+            values: self.claims.iter().map(value).collect(),
+            lists: self.list_claims.iter().map(list).collect(),
+            ..Verified::default()
+        }
     }
 }
 
@@ -121,6 +128,16 @@ pub(super) fn verify(
     token: &Secret,
     now: Timestamp,
 ) -> Result<Verified, LoginError> {
+    identity(settings, &valid_token(settings, signers, token, now)?.claims)
+}
+
+/// Parses a JWT, and checks its signature, times, issuer and audience.
+pub(super) fn valid_token<'a>(
+    settings: &JwtConfig,
+    signers: &Signers,
+    token: &'a Secret,
+    now: Timestamp,
+) -> Result<Token<'a>, LoginError> {
     let failed = |text: &str| LoginError::Failed(text.to_owned());
     let token = token.reveal();
     if token.is_empty() {
@@ -135,7 +152,25 @@ pub(super) fn verify(
         return Err(failed("error verifying token signature: no known key successfully validated the token signature"));
     }
     check_claims(settings, signers, &token, now.seconds()).map_err(LoginError::Failed)?;
-    Ok(Verified { values: values(settings, &token.claims)?, lists: lists(settings, &token.claims)? })
+    Ok(token)
+}
+
+/// Maps verified claims to the variables of binding rules, and to a person.
+pub(super) fn identity(settings: &JwtConfig, claims: &Map<String, Value>) -> Result<Verified, LoginError> {
+    let values = values(settings, claims)?;
+    let person = person(&values, claims);
+    Ok(Verified { values, lists: lists(settings, claims)?, person })
+}
+
+/// The claim that is mapped to `person`, else a verified email address, else the subject. At many providers, users can
+/// choose all other names themselves.
+fn person(values: &BTreeMap<String, String>, claims: &Map<String, Value>) -> String {
+    let claim = |name: &str| claims.get(name).and_then(written);
+    let email = if claim("email_verified").as_deref() == Some("true") { claim("email") } else { None };
+
+    let names = [values.get("value.person").cloned(), email, claim("sub")];
+    let name = names.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_default();
+    weft_host::cut(&name.replace(char::is_control, " "))
 }
 
 /// Checks a JWT's validity period, issuer and audience against the settings of the auth method.
@@ -341,6 +376,19 @@ mod tests {
         assert_eq!(found.values["value.team"], "ops");
         assert_eq!(found.values["value.deep"], "7");
         assert_eq!(found.lists["list.groups"], ["a", "b"]);
+    }
+
+    #[test]
+    fn the_person_is_a_mapped_claim_a_verified_address_or_the_subject() {
+        let settings = configured(&Elliptic::new().pem(), json!({"ClaimMappings": {"upn": "person"}}));
+        for (claims, expected) in [
+            (json!({"sub": "7", "email": "a@x", "email_verified": true, "upn": "dana"}), "dana"),
+            (json!({"sub": "7", "email": "a@x", "email_verified": true}), "a@x"),
+            (json!({"sub": "7", "email": "a@x", "email_verified": false}), "7"),
+            (json!({"sub": "7\n8", "email": "a@x"}), "7 8"),
+        ] {
+            assert_eq!(identity(&settings, claims.as_object().unwrap()).unwrap().person, expected);
+        }
     }
 
     #[test]

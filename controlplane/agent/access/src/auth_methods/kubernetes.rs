@@ -130,7 +130,7 @@ fn read(status: &Value) -> Result<Verified, LoginError> {
     let uid = status["user"]["uid"].as_str().unwrap_or_default();
     let values = [("namespace", namespace), ("name", account), ("uid", uid)];
     let values = values.map(|(name, value)| (format!("serviceaccount.{name}"), value.to_owned()));
-    Ok(Verified { values: values.into(), ..Verified::default() })
+    Ok(Verified { values: values.into(), person: name.to_owned(), ..Verified::default() })
 }
 
 #[cfg(test)]

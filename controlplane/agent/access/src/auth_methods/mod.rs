@@ -4,6 +4,7 @@ mod jwks;
 mod jwt;
 mod kubernetes;
 mod method_config;
+pub(super) mod oidc;
 mod storage;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -16,6 +17,7 @@ use weft_model::secret::Secret;
 
 use jwt::JwtConfig;
 use kubernetes::KubernetesConfig;
+use oidc::OidcConfig;
 pub(super) use storage::stored;
 use weft_host::now;
 
@@ -23,6 +25,7 @@ fn check(method: &AuthMethod) -> Result<(), String> {
     method_config::check_spellings(&method.config)?;
     match method.kind.as_str() {
         "kubernetes" => KubernetesConfig::read(&method.config).map(drop),
+        "oidc" => OidcConfig::read(&method.config).map(drop),
         _ => JwtConfig::read(&method.config).map(drop),
     }
 }
@@ -31,6 +34,7 @@ fn check(method: &AuthMethod) -> Result<(), String> {
 pub(super) fn variables(method: &AuthMethod) -> Verified {
     match method.kind.as_str() {
         "kubernetes" => kubernetes::variables(),
+        "oidc" => OidcConfig::read(&method.config).map(|settings| settings.id_token.variables()).unwrap_or_default(),
         _ => JwtConfig::read(&method.config).map(|settings| settings.variables()).unwrap_or_default(),
     }
 }
@@ -43,6 +47,10 @@ pub(super) async fn verify(keys: &Keyring, method: &AuthMethod, bearer: &Secret)
         "kubernetes" => {
             let settings = KubernetesConfig::read(&method.config).map_err(LoginError::Failed)?;
             kubernetes::verify(&settings, bearer).await
+        }
+        // An ID token alone does not prove that its sender has just logged in.
+        "oidc" => {
+            Err(LoginError::Denied(format!("the auth method {} needs a browser, not a bearer token", method.name)))
         }
         _ => {
             let settings = JwtConfig::read(&method.config).map_err(LoginError::Failed)?;

@@ -165,6 +165,7 @@ mod tests {
         Verified {
             values: [("value.team".to_owned(), "ops".to_owned())].into(),
             lists: [("list.groups".to_owned(), vec!["dev".to_owned(), "web".to_owned()])].into(),
+            ..Verified::default()
         }
     }
 

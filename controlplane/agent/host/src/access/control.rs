@@ -12,6 +12,7 @@ use weft_model::secret::Secret;
 use weft_state::State;
 
 use super::{Bearer, BearerName};
+use crate::documents::acl::{OidcAuthUrlRequest, OidcCallbackRequest};
 
 /// The ACL system of an agent.
 pub trait AccessControl: Send + Sync {
@@ -58,6 +59,16 @@ pub trait AccessControl: Send + Sync {
 
     /// Verifies a login's bearer token with an auth method.
     fn verify(&self, method: AuthMethod, bearer: Secret) -> BoxFuture<'_, Result<Verified, LoginError>>;
+
+    /// Begins a login with a browser, and returns the address of the provider's page.
+    fn begin_oidc(&self, _: AuthMethod, _: OidcAuthUrlRequest) -> BoxFuture<'_, Result<String, OidcError>> {
+        futures::future::ready(Err(OidcError::Failed(ErrorCode::AclDisabled.into()))).boxed()
+    }
+
+    /// Exchanges the code that the provider has given to the browser for a verified identity.
+    fn finish_oidc(&self, _: AuthMethod, _: OidcCallbackRequest) -> BoxFuture<'_, Result<OidcLogin, OidcError>> {
+        futures::future::ready(Err(OidcError::Failed(ErrorCode::AclDisabled.into()))).boxed()
+    }
 }
 
 /// The error for an ACL token that does not exist or has expired.
@@ -115,6 +126,29 @@ pub enum AgentToken {
 pub struct Verified {
     pub values: BTreeMap<String, String>,
     pub lists: BTreeMap<String, Vec<String>>,
+    /// Who has logged in, for the history and the audit log.
+    pub person: String,
+}
+
+/// A finished login with a browser.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OidcLogin {
+    pub verified: Verified,
+    /// The `Meta` of the request that began the login.
+    pub meta: BTreeMap<String, String>,
+}
+
+/// Why a step of a login with a browser failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OidcError {
+    #[error("{field}: {reason}")]
+    Invalid { field: &'static str, reason: String },
+    /// The provider has refused the code, or its ID token is not valid for this login.
+    #[error("{0}")]
+    Denied(String),
+    /// The provider cannot be used.
+    #[error("{0}")]
+    Failed(String),
 }
 
 /// Why a login failed.
@@ -141,7 +175,7 @@ impl AccessControl for AccessOff {
 
     fn bearer(&self, _: &Secret, _: &State) -> Result<Bearer, UnknownToken> {
         let authorizer = Arc::new(Authorizer::new(Rules::default(), Fallback::Off));
-        Ok(Bearer { authorizer, name: BearerName::Token(Token::ANONYMOUS) })
+        Ok(Bearer { authorizer, name: BearerName::Token(Token::ANONYMOUS), label: Arc::default() })
     }
 
     fn prepare<'a>(&'a self, _: &'a Secret) -> BoxFuture<'a, Result<(), NoServer>> {

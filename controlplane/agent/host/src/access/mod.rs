@@ -4,7 +4,8 @@ mod bearer;
 pub mod binding;
 mod control;
 
-pub use bearer::{Bearer, BearerName};
+pub use bearer::{Bearer, BearerName, TokenLabel};
 pub use control::{
-    AccessControl, AccessOff, AgentToken, AuthMethodError, LoginError, NoServer, SetTokenError, UnknownToken, Verified,
+    AccessControl, AccessOff, AgentToken, AuthMethodError, LoginError, NoServer, OidcError, OidcLogin, SetTokenError,
+    UnknownToken, Verified,
 };

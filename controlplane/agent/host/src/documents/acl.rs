@@ -116,6 +116,8 @@ pub struct TokenBody {
     pub _create_index: Value,
     #[serde(skip_serializing)]
     pub _modify_index: Value,
+    #[serde(skip_serializing)]
+    pub _person: Value,
 }
 
 /// What differs in the clone of a token.
@@ -207,6 +209,45 @@ pub struct LoginRequest {
     /// The JWT that the auth method verifies.
     pub bearer_token: Secret,
     pub meta: BTreeMap<String, String>,
+    #[serde(skip_serializing)]
+    pub _namespace: Value,
+    #[serde(skip_serializing)]
+    pub _partition: DefaultPartition,
+}
+
+/// Begins a login with a browser.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OidcAuthUrlRequest {
+    /// The name of an auth method of the type `oidc`.
+    pub auth_method: String,
+    /// Where the provider sends the browser afterwards; one of the method's `AllowedRedirectURIs`.
+    #[serde(rename = "RedirectURI")]
+    pub redirect_uri: String,
+    /// A random value, such as a UUID, that the client keeps secret. Only a client that has it can finish the login.
+    pub client_nonce: Secret,
+    /// Metadata for the description of the token.
+    pub meta: BTreeMap<String, String>,
+    #[serde(skip_serializing)]
+    pub _namespace: Value,
+    #[serde(skip_serializing)]
+    pub _partition: DefaultPartition,
+}
+
+/// Finishes a login with a browser.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OidcCallbackRequest {
+    /// The auth method with which the login began.
+    pub auth_method: String,
+    /// The parameter `state` of the provider's redirect.
+    pub state: String,
+    /// The parameter `code` of the provider's redirect.
+    pub code: Secret,
+    /// The parameter `iss` of the provider's redirect, if it has one. Not part of Consul.
+    pub issuer: String,
+    /// The value with which the login began.
+    pub client_nonce: Secret,
     #[serde(skip_serializing)]
     pub _namespace: Value,
     #[serde(skip_serializing)]

@@ -17,11 +17,11 @@ use crate::time::GoDuration;
 #[serde(default)]
 pub struct AuthMethod {
     pub name: String,
-    /// The kind of auth method: `jwt` or `kubernetes`.
+    /// The kind of auth method: `jwt`, `kubernetes` or `oidc`.
     pub kind: String,
     pub display_name: String,
     pub description: String,
-    /// The TTL of the tokens that clients get by logging in. Zero means that they are valid until logout.
+    /// The TTL of the tokens that clients get by logging in. For zero, see [`AuthMethod::token_ttl`].
     pub max_token_ttl: GoDuration,
     /// The datacenters in which the auth method's tokens are valid: this one if empty or `local`, all if `global`.
     pub token_locality: TokenLocality,
@@ -65,10 +65,28 @@ string_enum! {
 
 impl AuthMethod {
     /// The supported kinds of auth methods.
-    pub const KINDS: [&'static str; 2] = ["jwt", "kubernetes"];
+    pub const KINDS: [&'static str; 3] = ["jwt", "kubernetes", "oidc"];
 
     /// The keys in an auth method's configuration whose values are secret and never shown.
     pub const SECRETS: [&'static str; 2] = ["ServiceAccountJWT", "OIDCClientSecret"];
+
+    /// Whether people log in with a browser.
+    #[must_use]
+    pub fn is_oidc(&self) -> bool {
+        self.kind == "oidc"
+    }
+
+    /// For how long the token of a login is valid; `None`: until logout. After a login with a browser it always expires,
+    /// because the provider does not report who has left.
+    #[must_use]
+    pub fn token_ttl(&self) -> Option<Duration> {
+        const WORKING_DAY: Duration = Duration::from_secs(8 * 3600);
+
+        if self.max_token_ttl.is_zero() {
+            return self.is_oidc().then_some(WORKING_DAY);
+        }
+        Some(self.max_token_ttl.0)
+    }
 
     /// Whether a key of an auth method's configuration is in [`AuthMethod::SECRETS`], without regard to case.
     #[must_use]
@@ -106,7 +124,7 @@ impl AuthMethod {
         if !is_name(&self.name, 128) {
             return Err(AuthMethodError::InvalidName);
         }
-        if !Self::KINDS.contains(&self.kind.as_str()) {
+        if !Self::KINDS.contains(&self.kind.as_str()) || (self.is_oidc() && level < crate::feature::SINGLE_SIGN_ON) {
             return Err(AuthMethodError::UnknownKind);
         }
 
@@ -164,7 +182,7 @@ pub enum AuthMethodError {
     MissingName,
     #[error("Invalid Auth Method: invalid Name. Only alphanumeric characters, '-' and '_' are allowed")]
     InvalidName,
-    #[error("Invalid Auth Method: Type should be one of: [jwt kubernetes]")]
+    #[error("Invalid Auth Method: Type should be one of: [jwt kubernetes oidc]")]
     UnknownKind,
     #[error("MaxTokenTTL {ttl} cannot be less than {min}")]
     TtlTooShort { ttl: GoDuration, min: GoDuration },

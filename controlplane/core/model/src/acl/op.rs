@@ -79,6 +79,12 @@ impl AclOp {
             || matches!(self, Self::RoleSet { role, .. } if role.identities.has_tap())
     }
 
+    /// Whether the operation writes an `oidc` auth method, or the person of a token.
+    pub(crate) fn has_single_sign_on(&self) -> bool {
+        matches!(self, Self::TokenSet { token, .. } if !token.person.is_empty())
+            || matches!(self, Self::MethodSet(method) if method.is_oidc())
+    }
+
     /// Whether the operation writes the sealed secret of a token.
     pub(crate) fn has_sealed_token(&self) -> bool {
         matches!(self, Self::Bootstrap { token, .. } | Self::TokenSet { token, .. } if !token.sealed_secret.is_empty())

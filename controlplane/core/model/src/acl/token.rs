@@ -28,6 +28,9 @@ pub struct Token {
     pub local: bool,
     /// The auth method whose login created the ACL token; empty if none did.
     pub auth_method: String,
+    /// Who has logged in, as the auth method has verified it; empty if no login created the token.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub person: String,
     /// The time from which the ACL token is invalid.
     pub expires: Option<Timestamp>,
     pub created: Timestamp,

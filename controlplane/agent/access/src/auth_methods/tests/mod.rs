@@ -1,6 +1,7 @@
 //! Logins with auth methods against a local HTTPS server, with valid and faulty responses.
 
 mod endpoint;
+mod oidc;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

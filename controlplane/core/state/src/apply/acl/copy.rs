@@ -1,7 +1,10 @@
 //! Writes the copies of the primary datacenter's policies, roles and tokens.
 
+use std::sync::Arc;
+
 use weft_model::acl::{AclTable, Policy, Role, Token};
 use weft_model::catalog::Indexed;
+use weft_model::feature::SINGLE_SIGN_ON;
 
 use crate::apply::Txn;
 
@@ -35,8 +38,14 @@ impl Txn {
             self.state.acl.bootstrapped_at = self.index;
         }
 
+        // The primary may be upgraded first. An older server of this cluster skips the field, and all need equal states.
+        let mut token = token.clone();
+        if self.state.level < SINGLE_SIGN_ON && !token.value.person.is_empty() {
+            Arc::make_mut(&mut token.value).person.clear();
+        }
+
         self.state.derived.add_token(&token.value);
-        self.state.acl.tokens.insert(accessor, token.clone());
+        self.state.acl.tokens.insert(accessor, token);
         self.touch_acl(AclTable::Tokens);
     }
 }

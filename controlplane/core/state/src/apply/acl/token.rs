@@ -68,7 +68,7 @@ impl Txn {
         Ok(token.clone())
     }
 
-    /// Merges an update into the stored token, which must not have expired. The secret, locality, auth method and
+    /// Merges an update into the stored token, which must not have expired. The secret, locality, auth method, person and
     /// expiration time cannot change.
     fn updated_token(&self, token: &Token) -> Result<Token, String> {
         let accessor = token.accessor;
@@ -93,6 +93,7 @@ impl Txn {
             secret: former.secret,
             sealed_secret: sealed_secret.clone(),
             auth_method: former.auth_method.clone(),
+            person: former.person.clone(),
             expires: former.expires,
             created: former.created,
             ..token.clone()
