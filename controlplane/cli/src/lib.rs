@@ -6,6 +6,7 @@
 //! ```
 
 mod argv;
+mod browser;
 mod changes;
 mod cli;
 mod commands;

@@ -1,9 +1,7 @@
 //! `weft ui`: serves the web UI on this machine, and adds the user's credentials to its requests. The agent needs no UI of
 //! its own for that.
 
-use std::io::Write as _;
 use std::net::SocketAddr;
-use std::process::Stdio;
 
 use http::StatusCode;
 use weft_client::env::Env;
@@ -14,7 +12,7 @@ use weft_http::{Loopback, Router};
 use weft_model::ErrorCode;
 
 use crate::kubeconfig::MeshFlags;
-use crate::output;
+use crate::{browser, output};
 
 /// Open the web UI in a browser, logged in with your token or kubeconfig
 ///
@@ -67,12 +65,7 @@ impl Ui {
         let url = format!("http://{address}/ui/{page}#token={key}");
         output::print(&url)?;
 
-        let has_display = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| env.plain(name).is_some());
-        let browser = env.plain("BROWSER").or(has_display.then_some("xdg-open"));
-        let opened_page = match browser {
-            Some(browser) if env.is_terminal && !self.no_browser => open(browser, &url).ok(),
-            _ => None,
-        };
+        let opened_page = if env.is_terminal && !self.no_browser { browser::open(env, &url) } else { None };
 
         let advice = if opened_page.is_some() {
             "If no browser opens, open this address in one."
@@ -104,13 +97,4 @@ async fn check_token(client: &Client) -> Result<(), Failure> {
         }
         answer => answer.map(drop).context("Error checking the token"),
     }
-}
-
-/// Starts a browser with a private file that leads to `url`, because all users can read the arguments of a process.
-fn open(program: &str, url: &str) -> std::io::Result<tempfile::NamedTempFile> {
-    let mut page = tempfile::Builder::new().prefix("weft-ui-").suffix(".html").tempfile()?;
-    write!(page, "<!doctype html><meta http-equiv=\"refresh\" content=\"0; url={url}\"><a href=\"{url}\">weft</a>")?;
-    let mut browser = tokio::process::Command::new(program);
-    browser.arg(page.path()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-    Ok(page)
 }

@@ -31,7 +31,7 @@ Examples:
         /// Name of the auth method
         #[arg(long, value_name = "NAME")]
         name: String,
-        /// Type of the auth method: jwt or kubernetes
+        /// Type of the auth method: jwt, kubernetes or oidc
         #[arg(long = "type", value_name = "TYPE")]
         kind: String,
         #[command(flatten)]

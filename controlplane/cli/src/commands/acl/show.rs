@@ -89,6 +89,7 @@ pub(super) fn token(token: &TokenRow, meta: MetaFields) -> String {
         ("Description", Some(&token.description)),
         ("Local", Some(&local)),
         ("Auth Method", if_set(&token.auth_method)),
+        ("Person", if_set(&token.person)),
         ("Create Time", Some(&created)),
         ("Expiration Time", token.expiration_time.as_deref()),
     ];
