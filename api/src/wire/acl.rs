@@ -277,6 +277,7 @@ impl MethodRow {
 
 /// Where a login with a browser continues.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct OidcAuthUrl {
     /// The address of the provider's page, to open in a browser.
@@ -286,6 +287,7 @@ pub struct OidcAuthUrl {
 
 /// An auth method with which people log in through a browser.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OidcMethodRow {
     /// The name of the auth method.

@@ -217,6 +217,7 @@ pub struct LoginRequest {
 
 /// Begins a login with a browser.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OidcAuthUrlRequest {
     /// The name of an auth method of the type `oidc`.
@@ -236,6 +237,7 @@ pub struct OidcAuthUrlRequest {
 
 /// Finishes a login with a browser.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OidcCallbackRequest {
     /// The auth method with which the login began.
