@@ -15,7 +15,7 @@ use hyper::body::Body as _;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use weft_access::Acl;
-use weft_host::forwarded::Forward;
+use weft_host::forwarded::{Forward, Origin};
 
 use crate::connection::{RequestError, SendError, Servers};
 use crate::message::{NODE, TOKEN};
@@ -157,6 +157,7 @@ impl Forwarder {
         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
         head.uri = format!("https://server{path}").parse::<Uri>().map_err(|error| error.to_string())?;
         head.version = Version::HTTP_2;
+        Origin::pass_on(self.servers.node(), &head.extensions, &mut head.headers);
         head.extensions.clear();
         for name in HOP_BY_HOP {
             head.headers.remove(name);

@@ -3,9 +3,11 @@
 use std::net::IpAddr;
 
 use weft_model::NodeName;
+use weft_model::catalog::Node;
 
 use futures::future::BoxFuture;
-use http::HeaderName;
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue};
+use serde::Serialize;
 use weft_http::Body;
 
 /// Request extension: the client agent that forwarded the request. "This agent" in the request means that agent.
@@ -43,6 +45,59 @@ pub const REPLICATED: HeaderName = HeaderName::from_static("x-weft-replicated");
 /// Request extension: the client's IP address.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller(pub IpAddr);
+
+/// Where a forwarded request has entered the cluster, as the forwarding agent states it. It decides no permission.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Origin {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub datacenter: String,
+    pub agent: String,
+    /// The address of the client of that agent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
+}
+
+impl Origin {
+    /// `DATACENTER ADDRESS AGENT`, with `-` for an unknown address.
+    const HEADER: HeaderName = HeaderName::from_static("x-weft-origin");
+
+    /// The origin of a request; `None` if its client has sent it to this agent, whatever its headers say.
+    #[must_use]
+    pub fn of(extensions: &Extensions, headers: &HeaderMap) -> Option<Self> {
+        if let Some(OnBehalf { node }) = extensions.get() {
+            let address = Self::stated(headers).and_then(|stated| stated.address);
+            return Some(Self { address, ..Self::agent(node) });
+        }
+        extensions.get::<FromDatacenter>()?;
+        Self::stated(headers)
+    }
+
+    /// A client agent of this datacenter.
+    #[must_use]
+    pub fn agent(node: &NodeName) -> Self {
+        Self { agent: crate::cut(node.as_str()), ..Self::default() }
+    }
+
+    /// Writes the origin into a request that the agent on `own` is about to forward.
+    pub fn pass_on(own: &Node, extensions: &Extensions, headers: &mut HeaderMap) {
+        let here = || Self { address: extensions.get::<Caller>().map(|caller| caller.0), ..Self::agent(&own.name) };
+        let Self { datacenter, agent, address } = Self::of(extensions, headers).unwrap_or_else(here);
+        let datacenter = if datacenter.is_empty() { own.datacenter.as_str() } else { &datacenter };
+        let address = address.map_or_else(|| "-".to_owned(), |address| address.to_string());
+
+        headers.remove(Self::HEADER);
+        if let Ok(value) = HeaderValue::try_from(format!("{datacenter} {address} {agent}")) {
+            headers.insert(Self::HEADER, value);
+        }
+    }
+
+    fn stated(headers: &HeaderMap) -> Option<Self> {
+        let text = std::str::from_utf8(headers.get(Self::HEADER)?.as_bytes()).ok()?;
+        let (datacenter, rest) = text.split_once(' ')?;
+        let (address, agent) = rest.split_once(' ')?;
+        Some(Self { datacenter: crate::cut(datacenter), agent: crate::cut(agent), address: address.parse().ok() })
+    }
+}
 
 /// Forwards API requests from a client agent to a server.
 pub trait Forward: Send + Sync + 'static {

@@ -2,6 +2,7 @@
 //! them. The features implement these traits and the REST API uses them, so neither imports the other.
 
 pub mod access;
+pub mod audit;
 pub mod canary;
 mod datacenters;
 pub mod documents;

@@ -12,6 +12,7 @@ use weft_model::secret::Secret;
 use weft_state::State;
 
 use super::{Bearer, BearerName};
+use crate::audit::AuditLog;
 use crate::documents::acl::{OidcAuthUrlRequest, OidcCallbackRequest};
 
 /// The ACL system of an agent.
@@ -41,6 +42,11 @@ pub trait AccessControl: Send + Sync {
 
     /// The reset index that an administrator wrote to this machine to allow another ACL bootstrap; 0 if there is none.
     fn bootstrap_reset(&self) -> u64;
+
+    /// The audit log, if it is on.
+    fn audit_log(&self) -> Option<&AuditLog> {
+        None
+    }
 
     /// The token of a request, or the agent's default token for a request without one.
     fn or_default(&self, token: &Secret) -> Secret {

@@ -1,0 +1,76 @@
+//! Each request is a line, part of a summary, or counted as lost.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::*;
+
+fn log() -> AuditLog {
+    AuditLog::new("dc1".into(), "n1".into())
+}
+
+fn lines(log: &AuditLog, after_seconds: u64) -> Vec<Value> {
+    let mut bytes = Vec::new();
+    log.take(Some(Instant::now() + Duration::from_secs(after_seconds)), &mut bytes);
+    String::from_utf8(bytes).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn request(kind: Audit, result: AuditResult, address: u32) -> Record {
+    let actor = Actor { address: Some(Ipv4Addr::from(address).into()), ..Actor::default() };
+    Record { kind, result, actor, ..Record::default() }
+}
+
+#[test]
+fn floods_are_summarized_and_their_counts_add_up() {
+    const REQUESTS: u32 = 6100;
+    for (kind, result, addresses, expected) in [
+        (Audit::Write, AuditResult::Ok, 1, 6100),
+        (Audit::Data, AuditResult::Ok, 1, 6000 + 1),
+        (Audit::Heartbeat, AuditResult::Ok, 2, 2 + 2),
+        (Audit::Write, AuditResult::Denied, 1, 20 + 1),
+        (Audit::Login, AuditResult::Denied, REQUESTS, 256 + 20 + 1),
+    ] {
+        let log = log();
+        for number in 0..REQUESTS {
+            log.record(&request(kind, result, number % addresses));
+        }
+
+        let lines = lines(&log, 3600);
+        assert_eq!(lines.len(), expected, "{kind:?} {result:?}");
+        assert_eq!(lines.iter().map(|line| line["count"].as_u64().unwrap_or(1)).sum::<u64>(), u64::from(REQUESTS));
+    }
+}
+
+#[test]
+fn a_flood_hides_neither_other_clients_nor_a_write_nor_the_next_minute() {
+    let log = log();
+    let failed = request(Audit::Write, AuditResult::Failed, 1);
+    for _ in 0..100 {
+        log.record(&failed);
+    }
+    log.record(&request(Audit::Write, AuditResult::Failed, 2));
+    log.record(&Record { index: Some(7), ..failed.clone() });
+    assert_eq!(lines(&log, 0).len(), 22);
+    assert_eq!(lines(&log, 60)[0]["count"], 80);
+
+    log.record(&failed);
+    assert_eq!(lines(&log, 60).len(), 1);
+}
+
+#[test]
+fn a_line_and_the_queue_are_bounded() {
+    let log = log();
+    let mut record = Record { object: "é\n".repeat(1000), ..Record::default() };
+    record.add((0..1000).map(|_| Change::new("set", "key", &"k".repeat(1000))));
+    for _ in 0..200 {
+        log.record(&record);
+    }
+
+    let lines = lines(&log, 0);
+    assert!(log.lost() > 0);
+    assert_eq!(lines.len() as u64 + log.lost(), 200);
+    assert_eq!(lines[0]["more_changes"], true);
+    assert!(lines[0].to_string().len() < 72_000);
+}
