@@ -26,6 +26,7 @@ use crate::namespace::{Namespaces, Scope};
 use crate::notice::Notices;
 use crate::options::QueryOptions;
 use crate::query::Query;
+use crate::trail::Trail;
 use crate::written_policy::WrittenPolicy;
 
 /// The beginning of the error text for most request bodies that cannot be decoded.
@@ -69,6 +70,8 @@ pub(crate) struct ApiCall {
     pub(crate) notices: Arc<Notices>,
     /// The policy that the request writes; `None` for routes that write none.
     pub(crate) policy: Option<Arc<WrittenPolicy>>,
+    /// The request's record in the audit log.
+    pub(crate) trail: Trail,
     /// The span of the request, if it has one.
     pub(crate) span: Option<TraceParent>,
 }

@@ -23,6 +23,7 @@ pub async fn gauges(host: &Host) -> Vec<Gauge> {
     let mut gauges = vec![Gauge::new("version", versions, 1)];
     gauges.extend(process::gauges().await);
     gauges.extend(members(host));
+    gauges.extend(host.access.audit_log().map(|log| Gauge::new("audit.lost_records", vec![], log.lost())));
     gauges.extend(limit_usage::of_agent(host).await.iter().flat_map(Usage::gauges));
 
     let Some(server) = &host.server else { return gauges };

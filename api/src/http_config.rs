@@ -9,21 +9,24 @@ use axum::response::Response;
 use futures::FutureExt as _;
 use http::Method;
 use http::header::CONTENT_TYPE;
+use weft_host::Host;
 use weft_host::forwarded::Caller;
 use weft_host::http_settings::HttpConfig;
 use weft_http::Router;
 
+use crate::audit;
 use crate::error::ApiError;
 use crate::query::{Plus, unescape};
 
 /// Applies the restrictions and response headers of `http_config` to all requests of a router.
-pub fn with_http_config(config: HttpConfig, router: Router) -> Router {
+pub fn with_http_config(config: HttpConfig, host: Host, router: Router) -> Router {
     if config.blocked.is_empty() && config.writers.is_empty() && config.headers.is_empty() {
         return router;
     }
     let front = Arc::new(config);
     Router::new(move |request| {
-        let answer = match refusal(&front, &request) {
+        let refusal = refusal(&front, &request).inspect(|text| audit::record_blocked(&host, &request, text));
+        let answer = match refusal {
             Some(text) => std::future::ready(ApiError::forbidden(text).into()).boxed(),
             None => router.answer(request),
         };

@@ -27,6 +27,7 @@ impl ApiCall {
     /// response. If only the primary datacenter may write the command, a secondary proposes nothing and returns an
     /// error that makes the router forward the request.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, ApiError> {
+        self.trail.proposing(&command);
         // Check that this datacenter may write the command, and encrypt the secrets in it.
         let command = self.prepare(command)?;
         let area = metrics::area(&command);
@@ -66,6 +67,7 @@ impl ApiCall {
         };
 
         let took_effect = write_notices::took_effect(&reply);
+        self.trail.applied(index, took_effect);
         if took_effect && let Some(policy) = &self.policy {
             policy.committed(index);
         }

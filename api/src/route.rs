@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use futures::future::BoxFuture;
+use weft_host::audit::Audit;
 use weft_host::pool::Queue;
 use weft_state::{Rows, StateView};
 
@@ -243,6 +244,8 @@ pub(crate) struct Route {
     pub(crate) path: &'static str,
     pub(crate) run: Run,
     pub(crate) access: Access,
+    /// What the audit log records. Unless the row says otherwise, that is each request with another method than GET.
+    pub(crate) audit: Audit,
     pub(crate) namespaces: Namespaces,
     pub(crate) options: Options,
     pub(crate) params: &'static [Param],
@@ -276,6 +279,7 @@ impl Route {
             path,
             run,
             access,
+            audit: if matches!(verb, Verb::Get) { Audit::Read } else { Audit::Write },
             namespaces,
             options,
             params: &[],
@@ -297,7 +301,7 @@ impl Route {
 
     /// Defines the route of a read with a request body.
     pub(crate) const fn ask(path: &'static str, access: Access, namespaces: Namespaces, view: View) -> Self {
-        Self::new(Verb::Post, path, (access, namespaces), Run::Read(view), Options::Blocking)
+        Self::new(Verb::Post, path, (access, namespaces), Run::Read(view), Options::Blocking).audit(Audit::Read)
     }
 
     pub(crate) const fn look(path: &'static str, access: Access, namespaces: Namespaces, view: View) -> Self {
@@ -375,6 +379,10 @@ impl Route {
 
     pub(crate) const fn answers_bytes(self, content_type: &'static str) -> Self {
         Self { answer: Shape::Bytes(content_type), ..self }
+    }
+
+    pub(crate) const fn audit(self, audit: Audit) -> Self {
+        Self { audit, ..self }
     }
 
     pub(crate) const fn cacheable(self) -> Self {

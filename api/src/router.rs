@@ -43,7 +43,7 @@ use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
 use crate::routes::routes;
-use crate::{access, as_of, author, blocking, body, datacenter, source_address};
+use crate::{access, as_of, audit, author, blocking, body, datacenter, source_address};
 
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
@@ -201,7 +201,9 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     if let Some(span) = &span {
         request.extensions_mut().insert(span.as_parent());
     }
+    let trail = audit::begin(&host, route, &query, &mut request);
     let end_span = |response: Response| {
+        audit::finish(&trail, route, &response);
         if let Some(span) = span {
             span.answered(response.status().as_u16());
         }
@@ -298,7 +300,7 @@ async fn run(
         access::await_current_state(route, &call).await?;
         access::authorize(route, &call, &call.host.store.current())?;
         let acls_enabled = call.host.access.enabled();
-        let result = complete(task(call, content)).await;
+        let result = complete(call.trail.clone().watch(task(call, content))).await;
         return access::verify_authorized(acls_enabled, &authorization, result)
             .map(|answer| notices.add_headers(answer));
     }
@@ -407,6 +409,7 @@ fn parse_head(
         authorization: Arc::default(),
         notices: Arc::default(),
         policy: route.policy.then(Arc::default),
+        trail: head.extensions.get().cloned().unwrap_or_default(),
         span: head.extensions.get::<TraceParent>().copied(),
     })
 }
@@ -435,7 +438,7 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) ->
 
             let queue = route.queue(&call);
             let layout = call.layout;
-            let mut task = task(call);
+            let mut task = call.trail.clone().watch(task(call));
             if let Some(queue) = queue {
                 task = Box::pin(queue.drive(async move { Ok(task.await?.rendered(layout)) }));
             }

@@ -123,11 +123,13 @@ impl ApiCall {
     /// # Errors
     /// 403 if the token does not exist.
     pub(crate) fn bearer(&self, state: &State) -> Result<Bearer, ApiError> {
-        self.host.access.bearer(&self.token, state).map_err(|UnknownToken| {
-            let is_early = self.host.agent.is_consul && self.host.server.is_some() && state.awaits_acl_bootstrap();
-            let reason = "ACL system must be bootstrapped before making any requests that require authorization: ";
-            ApiError::forbidden(format!("{}ACL not found", if is_early { reason } else { "" }))
-        })
+        self.host.access.bearer(&self.token, state).inspect(|bearer| self.trail.identified(bearer)).map_err(
+            |UnknownToken| {
+                let is_early = self.host.agent.is_consul && self.host.server.is_some() && state.awaits_acl_bootstrap();
+                let reason = "ACL system must be bootstrapped before making any requests that require authorization: ";
+                ApiError::forbidden(format!("{}ACL not found", if is_early { reason } else { "" }))
+            },
+        )
     }
 
     /// Whether `acl.reveal_secrets` is on, and the request's token has this permission.
@@ -168,9 +170,10 @@ impl ApiCall {
         self.require(&self.host.store.current(), need)
     }
 
-    /// The error for a missing permission. Also writes a line to the audit log.
+    /// The error for a missing permission. Also notes it in the agent's log and in the audit record.
     pub(crate) fn denied(&self, bearer: &Bearer, need: &Permission) -> ApiError {
         let text = bearer.lacks(need);
+        self.trail.denied(&format!("lacks permission {need}"));
         tracing::info!(
             target: "weft::audit",
             accessor = bearer.name.accessor(),

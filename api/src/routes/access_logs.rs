@@ -1,5 +1,7 @@
 //! Routes: single calls between services.
 
+use weft_host::audit::Audit;
+
 use super::{FROM, LOCAL, SERVICE, TO, param, task};
 use crate::namespace::Named;
 use crate::namespace::Namespaces::FullNames;
@@ -43,5 +45,6 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers_bytes("application/x-ndjson")
         .statuses(&[429])
+        .audit(Audit::Secret)
         .about("Stream the requests of a service's proxies as lines of JSON, for ten minutes at most"),
 ];

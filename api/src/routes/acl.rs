@@ -1,5 +1,6 @@
 //! Routes: access control.
 
+use weft_host::audit::Audit;
 use weft_state::Rows;
 
 use super::{REGISTRATION_MAX_BYTES, param, task};
@@ -22,14 +23,17 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Post, "/v1/acl/login", Open, Refused, task!(login::login))
         .body("AclLoginRequest")
         .answers("AclToken")
+        .audit(Audit::Login)
         .about("Log in through an auth method and get a token"),
     Route::act(Post, "/v1/acl/oidc/auth-url", Open, Refused, task!(oidc::auth_url))
         .body("OidcAuthUrlRequest")
         .answers("OidcAuthUrl")
+        .audit(Audit::Read)
         .about("Begin a login with a browser: get the address of the OpenID provider's page"),
     Route::act(Post, "/v1/acl/oidc/callback", Open, Refused, task!(oidc::callback))
         .body("OidcCallbackRequest")
         .answers("AclToken")
+        .audit(Audit::Login)
         .about("Finish a login with a browser: exchange the provider's code for a token"),
     Route::look("/v1/internal/ui/oidc-auth-methods", Open, Refused, oidc::methods)
         .answers("OidcAuthMethods")
@@ -43,6 +47,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::local_act(Post, "/v1/acl/rules/translate", AclRead, Refused, task!(translate::translate))
         .bytes("text/plain")
         .answers_bytes("text/plain")
+        .audit(Audit::Read)
         .about("Translate ACL rules from the syntax used before Consul 1.4 to the current one"),
     Route::read("/v1/acl/tokens", AclRead, AclObjects, token::list)
         .scans_all(Rows::Acl)
@@ -173,10 +178,12 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Post, "/v1/acl/templated-policy/preview/{template}", AclRead, Refused, task!(templated_policy::preview))
         .optional_body("AclVariables")
         .answers("AclPolicy")
+        .audit(Audit::Read)
         .about("Preview the policy that a templated policy generates"),
     Route::local_act(Post, "/v1/internal/acl/authorize", Own, FullNames, task!(authorize::authorize))
         .body("AclQuestions")
         .answers("AclVerdicts")
+        .audit(Audit::Read)
         .about("Check which of several permissions the request's token has"),
     Route::local_act(Put, "/v1/agent/token/{kind}", AgentWrite, FullNames, task!(agent::set_token))
         .body("AgentTokenRequest")

@@ -1,5 +1,6 @@
 //! Routes: agent.
 
+use weft_host::audit::Audit;
 use weft_state::Rows;
 
 use super::{FILTER, PEM, REGISTRATION_MAX_BYTES, param, task};
@@ -87,13 +88,13 @@ pub(super) const ROUTES: &[Route] = &[
         .params(&[param("replace-existing-checks", Form::Bool, "Remove checks that the request does not list.")])
         .body("ServiceDefinition")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
-        .about("Register or replace a service instance with its checks and its sidecar"),
+        .audit(Audit::Data).about("Register or replace a service instance with its checks and its sidecar"),
     Route::local_act(Put, "/v1/agent/service/patch/{service_id}", ServiceWrite, Catalog, task!(agent::patch_service))
         .params(&[param("node", Form::Text, "Refuse the request unless the agent has this node name.")])
         .body("Patch")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .statuses(&[404])
-        .about("Change single fields of a service instance"),
+        .audit(Audit::Data).about("Change single fields of a service instance"),
     Route::local_act(
         Put,
         "/v1/agent/service/deregister/{service_id}",
@@ -102,7 +103,7 @@ pub(super) const ROUTES: &[Route] = &[
         task!(agent::deregister_service),
     )
     .statuses(&[404])
-    .about("Deregister a service instance with its checks and its sidecar"),
+    .audit(Audit::Data).about("Deregister a service instance with its checks and its sidecar"),
     Route::local_act(
         Put,
         "/v1/agent/service/maintenance/{service_id}",
@@ -112,10 +113,10 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .params(&[ENABLE, REASON])
     .statuses(&[404])
-    .about("Start or end maintenance mode of a service instance"),
+    .audit(Audit::Data).about("Start or end maintenance mode of a service instance"),
     Route::local_act(Put, "/v1/agent/maintenance", NodeWrite, FullNames, task!(agent::node_maintenance))
         .params(&[ENABLE, REASON])
-        .about("Start or end maintenance mode of this node"),
+        .audit(Audit::Data).about("Start or end maintenance mode of this node"),
     Route::local_look("/v1/agent/health/service/id/{service_id}", ServiceRead, Catalog, agent::health_by_id)
         .params(&[TEXT])
         .answers_or("ServiceHealth", "text/plain")
@@ -134,26 +135,26 @@ pub(super) const ROUTES: &[Route] = &[
     Route::local_act(Put, "/v1/agent/check/register", CheckWrite, Catalog, task!(agent::register_check))
         .body("CheckDefinition")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
-        .about("Register or replace a check"),
+        .audit(Audit::Data).about("Register or replace a check"),
     Route::local_act(Put, "/v1/agent/check/deregister/{check_id}", CheckWrite, Catalog, task!(agent::deregister_check))
         .statuses(&[404])
-        .about("Deregister a check"),
+        .audit(Audit::Data).about("Deregister a check"),
     Route::local_act(Put, "/v1/agent/check/pass/{check_id}", CheckWrite, Catalog, task!(agent::pass))
         .params(&[NOTE])
         .statuses(&[404])
-        .about("Set a TTL check to passing and restart its timer"),
+        .audit(Audit::Heartbeat).about("Set a TTL check to passing and restart its timer"),
     Route::local_act(Put, "/v1/agent/check/warn/{check_id}", CheckWrite, Catalog, task!(agent::warn))
         .params(&[NOTE])
         .statuses(&[404])
-        .about("Set a TTL check to warning and restart its timer"),
+        .audit(Audit::Heartbeat).about("Set a TTL check to warning and restart its timer"),
     Route::local_act(Put, "/v1/agent/check/fail/{check_id}", CheckWrite, Catalog, task!(agent::fail))
         .params(&[NOTE])
         .statuses(&[404])
-        .about("Set a TTL check to critical and restart its timer"),
+        .audit(Audit::Heartbeat).about("Set a TTL check to critical and restart its timer"),
     Route::local_act(Put, "/v1/agent/check/update/{check_id}", CheckWrite, Catalog, task!(agent::update))
         .body("CheckUpdate")
         .statuses(&[404])
-        .about("Set status and output of a TTL check and restart its timer"),
+        .audit(Audit::Heartbeat).about("Set status and output of a TTL check and restart its timer"),
     Route::read("/v1/agent/connect/ca/roots", Open, FullNames, agent::roots)
         .params(&[PEM])
         .answers_or("Roots", "application/pem-certificate-chain")
@@ -161,9 +162,9 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/agent/connect/ca/leaf/{service}", ServiceWrite, Catalog, task!(agent::leaf))
         .blocking()
         .answers("Leaf")
-        .about("Get a service's leaf certificate and its private key"),
+        .audit(Audit::Secret).about("Get a service's leaf certificate and its private key"),
     Route::local_act(Post, "/v1/agent/connect/authorize", ServiceWrite, FullNames, task!(agent::authorize))
         .body("AuthorizeRequest")
         .answers("Authorization")
-        .about("Check whether the owner of a client certificate may call a service"),
+        .audit(Audit::Read).about("Check whether the owner of a client certificate may call a service"),
 ];

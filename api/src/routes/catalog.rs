@@ -1,5 +1,6 @@
 //! Routes: catalog.
 
+use weft_host::audit::Audit;
 use weft_state::Rows;
 
 use super::{FILTER, MERGE, NEAR, NODE_META, PEER, REGISTRATION_MAX_BYTES, TAG, task};
@@ -15,10 +16,12 @@ pub(super) const ROUTES: &[Route] = &[
         .body("CatalogRegistration")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .answers("True")
+        .audit(Audit::Data)
         .about("Register or replace a node, a service instance and checks"),
     Route::local_act(Put, "/v1/catalog/deregister", CatalogWrite, Catalog, task!(catalog::deregister))
         .body("CatalogDeregistration")
         .answers("True")
+        .audit(Audit::Data)
         .about("Deregister a node, a service instance or a check"),
     Route::local_look("/v1/catalog/datacenters", Open, Catalog, status::datacenters)
         .answers("Texts")

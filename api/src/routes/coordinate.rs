@@ -1,5 +1,6 @@
 //! Routes: coordinates.
 
+use weft_host::audit::Audit;
 use weft_state::Rows;
 
 use super::{param, task};
@@ -28,5 +29,6 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Show the network coordinate of a node"),
     Route::act(Put, "/v1/coordinate/update", NodeWrite, Ignored, task!(coordinate::update))
         .body("NodeCoordinate")
+        .audit(Audit::Heartbeat)
         .about("Update the network coordinate of a node"),
 ];

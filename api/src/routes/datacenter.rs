@@ -1,5 +1,6 @@
 //! Routes: datacenters.
 
+use weft_host::audit::Audit;
 use weft_state::Rows;
 
 use super::{param, task};
@@ -42,6 +43,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Make this datacenter a secondary although the primary's data replaces its own; also needs acl:write"),
     Route::act(Post, "/v1/weft/federation/check-join", OperatorWrite, FullNames, task!(datacenters::check_join))
         .answers("Bool")
+        .audit(Audit::Read)
         .about("Check that this datacenter could become a secondary now, and change nothing; also needs acl:write"),
     Route::act(Post, "/v1/weft/federation/promote", OperatorWrite, FullNames, task!(datacenters::promote))
         .params(&[param("force", Form::Bool, "Do not ask the primary, because it is lost.")])

@@ -1,5 +1,7 @@
 //! Routes: events.
 
+use weft_host::audit::Audit;
+
 use super::{param, task};
 use crate::namespace::Namespaces::Ignored;
 use crate::route::Access::{EventRead, EventWrite};
@@ -16,6 +18,7 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .bytes("application/octet-stream")
         .answers("Event")
+        .audit(Audit::Data)
         .about("Fire a user event"),
     Route::act(Get, "/v1/event/list", EventRead, Ignored, task!(event::list))
         .blocking()

@@ -1,5 +1,7 @@
 //! Routes: kv.
 
+use weft_host::audit::Audit;
+
 use super::{param, task};
 use crate::limits::BodyLimit;
 use crate::namespace::Namespaces::Refused;
@@ -36,9 +38,11 @@ pub(super) const ROUTES: &[Route] = &[
         .bytes("application/octet-stream")
         .body_max(BodyLimit::Value)
         .answers("Bool")
+        .audit(Audit::Data)
         .about("Write a key; optionally check its ModifyIndex, or acquire or release its lock"),
     Route::act(Delete, "/v1/kv/{key}", KeyWrite, Refused, task!(kv::delete))
         .params(&[INDEX, param("recurse", Form::Flag, "Delete all keys with this prefix.")])
         .answers("Bool")
+        .audit(Audit::Data)
         .about("Delete a key, or all keys with a prefix"),
 ];

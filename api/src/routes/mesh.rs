@@ -1,5 +1,6 @@
 //! Routes: views of the whole mesh, for the web UI and the command line.
 
+use weft_host::audit::Audit;
 use weft_state::Rows;
 
 use super::{param, task};
@@ -77,5 +78,6 @@ pub(super) const ROUTES: &[Route] = &[
         .body_max(BodyLimit::Transaction)
         .answers("Findings")
         .statuses(&[409])
+        .audit(Audit::Read)
         .about("List the likely mistakes in a list of config entries, without writing them"),
 ];

@@ -1,5 +1,7 @@
 //! Routes: proofs about intentions.
 
+use weft_host::audit::Audit;
+
 use super::{param, task};
 use crate::limits::BodyLimit;
 use crate::namespace::Named;
@@ -36,5 +38,6 @@ pub(super) const ROUTES: &[Route] = &[
         .body_max(BodyLimit::Transaction)
         .answers("Proofs")
         .statuses(&[409])
+        .audit(Audit::Read)
         .about("Prove in the state after a list of config entries, without writing them"),
 ];

@@ -1,5 +1,6 @@
 //! Routes: prepared queries.
 
+use weft_host::audit::Audit;
 use weft_state::Rows;
 
 use super::{param, task};
@@ -17,6 +18,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Post, "/v1/query", QueryWrite, Catalog, task!(query::create))
         .body("PreparedQueryRequest")
         .answers("Identified")
+        .audit(Audit::Data)
         .about("Create a prepared query"),
     Route::read("/v1/query/{query_id}", QueryRead, Catalog, query::get)
         .answers("PreparedQueries")
@@ -24,8 +26,10 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Show a prepared query"),
     Route::act(Put, "/v1/query/{query_id}", QueryWrite, Catalog, task!(query::update))
         .body("PreparedQueryRequest")
+        .audit(Audit::Data)
         .about("Replace a prepared query"),
     Route::act(Delete, "/v1/query/{query_id}", QueryWrite, Catalog, task!(query::delete))
+        .audit(Audit::Data)
         .about("Delete a prepared query"),
     Route::read("/v1/query/{query}/execute", ServiceRead, Catalog, query::execute)
         .params(&[

@@ -1,5 +1,6 @@
 //! Routes: sessions.
 
+use weft_host::audit::Audit;
 use weft_state::Rows;
 
 use super::task;
@@ -13,13 +14,16 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Put, "/v1/session/create", SessionWrite, Refused, task!(session::create))
         .optional_body("CreateRequest")
         .answers("Identified")
+        .audit(Audit::Data)
         .about("Create a session"),
     Route::act(Put, "/v1/session/destroy/{session_id}", SessionWrite, Refused, task!(session::destroy))
         .answers("True")
+        .audit(Audit::Data)
         .about("Destroy a session and release its locks"),
     Route::act(Put, "/v1/session/renew/{session_id}", SessionWrite, Refused, task!(session::renew))
         .answers("Sessions")
         .statuses(&[404])
+        .audit(Audit::Heartbeat)
         .about("Renew a session: restart its TTL"),
     Route::read("/v1/session/info/{session_id}", SessionRead, Refused, session::info)
         .answers("Sessions")

@@ -1,5 +1,7 @@
 //! Routes: snapshots.
 
+use weft_host::audit::Audit;
+
 use super::{task, upload};
 use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{Management, OperatorRead};
@@ -17,7 +19,7 @@ const ISOLATED: Param =
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/snapshot", Management, FullNames, task!(snapshot::save))
         .answers_bytes("application/x-gzip")
-        .about("Save the cluster's state as a snapshot archive"),
+        .audit(Audit::Secret).about("Save the cluster's state as a snapshot archive"),
     Route::upload(Put, "/v1/snapshot", Management, FullNames, upload!(snapshot::restore))
         .bytes("application/x-gzip")
         .params(&[ACCEPT_LOSS, DEFAULT_POLICY, ISOLATED])
@@ -27,7 +29,7 @@ pub(super) const ROUTES: &[Route] = &[
         .bytes("application/x-gzip")
         .params(&[DEFAULT_POLICY, ISOLATED])
         .answers("SnapshotReport")
-        .about("Check a snapshot archive, and list the calls that a restore stops and what it takes from a snapshot of Consul"),
+        .audit(Audit::Read).about("Check a snapshot archive, and list the calls that a restore stops and what it takes from a snapshot of Consul"),
     Route::act(Get, "/v1/weft/backups", OperatorRead, FullNames, task!(backups::list))
         .answers("Backups")
         .about("List the backup jobs with the age of their last backup"),

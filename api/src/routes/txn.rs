@@ -1,5 +1,7 @@
 //! Routes: transactions.
 
+use weft_host::audit::Audit;
+
 use super::{DRY_RUN, REMEMBERED_WINDOW, param, task};
 use crate::limits::BodyLimit;
 use crate::namespace::Namespaces::Catalog;
@@ -27,4 +29,5 @@ pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", Transaction, Ca
     .body_max(BodyLimit::Transaction)
     .answers("TransactionAnswer")
     .statuses(&[409, 503])
+    .audit(Audit::Data)
     .about("Run several operations as one transaction: all are applied, or none")];

@@ -277,6 +277,9 @@ fn with_status(call: &ApiCall, view: &StateView<'_>, mut entry: Indexed<ConfigEn
             Err(_) => reveals_key = false,
         }
     }
+    if reveals_key {
+        call.trail.reveals(kind.as_str(), entry.value.name());
+    }
     Entry { stored: entry, status, reveals_key }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use weft_host::ClusterError;
+use weft_host::audit::Change;
 use weft_mesh::Notice;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::datacenter::FederationOp;
@@ -51,6 +52,7 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
     let secondary =
         Datacenter::parse(&datacenter).map_err(|fault| ApiError::bad_request(format!("Datacenter: {fault}")))?;
     let valid = token_ttl(&ttl, TOKEN_TTL)?;
+    call.trail.names(Change::new("create", "datacenter-token", secondary.as_str()));
     let token = call.host.server()?.datacenters.join_token(secondary, valid).await.map_err(refused)?;
     Ok(Answer::json(JoinTokenAnswer { token }))
 }

@@ -144,7 +144,7 @@ impl Common {
         let Self { config, names, limits, watches, metrics, stop, .. } = self;
         watches.start(rest.clone(), &config.watches);
         let names = names.with_metrics(Arc::new(DnsMetrics::new(&metrics)));
-        let services = listeners::Services { rest: listeners::with_ui(&config.http, rest), limits, grpc, names };
+        let services = listeners::Services { rest: listeners::with_ui(&config.http, &host, rest), limits, grpc, names };
         let listeners = listeners.serve(services, &config, &stop, &mut tasks);
         Serving { addresses, host, listeners, stop, _tasks: tasks }
     }

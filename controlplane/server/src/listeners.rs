@@ -145,12 +145,12 @@ pub(crate) async fn failed(listeners: &mut JoinSet<anyhow::Result<()>>) -> anyho
 }
 
 /// What the agent's own HTTP ports serve: the REST API and the web UI, behind the restrictions of `http_config`.
-pub(crate) fn with_ui(http: &Http, rest: weft_http::Router) -> weft_http::Router {
+pub(crate) fn with_ui(http: &Http, host: &weft_host::Host, rest: weft_http::Router) -> weft_http::Router {
     let served = match http.ui.clone() {
         Some(ui) => weft_api::with_ui(ui, rest),
         None => rest,
     };
-    weft_api::with_http_config(http.front.clone(), served)
+    weft_api::with_http_config(http.front.clone(), host.clone(), served)
 }
 
 /// Serves the HTTP API on a TCP listener until `stop` is cancelled.

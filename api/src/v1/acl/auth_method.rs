@@ -105,6 +105,9 @@ fn shown(call: &ApiCall, view: &StateView<'_>, name: &str) -> Answer {
     let Some(method) = view.auth_method(name) else { return Answer::missing() };
     let mut row = MethodRow::whole(&method);
     if let Some(Ok(open)) = secret::keys(call, view).map(|keys| keys.open_method(&method.value)) {
+        if !open.secrets().is_empty() {
+            call.trail.reveals("auth-method", name);
+        }
         row.config = Some(open.config.clone().into());
     }
     Answer::json(row)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 use weft_host::access::{LoginError, Verified, binding};
+use weft_host::audit::Change;
 use weft_host::documents::acl::LoginRequest;
 use weft_host::now;
 use weft_model::ErrorCode;
@@ -41,6 +42,7 @@ pub(super) async fn method(call: &ApiCall, name: &str) -> Result<AuthMethod, Api
     let state = call.caught_up().await?;
     let method = StateView::new(&state).auth_method(name);
     let method = method.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
+    call.trail.names(Change::new("login", "auth-method", name));
     Ok(AuthMethod::clone(&method.value))
 }
 
@@ -51,6 +53,8 @@ pub(super) async fn create_token(
     verified: &Verified,
     meta: &BTreeMap<String, String>,
 ) -> ApiResult {
+    call.trail.logged_in(&verified.person, None);
+
     let created = now();
     let mut granted = Token {
         accessor: Uuid::new_v4(),
@@ -78,12 +82,14 @@ pub(super) async fn create_token(
     secret::set(call, &mut granted, &secret)?;
     let accessor = granted.accessor;
     propose(call, AclOp::TokenSet { token: Box::new(granted), form: TokenForm::Login }).await?;
+    call.trail.logged_in(&verified.person, Some(accessor));
     tracing::info!(target: "weft::audit", %accessor, method = method.name, person = verified.person, "logged in");
     token::written(call, accessor, secret)
 }
 
 pub(super) fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiError {
     let (LoginError::Denied(text) | LoginError::Failed(text)) = &error;
+    call.trail.denied(text);
     tracing::info!(
         target: "weft::audit",
         method,

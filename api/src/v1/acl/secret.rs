@@ -41,6 +41,7 @@ pub(super) fn shown(call: &ApiCall, view: &StateView<'_>, token: &Token) -> Stri
             && (token.local || !view.state().is_secondary() || is_global_caller())
             && let Some(secret) = sealing::open_secret(keys, token)
         {
+            call.trail.reveals("token", &token.accessor.to_string());
             return secret.reveal().to_owned();
         }
         HIDDEN.to_owned()

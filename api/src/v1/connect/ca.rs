@@ -41,6 +41,7 @@ pub(crate) fn configuration(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
         && ca.value.config.is_vault()
         && let Ok(open) = weft_ca::seal::state::open_config(&agent.sealing_keys, &ca.value.config)
     {
+        call.trail.reveals("ca-provider", "vault");
         return Ok(Answer::json(Configuration::revealed(ca, &open)));
     }
     Ok(Answer::json(Configuration::from(ca)))

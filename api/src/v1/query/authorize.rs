@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use uuid::Uuid;
+use weft_host::audit::shortened_id;
 use weft_host::sealing;
 use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use weft_model::catalog::Indexed;
@@ -54,6 +55,9 @@ pub(super) fn read(
 fn show_token(call: &ApiCall, query: &mut Indexed<PreparedQuery>, manages: bool) {
     if !query.value.token.is_empty() {
         let open = if manages { sealing::open_token(&call.host.agent.sealing_keys, &query.value).ok() } else { None };
+        if open.is_some() {
+            call.trail.reveals("query", shortened_id(&query.value.id.to_string()));
+        }
         Arc::make_mut(&mut query.value).token = open.unwrap_or_else(|| REDACTED_TOKEN.into());
     }
 }

@@ -33,6 +33,7 @@ pub(crate) async fn run(call: ApiCall) -> ApiResult {
         return write(&call, ops).await;
     }
 
+    call.trail.only_reads();
     let ops: Vec<_> = ops.into_iter().map(|op| op.op).collect();
     conditions::of(&call, &ops)?;
     call.mark_authorized();

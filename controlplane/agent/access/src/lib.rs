@@ -29,6 +29,7 @@ use weft_host::access::{
     AccessControl, AgentToken, AuthMethodError, Bearer, BearerName, LoginError, NoServer, OidcError, OidcLogin,
     SetTokenError, TokenLabel, UnknownToken, Verified,
 };
+use weft_host::audit::AuditLog;
 use weft_host::documents::acl::{OidcAuthUrlRequest, OidcCallbackRequest};
 use weft_model::acl::{AuthMethod, Authorizer, Fallback, NamedResource, Rule, RulePolicy, Rules, SecretHash, Token};
 use weft_model::intention::DefaultPolicy;
@@ -73,6 +74,7 @@ struct Shared {
     /// The keys that encrypt the secrets of auth methods.
     seal_keys: Keyring,
     oidc_requests: Semaphore,
+    audit_log: Option<AuditLog>,
 }
 
 impl Acl {
@@ -107,6 +109,8 @@ impl Acl {
                 down: config.acl.down_policy,
                 seal_keys: config.ca_seal_keys.clone(),
                 oidc_requests: Semaphore::new(OIDC_REQUESTS_MAX),
+                audit_log: (!config.audit_sinks.is_empty())
+                    .then(|| AuditLog::new(config.node.datacenter.clone(), config.node.name.clone())),
             }),
         })
     }
@@ -244,6 +248,10 @@ impl AccessControl for Acl {
 
     fn enabled(&self) -> bool {
         self.shared.enabled
+    }
+
+    fn audit_log(&self) -> Option<&AuditLog> {
+        self.shared.audit_log.as_ref()
     }
 
     fn guards_key_lists(&self) -> bool {

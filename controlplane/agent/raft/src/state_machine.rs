@@ -249,7 +249,7 @@ fn check_level(state: &State) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a line to the audit log if the log entry has an author. After a restart, the entries since the last raft
+/// Logs a line at the level DEBUG if the log entry has an author. After a restart, the entries since the last raft
 /// snapshot are applied again and get another line.
 fn log_author(index: u64, envelope: &Envelope) {
     let Some(author) = &envelope.author else { return };

@@ -14,6 +14,7 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 
 use super::advertise::AdvertiseAddresses;
+use super::audit::AuditDraft;
 use super::diff::SetKeys;
 use super::dns::DnsDraft;
 use super::http::HttpDraft;
@@ -63,6 +64,7 @@ pub(super) struct Draft {
     pub(super) http_connections_per_client: Option<usize>,
     pub(super) ports: Ports,
     pub(super) log: LogDraft,
+    pub(super) audit: AuditDraft,
     pub(super) join_jwt_command: Option<Vec<String>>,
     pub(super) join_jwt_file: Option<PathBuf>,
     pub(super) join_token_file: Option<PathBuf>,

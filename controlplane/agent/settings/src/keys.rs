@@ -88,6 +88,10 @@ const KEYS: &[(&str, Read)] = &[
     ("advertise_addr_wan_ipv4", |draft, value| set(&mut draft.advertise.wan_ipv4, read::address(value))),
     ("advertise_addr_wan_ipv6", |draft, value| set(&mut draft.advertise.wan_ipv6, read::address(value))),
     ("alt_domain", |draft, value| set(&mut draft.dns.alt_domain, dns::name(value))),
+    ("audit", |draft, value| {
+        draft.remark = draft.audit.add(value);
+        Ok(())
+    }),
     ("auto_encrypt.allow_tls", |draft, value| read::into(&mut draft.auto_encrypt_allowed, read::boolean(value))),
     ("auto_encrypt.tls", |draft, value| read::into(&mut draft.auto_encrypt, read::boolean(value))),
     ("autopilot.cleanup_dead_servers", |draft, value| {
@@ -422,7 +426,7 @@ fn apply_block(
 
 /// Whether a file may repeat the block at `path`. The content of an unsupported block is not read.
 fn is_list_of_blocks(path: &str) -> bool {
-    path == "watches"
+    matches!(path, "audit" | "watches")
         || DOCUMENTS.iter().any(|(key, _)| *key == path)
         || unsupported_keys::keys().any(|key| key == path)
 }

@@ -10,6 +10,7 @@
 
 mod acl;
 mod advertise;
+mod audit;
 mod ca_seal;
 pub mod checks;
 mod diff;
@@ -59,6 +60,7 @@ use weft_model::{Datacenter, Faults, NodeName};
 use watches::Watch;
 
 pub use acl::{AclConfig, DownPolicy};
+pub use audit::AuditSink;
 pub use diff::SetKeys;
 pub use federation::FederationConfig;
 pub use flags::{FileFormat, FlagValue, Flags};
@@ -112,6 +114,8 @@ pub struct Config {
     /// Settings of health checks.
     pub checks: checks::CheckSettings,
     pub log: Log,
+    /// Where the audit log goes; empty if it is off.
+    pub audit_sinks: Vec<AuditSink>,
     /// The file that holds the process ID.
     pub pid_file: Option<PathBuf>,
     pub telemetry: weft_metrics::Telemetry,

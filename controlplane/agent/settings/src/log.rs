@@ -39,6 +39,16 @@ pub enum KeptFiles {
     Newest(usize),
 }
 
+impl KeptFiles {
+    /// As in Consul, 0 keeps all rotated files, and a negative number none.
+    pub(super) fn of(files_max: i64) -> Self {
+        match files_max {
+            0 => Self::All,
+            count => Self::Newest(usize::try_from(count).unwrap_or(0)),
+        }
+    }
+}
+
 /// The configured values of the `log_*` keys; `None`: the key is not set.
 #[derive(Debug, Default)]
 pub(super) struct LogDraft {
@@ -58,13 +68,7 @@ pub(super) fn settings(draft: &mut Draft) -> Log {
         draft.notes.push(format!("{keys}: have no effect without log_file"));
     }
 
-    let kept = match *files_max {
-        None => KeptFiles::Unset,
-        Some(0) => KeptFiles::All,
-        // As in Consul, a negative `log_rotate_max_files` keeps no rotated log file.
-        Some(count) => KeptFiles::Newest(usize::try_from(count).unwrap_or(0)),
-    };
-
+    let kept = files_max.map_or(KeptFiles::Unset, KeptFiles::of);
     let file = file.clone().map(|path| LogFile {
         path,
         bytes: bytes.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0),

@@ -80,6 +80,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let auto_encrypt = auto_encrypt(&mut draft, certificates.is_some(), faults);
     node::validate_meta(&draft.node_meta, faults);
     let log = log::settings(&mut draft);
+    let audit_sinks = draft.audit.sinks(if dev { None } else { draft.data_dir.as_deref() }, faults);
     let checks = checks(&draft);
 
     draft.retry_join = join::servers(join::LAN, std::mem::take(&mut draft.retry_join), &mut draft.notes, faults);
@@ -126,6 +127,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         watches: draft.watches,
         checks,
         log,
+        audit_sinks,
         pid_file: draft.pid_file,
         telemetry: Telemetry {
             host: hostname(source).filter(|name| !name.is_empty() && !draft.disable_hostname),

@@ -130,7 +130,10 @@ fn later_sources_win_and_flags_come_last() {
 #[test]
 fn all_errors_are_reported_together_with_their_sources() {
     let files = [
-        ("a.json", r#"{"nodename": "a", "ports": {"htp": 1, "http": 70000}, "audit": {"enabled": true}, "zzzzzz": 1}"#),
+        (
+            "a.json",
+            r#"{"nodename": "a", "ports": {"htp": 1, "http": 70000}, "acl": {"msp_disable_bootstrap": true}, "zzzzzz": 1}"#,
+        ),
         ("b.hcl", "server = \"yes\"\nservices { name = \"\" }\n"),
         ("c.toml", "= 1"),
         ("ignored.txt", "nothing"),
@@ -141,7 +144,7 @@ fn all_errors_are_reported_together_with_their_sources() {
         "a.json: nodename: is not a known key; did you mean \"node_name\"?",
         "a.json: ports.htp: is not a known key; did you mean \"http\"?",
         "a.json: ports.http: 70000 is not a port: expected 0 to 65535",
-        "a.json: audit: audit logging is not supported: the log has refused requests, a proxy in front can log the others; remove this key",
+        "a.json: acl.msp_disable_bootstrap: is a key of Consul Enterprise, which weft does not support; remove this key",
         "a.json: zzzzzz: is not a known key",
         "b.hcl: server: expected true or false, found \"yes\"",
         "--http-port: 70000 is not a port: expected 0 to 65535",

@@ -48,14 +48,6 @@ const ROWS: &[Row] = &[
     // `acl_enforce_version_8` has no effect: since Consul 0.8, there are only the ACLs that it enables.
     ("acl_enforce_version_8", any, Accept),
     ("advertise_reconnect_timeout", empty, Note(FIXED_RECONNECT_TIMEOUT)),
-    (
-        "audit",
-        is_switched_off,
-        Refusal(
-            "audit logging is not supported: the log has refused requests, a proxy in front can log the others; remove \
-             this key",
-        ),
-    ),
     ("auto_config", is_switched_off, Refusal(AUTO_CONFIG)),
     ("auto_encrypt.dns_san", any, Accept),
     ("auto_encrypt.ip_san", any, Accept),
@@ -273,8 +265,8 @@ mod tests {
         let cases = [
             ("retry_max", json!(0), "accepted"),
             ("retry_max", json!(3), "noted"),
-            ("audit", json!({"enabled": false, "sink": {"s": {"type": "file"}}}), "accepted"),
-            ("audit", json!([{"enabled": true}]), "refused"),
+            ("auto_config", json!({"enabled": false, "intro_token": "t"}), "accepted"),
+            ("auto_config", json!([{"enabled": true}]), "refused"),
             ("ui_config.metrics_provider", json!(""), "accepted"),
             ("ui_config.metrics_provider", json!("prometheus"), "noted"),
             ("limits.request_limits", json!({"mode": "disabled", "read_rate": 5}), "accepted"),

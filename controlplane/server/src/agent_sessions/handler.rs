@@ -1,9 +1,11 @@
 //! Answers the messages of client agents.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::join_all;
 use http::StatusCode;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -157,32 +159,35 @@ impl AgentHandler {
     }
 
     /// Applies a client agent's catalog writes about its own node.
-    pub(super) async fn apply(&self, apply: Apply, token: &Secret) -> Result<Written, AgentError> {
+    pub(super) async fn apply(&self, apply: Apply, token: &Secret, remote: IpAddr) -> Result<Written, AgentError> {
         self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
         let state = self.store.current();
-        let outcomes =
-            join_all(apply.commands.into_iter().map(|command| self.write(&apply.node, command, token, &state)));
+        let outcomes = join_all(apply.commands.into_iter().map(|command| {
+            let record = self.audit_write(&apply.node, &command, token, remote);
+            self.write(&apply.node, command, token, &state).map(move |written| {
+                record.finish(&written);
+                written.err().map(|AgentError(_, why)| why)
+            })
+        }));
         let outcomes = outcomes.await;
         let state = self.store.current();
         let may_see = self.require(token, &state, &StateView::new(&state).node_permission(&apply.node)).is_ok();
         Ok(Written { outcomes, rows: may_see.then(|| rows(&state, &apply.node)) })
     }
 
-    async fn write(&self, node: &NodeName, command: Command, token: &Secret, state: &State) -> Option<String> {
-        if let Err(why) = self.authorize(node, &command, token, state) {
-            return Some(why);
-        }
+    async fn write(&self, node: &NodeName, command: Command, token: &Secret, state: &State) -> Result<(), AgentError> {
+        self.authorize(node, &command, token, state).map_err(|why| AgentError(StatusCode::FORBIDDEN, why))?;
         if let Command::Register(registration) = &command
             && let Some(former) = former_name(&registration.node, &StateView::new(state))
             // Mark the node with the former name as failed, so that the registration below can replace it.
             && let Err(error) = self.store.propose(serf_health_update(&former, CheckStatus::Critical, GONE)).await
         {
-            return Some(error.to_string());
+            return Err(unavailable(error.to_string()));
         }
         match self.store.propose(command).await {
             // If a check to update is gone meanwhile, the agent registers it again at its next sync.
-            Ok(_) | Err(ProposeError::Refused(ApplyError::NotFound(_))) => None,
-            Err(error) => Some(error.to_string()),
+            Ok(_) | Err(ProposeError::Refused(ApplyError::NotFound(_))) => Ok(()),
+            Err(error) => Err(unavailable(error.to_string())),
         }
     }
 
@@ -209,14 +214,19 @@ impl AgentHandler {
     }
 
     /// Deregisters the node of an agent that leaves, with its services and checks.
-    pub(super) async fn leave(&self, beat: &Heartbeat, token: &Secret) -> Result<(), AgentError> {
+    pub(super) async fn leave(&self, beat: &Heartbeat, token: &Secret, remote: IpAddr) -> Result<(), AgentError> {
         self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
         let command = Command::Deregister { node: beat.node.clone(), target: Target::Node };
         self.permit(&command, token, &self.store.current()).map_err(|why| AgentError(StatusCode::FORBIDDEN, why))?;
-        self.store.propose(command).await.map_err(|error| unavailable(error.to_string()))?;
+
+        let record = self.audit_write(&beat.node, &command, token, remote);
+        let proposed = self.store.propose(command).await.map_err(|error| unavailable(error.to_string()));
+        record.finish(&proposed);
+        proposed?;
+
         self.last_seen.remove(&beat.node);
         tracing::info!(node = %beat.node, "client agent has left");
-        self.retire_if_ephemeral(&beat.node);
+        self.retire_if_ephemeral(&beat.node, remote);
         Ok(())
     }
 

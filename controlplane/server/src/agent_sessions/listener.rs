@@ -28,6 +28,7 @@ use weft_calls::Message;
 use weft_dns::{Handler, Transport};
 use weft_federation::datacenters::{Datacenters, Inside};
 use weft_federation::peering::{self, Peerings};
+use weft_host::audit::{Audit, AuditResult, Change};
 use weft_host::forwarded::OnBehalf;
 use weft_http::Router;
 use weft_membership::agent_tls::MachineIdentity;
@@ -167,11 +168,7 @@ impl OtherAgents for AgentListener {
                     return inside.join(request.into_body(), remote.ip()).await.unwrap_or_else(refusal);
                 }
 
-                let response = if request.uri().path().starts_with(peering::MESSAGES) {
-                    inside.peerings.answer(request.map(Body::new), remote.ip()).await
-                } else {
-                    inside.datacenters.answer_token(request.map(Body::new)).await
-                };
+                let response = inside.answer_cluster(request.map(Body::new), remote.ip()).await;
                 admitted.fetch_or(response.status().is_success(), Ordering::Relaxed);
                 response
             }
@@ -246,6 +243,21 @@ impl Services {
         Ok(Response::new(Body::from(JOIN.answer(&body, |join| self.handler.join(join, remote)).await?)))
     }
 
+    /// Answers a cluster peer, or a datacenter that joins. Both prove their identity with a secret.
+    async fn answer_cluster(&self, request: Request<Body>, remote: IpAddr) -> Response<Body> {
+        let is_peer = request.uri().path().starts_with(peering::MESSAGES);
+        let mut pending = self.handler.audit(Audit::Login, "join", if is_peer { "peer" } else { "datacenter" }, remote);
+
+        let mut response = if is_peer {
+            self.peerings.answer(request, remote).await
+        } else {
+            self.datacenters.answer_token(request).await
+        };
+        pending.record.add(response.extensions_mut().remove::<Change>());
+        pending.record.result = if response.status().is_success() { AuditResult::Ok } else { AuditResult::Denied };
+        response
+    }
+
     /// Routes a client agent's request to the handler of internal messages, the HTTP API or the gRPC services.
     async fn answer(
         self,
@@ -255,7 +267,7 @@ impl Services {
     ) -> Response<Body> {
         let path = request.uri().path();
         if path.starts_with(AGENT_MESSAGES) {
-            return self.message(request, machine.as_deref()).await.unwrap_or_else(refusal);
+            return self.message(request, machine.as_deref(), remote).await.unwrap_or_else(refusal);
         }
 
         let mut request = request.map(Body::new);
@@ -302,6 +314,7 @@ impl Services {
         &self,
         request: Request<Incoming>,
         machine: Option<&MachineIdentity>,
+        remote: IpAddr,
     ) -> Result<Response<Body>, AgentError> {
         let (head, body) = request.into_parts();
         let token = Secret::from(header(&head.headers, TOKEN).unwrap_or_default());
@@ -319,7 +332,9 @@ impl Services {
         };
 
         let answer = match path {
-            _ if path == RENEW.name => RENEW.answer(&body, async |held| handler.renew(machine, &held).await).await,
+            _ if path == RENEW.name => {
+                RENEW.answer(&body, async |held| handler.renew(machine, &held, remote).await).await
+            }
             _ if path == HELLO.name => {
                 HELLO.answer(&body, async |hello| handler_for(&hello.node.name)?.hello(&hello)).await
             }
@@ -336,10 +351,10 @@ impl Services {
                 NODE_ENTRIES.answer(&body, async |ask| handler_for(&ask.node)?.node(&ask, &token).await).await
             }
             _ if path == APPLY.name => {
-                APPLY.answer(&body, async |apply| handler_for(&apply.node)?.apply(apply, &token).await).await
+                APPLY.answer(&body, async |apply| handler_for(&apply.node)?.apply(apply, &token, remote).await).await
             }
             _ if path == LEAVE.name => {
-                LEAVE.answer(&body, async |beat| handler_for(&beat.node)?.leave(&beat, &token).await).await
+                LEAVE.answer(&body, async |beat| handler_for(&beat.node)?.leave(&beat, &token, remote).await).await
             }
             _ if path == COORDINATES.name => {
                 COORDINATES.answer(&body, async |beat| handler.coordinates(&beat, &token)).await
@@ -362,6 +377,14 @@ impl Services {
                 format!("this server does not support {path}: upgrade the server"),
             )),
         };
+
+        if let Err(AgentError(StatusCode::FORBIDDEN, _)) = &answer {
+            let kind = if path == LEAVE.name { Audit::Data } else { Audit::Read };
+            let mut pending = handler.audit(kind, "sync", AGENT_MESSAGES, remote);
+            path.clone_into(&mut pending.record.object);
+            pending.record.actor.identify(&handler.acl, &token, &handler.store.current());
+            pending.finish(&answer);
+        }
         Ok(Response::new(Body::from(answer?)))
     }
 }

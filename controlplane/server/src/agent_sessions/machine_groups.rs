@@ -1,10 +1,12 @@
 //! Admits the machines of groups by a secret or by the JWT of their platform, and removes ephemeral ones that leave.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use http::StatusCode;
 use uuid::Uuid;
-use weft_host::access::{AccessControl as _, LoginError, binding};
+use weft_host::access::{AccessControl as _, LoginError, TokenLabel, binding};
+use weft_host::audit::{Audit, Record};
 use weft_model::NodeName;
 use weft_model::acl::{Admission, GroupJoin, JwtAdmission, MachineOp, MachineRequest, SecretHash};
 use weft_model::secret::Secret;
@@ -21,6 +23,7 @@ impl AgentHandler {
         proof: Secret,
         mut request: MachineRequest,
         remote: IpAddr,
+        record: &mut Record,
     ) -> Result<(), AgentError> {
         let state = self.store.current();
         if StateView::new(&state).has_joined(&request) {
@@ -32,7 +35,7 @@ impl AgentHandler {
         let instance = match &token.admission {
             Admission::Secret(hash) if *hash == secret_hash(&proof) => None,
             Admission::Secret(_) => return Err(unknown()),
-            Admission::Jwt(admission) => Some(self.verify_jwt(admission, proof).await?),
+            Admission::Jwt(admission) => Some(self.verify_jwt(admission, proof, record).await?),
         };
 
         request.service_tokens.retain(|service, _| token.services.contains_key(service));
@@ -45,7 +48,7 @@ impl AgentHandler {
             request,
         };
         self.check_join(&join)?;
-        if let Err(error) = self.propose(MachineOp::JoinGroup(join.clone())).await {
+        if let Err(error) = self.propose(MachineOp::JoinGroup(join.clone()), record).await {
             // If another machine has taken the last place meanwhile, the agent has to wait instead of giving up.
             self.check_join(&join)?;
             return Err(error);
@@ -66,7 +69,12 @@ impl AgentHandler {
     }
 
     /// Verifies a JWT, and returns the hash of what identifies its instance.
-    async fn verify_jwt(&self, admission: &JwtAdmission, jwt: Secret) -> Result<SecretHash, AgentError> {
+    async fn verify_jwt(
+        &self,
+        admission: &JwtAdmission,
+        jwt: Secret,
+        record: &mut Record,
+    ) -> Result<SecretHash, AgentError> {
         let name = &admission.auth_method;
         let method = StateView::new(&self.store.current()).auth_method(name);
         let method = method.ok_or_else(|| forbidden(format!("the auth method {name} does not exist")))?.value;
@@ -75,6 +83,7 @@ impl AgentHandler {
             let (LoginError::Denied(reason) | LoginError::Failed(reason)) = error;
             forbidden(format!("the auth method {name} has not accepted the JWT: {reason}"))
         })?;
+        record.actor.label = Some(Arc::new(TokenLabel { person: verified.person.clone(), ..TokenLabel::default() }));
         if !binding::selects(&admission.selector, &verified) {
             return Err(forbidden("the claims of the JWT do not match the selector of the join token".to_owned()));
         }
@@ -91,7 +100,7 @@ impl AgentHandler {
     }
 
     /// The removal closes the agent's connection, so the answer to its last message must not wait for it.
-    pub(super) fn retire_if_ephemeral(&self, node: &NodeName) {
+    pub(super) fn retire_if_ephemeral(&self, node: &NodeName, remote: IpAddr) {
         let state = self.store.current();
         let machine = StateView::new(&state).machines().get(node);
         let Some(machine) = machine.filter(|machine| machine.remove_after().is_some()) else { return };
@@ -99,7 +108,10 @@ impl AgentHandler {
         let retire = MachineOp::Retire { node: node.clone(), agent_token: machine.agent_token };
         let handler = self.clone();
         weft_tasks::spawn(async move {
-            if let Err(AgentError(_, reason)) = handler.propose(retire).await {
+            let mut pending = handler.audit(Audit::Write, "leave", "machine", remote);
+            let retired = handler.propose(retire, &mut pending.record).await;
+            pending.finish(&retired);
+            if let Err(AgentError(_, reason)) = retired {
                 tracing::warn!(reason, "an ephemeral machine has left, but stays until the leader misses it");
             }
         });

@@ -6,10 +6,11 @@ use std::net::IpAddr;
 use http::StatusCode;
 use uuid::Uuid;
 use weft_agent_link::message::{HeldTokens, JoinRequest, Renewal};
+use weft_host::audit::{Audit, Change, Record, changes};
 use weft_membership::agent_tls::MachineIdentity;
 use weft_model::acl::{AclTable, MachineOp};
 use weft_model::secret::Secret;
-use weft_model::{ApplyError, Topic};
+use weft_model::{ApplyError, Command, Topic};
 use weft_state::{ProposeError, StateView, secret_hash};
 
 use super::handler::{AgentError, AgentHandler, unavailable};
@@ -18,18 +19,30 @@ use super::handler::{AgentError, AgentHandler, unavailable};
 const ROOT_MAX: usize = 1024;
 
 impl AgentHandler {
+    /// Lets a machine join, which the audit log records as a login.
+    pub(super) async fn join(&self, join: JoinRequest, remote: IpAddr) -> Result<(), AgentError> {
+        let mut pending = self.audit(Audit::Login, "join", "machine", remote);
+        let group = join.group.as_ref().map(|ticket| format!("group-token {}", ticket.id)).unwrap_or_default();
+        pending.record.add([Change::new("join", "machine", join.request.node.as_str()).with(&group)]);
+
+        let joined = self.admit(join, remote, &mut pending.record).await;
+        pending.finish(&joined);
+        joined
+    }
+
     /// Uses up a join token. A request without a valid one writes nothing.
-    pub(super) async fn join(
+    async fn admit(
         &self,
         JoinRequest { secret, request, group }: JoinRequest,
         remote: IpAddr,
+        record: &mut Record,
     ) -> Result<(), AgentError> {
         if request.root.len() > ROOT_MAX {
             return Err(format!("root: expected at most {ROOT_MAX} bytes").into());
         }
         self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
         if let Some(ticket) = group {
-            return self.join_group(ticket.id, secret, request, remote).await;
+            return self.join_group(ticket.id, secret, request, remote, record).await;
         }
 
         let secret = secret_hash(&secret);
@@ -37,7 +50,7 @@ impl AgentHandler {
         if grant.map_err(|error| forbidden(error.to_string()))?.is_some() {
             let node = request.node.clone();
             let datacenter = self.datacenter.clone();
-            self.propose(MachineOp::Join { secret, request, accessor: Uuid::new_v4(), datacenter }).await?;
+            self.propose(MachineOp::Join { secret, request, accessor: Uuid::new_v4(), datacenter }, record).await?;
             tracing::info!(target: "weft::audit", %node, %remote, "a machine has joined with a token");
         }
         Ok(())
@@ -48,6 +61,7 @@ impl AgentHandler {
         &self,
         caller: Option<&MachineIdentity>,
         held: &HeldTokens,
+        remote: IpAddr,
     ) -> Result<Renewal, AgentError> {
         let caller = caller.ok_or_else(|| forbidden("this agent has not joined with a token".to_owned()))?;
         let mut valid = self.valid_tokens(caller, held)?;
@@ -72,7 +86,10 @@ impl AgentHandler {
 
         if !tokens.is_empty() {
             let MachineIdentity { node, root } = caller.clone();
-            self.propose(MachineOp::IssueTokens { node, root, tokens }).await?;
+            let mut pending = self.audit(Audit::Login, "renew", "machine", remote);
+            let issued = self.propose(MachineOp::IssueTokens { node, root, tokens }, &mut pending.record).await;
+            pending.finish(&issued);
+            issued?;
         }
         Ok(Renewal { roots: self.tls.roots(), services })
     }
@@ -97,8 +114,10 @@ impl AgentHandler {
         }
     }
 
-    pub(super) async fn propose(&self, op: MachineOp) -> Result<(), AgentError> {
-        match self.store.propose(op.into()).await {
+    pub(super) async fn propose(&self, op: MachineOp, record: &mut Record) -> Result<(), AgentError> {
+        let command = Command::from(op);
+        record.add(changes(&command, &self.store.current()));
+        match self.store.propose(command).await {
             Ok(_) => Ok(()),
             Err(ProposeError::Refused(ApplyError::Refused(why))) => Err(forbidden(why)),
             Err(error) => Err(unavailable(error.to_string())),

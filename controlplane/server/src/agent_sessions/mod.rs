@@ -5,6 +5,7 @@
 //!                              └─ messages ─> AgentHandler: hello, heartbeat, catalog reads and writes
 //! ```
 
+mod audit;
 mod handler;
 mod listener;
 mod machine_groups;

@@ -32,7 +32,7 @@ use crate::cluster::LocalCluster;
 use crate::common::Serving;
 use crate::joining::is_alone;
 use crate::listeners::{self, Addresses, Listeners, ServeGrpc};
-use crate::log::Logging;
+use crate::log::{AuditWriter, Logging};
 use crate::self_registration::SelfRegistration;
 use crate::tasks::Tasks;
 use crate::{bootstrap_entries, grpc, preflight};
@@ -46,6 +46,8 @@ const DRAIN_MAX: Duration = Duration::from_secs(9);
 pub struct Agent {
     serving: Serving,
     role: Role,
+    /// The last field, so that it outlives the requests.
+    _audit_writer: Option<AuditWriter>,
 }
 
 enum Role {
@@ -82,10 +84,16 @@ impl Agent {
         let listeners = Listeners::bind(config).await?;
         if config.server {
             let (serving, server) = Server::start(config, listeners, log).await?;
-            return Ok(Self { serving, role: Role::Server(Box::new(server)) });
+            return Self::new(config, serving, Role::Server(Box::new(server)));
         }
         let (serving, client) = ClientAgent::start(config, listeners, log).await?;
-        Ok(Self { serving, role: Role::Client(client) })
+        Self::new(config, serving, Role::Client(client))
+    }
+
+    fn new(config: &Config, serving: Serving, role: Role) -> anyhow::Result<Self> {
+        let audit_writer =
+            serving.host.access.audit_log().map(|log| AuditWriter::start(log.clone(), &config.audit_sinks));
+        Ok(Self { serving, role, _audit_writer: audit_writer.transpose()? })
     }
 
     #[must_use]

@@ -1,5 +1,6 @@
 //! Logging to standard error, to files if configured, and to clients of `/v1/agent/monitor`.
 
+mod audit;
 mod monitor;
 mod rotation;
 
@@ -14,6 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
 use weft_settings::{KeptFiles, Log, LogFile};
 
+pub(crate) use audit::AuditWriter;
 pub(crate) use monitor::Monitors;
 use rotation::Files;
 pub(crate) use rotation::{directory, existing_files};

@@ -36,7 +36,7 @@ impl Files {
         let (directory, name) = parts(&settings.path);
         let files = Self { settings: settings.clone(), directory, name, open: Mutex::new(None) };
         // An agent that restarts often never rotates. An old file that cannot be deleted must not prevent the start.
-        drop(files.prune());
+        drop(prune(settings));
 
         *files.open.lock() = match create(&files.directory, &files.name) {
             Err(error) if is_no_space(&error) => None,
@@ -49,17 +49,25 @@ impl Files {
         let full = self.settings.bytes.is_some_and(|bytes| open.written >= bytes);
         full || open.since.elapsed() >= self.settings.every
     }
+}
 
-    /// Deletes the oldest log files beyond the configured number.
-    fn prune(&self) -> io::Result<()> {
-        let keep = match self.settings.kept {
-            KeptFiles::Unset | KeptFiles::All => return Ok(()),
-            KeptFiles::Newest(count) => count,
-        };
-        let files = list(&self.directory, &self.name)?;
-        let stale = files.len().saturating_sub(keep);
-        files.iter().take(stale).try_for_each(|(_, path)| fs::remove_file(path))
-    }
+/// Deletes the oldest log files beyond the configured number.
+fn prune(settings: &LogFile) -> io::Result<()> {
+    let keep = match settings.kept {
+        KeptFiles::Unset | KeptFiles::All => return Ok(()),
+        KeptFiles::Newest(count) => count,
+    };
+    let (directory, name) = parts(&settings.path);
+    let files = list(&directory, &name)?;
+    let stale = files.len().saturating_sub(keep);
+    files.iter().take(stale).try_for_each(|(_, path)| fs::remove_file(path))
+}
+
+/// Rotates a log that is always written under the configured name.
+pub(super) fn move_aside(settings: &LogFile) -> io::Result<()> {
+    let (directory, name) = parts(&settings.path);
+    fs::rename(&settings.path, next_path(&directory, &name))?;
+    prune(settings)
 }
 
 /// Deletes the rotated log files beyond the newest `bytes_max`. The open file and the one before it always stay.
@@ -111,7 +119,7 @@ impl Write for &Files {
         };
         if self.is_full(open) {
             // If no new file can be created, continue with the old one.
-            match self.prune().and_then(|()| create(&self.directory, &self.name)) {
+            match prune(&self.settings).and_then(|()| create(&self.directory, &self.name)) {
                 Ok(next) => *open = next,
                 // Wait for the next rotation, instead of trying to create a file with every line.
                 Err(_) => {
@@ -143,13 +151,17 @@ fn parts(path: &Path) -> (PathBuf, (String, String)) {
     (directory.to_owned(), (stem, format!(".{ending}")))
 }
 
-fn create(directory: &Path, name: &(String, String)) -> io::Result<Open> {
+fn next_path(directory: &Path, name: &(String, String)) -> PathBuf {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_nanos();
     // After the clock was set back, the new file must still be the last one that is deleted.
     let newest = list(directory, name).unwrap_or_default().pop();
     let time = newest.map_or(now, |(time, _)| now.max(time.saturating_add(1)));
     let (before, behind) = name;
-    let path = directory.join(format!("{before}-{time}{behind}"));
+    directory.join(format!("{before}-{time}{behind}"))
+}
+
+fn create(directory: &Path, name: &(String, String)) -> io::Result<Open> {
+    let path = next_path(directory, name);
     let file = OpenOptions::new().append(true).create(true).mode(0o640).open(path)?;
     Ok(Open { written: file.metadata()?.len(), file, since: Instant::now() })
 }

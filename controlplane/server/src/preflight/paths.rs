@@ -8,7 +8,7 @@ use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 use weft_membership::formation::{self, data_dir_check};
 use weft_membership::node;
-use weft_settings::Config;
+use weft_settings::{AuditSink, Config};
 
 use super::{Cause, Findings};
 use crate::{client_agent, joining, log, unix_socket};
@@ -18,6 +18,10 @@ pub(super) fn check(config: &Config, findings: &mut Findings) {
     if let Some(file) = &config.log.file {
         let checked = writable_directory(&log::directory(file));
         findings.record(Cause::Machine, checked.with_context(|| format!("log_file {}", file.path.display())));
+    }
+
+    for sink in &config.audit_sinks {
+        findings.record(Cause::Machine, check_audit_sink(sink));
     }
 
     if let Some(file) = &config.pid_file {
@@ -45,6 +49,20 @@ pub(super) fn check(config: &Config, findings: &mut Findings) {
         let is_inaccessible = error.chain().any(<dyn std::error::Error>::is::<io::Error>);
         findings.record(if is_inaccessible { Cause::Machine } else { Cause::Incomplete }, Err(error));
     }
+}
+
+fn check_audit_sink(sink: &AuditSink) -> anyhow::Result<()> {
+    let (path, checked) = match sink {
+        AuditSink::File { file, .. } if file.path.is_file() && !file.path.is_symlink() => {
+            // Rotation needs the directory.
+            (&file.path, writable(&file.path).and(writable_directory(&log::directory(file))))
+        }
+        AuditSink::File { file, .. } if file.path.exists() => (&file.path, writable_file(&file.path)),
+        AuditSink::File { file, .. } => (&file.path, creatable_directory(&log::directory(file))),
+        AuditSink::Journal(socket) => (socket, writable(socket)),
+        AuditSink::Stdout => return Ok(()),
+    };
+    checked.with_context(|| format!("audit.sink {}", path.display()))
 }
 
 fn check_data_dir(config: &Config, dir: &Path) -> anyhow::Result<()> {
@@ -81,6 +99,12 @@ fn configured_paths(config: &Config) -> Vec<PathBuf> {
     }
     if let Some(file) = &config.log.file {
         paths.extend(log::existing_files(file));
+    }
+    for sink in &config.audit_sinks {
+        if let AuditSink::File { file, .. } = sink {
+            paths.push(file.path.clone());
+            paths.extend(log::existing_files(file));
+        }
     }
     paths
 }

@@ -11,6 +11,7 @@ use rustls::pki_types::CertificateDer;
 use weft_agent_link::message::TOKEN;
 use weft_calls::Message;
 use weft_dns::Handler;
+use weft_host::audit::Change;
 use weft_http::Router;
 use weft_model::Datacenter;
 use weft_model::ErrorCode::Unsupported;
@@ -163,13 +164,23 @@ impl Datacenters {
         answer.map(Body::from)
     }
 
-    /// Answers a request of a server that has presented no certificate: only one with a join token succeeds.
+    /// Answers a request of a server that has presented no certificate: only one with a join token succeeds. The
+    /// extensions of the response have the [`Change`] for the audit log.
     pub async fn answer_token(&self, request: Request<Body>) -> Response<Body> {
         if request.uri().path() != JOIN.name {
             return text(StatusCode::NOT_FOUND, "no such message");
         }
-        let answer = async { JOIN.answer(&bytes(request, INTRODUCTION_MAX).await?, |join| self.redeem(join)).await };
-        answer.await.map(Body::from).map_or_else(|why| text(StatusCode::CONFLICT, &why), Response::new)
+
+        let mut name = String::new();
+        let redeem = |join: JoinRequest| {
+            name = join.introduction.datacenter.name.to_string();
+            self.redeem(join)
+        };
+        let answer = async { JOIN.answer(&bytes(request, INTRODUCTION_MAX).await?, redeem).await }.await;
+
+        let mut response = answer.map(Body::from).map_or_else(|why| text(StatusCode::CONFLICT, &why), Response::new);
+        response.extensions_mut().insert(Change::new("join", "datacenter", &name));
+        response
     }
 
     async fn redeem(&self, JoinRequest { secret, introduction: other }: JoinRequest) -> Result<Introduction, String> {

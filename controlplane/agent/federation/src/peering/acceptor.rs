@@ -14,6 +14,7 @@ use uuid::Uuid;
 use weft_agent_link::message::TOKEN;
 use weft_calls::{AllServers, Call};
 use weft_host::PeeringTokenError;
+use weft_host::audit::Change;
 use weft_model::Timestamp;
 use weft_model::acl::SecretHash;
 use weft_model::peering::{PeerCluster, Peering, PeeringOp, Phase, Side};
@@ -98,16 +99,21 @@ impl Peerings {
         Ok(PeeringToken { roots, addresses, is_manual, datacenter, trust_domain, peer_id, secret }.encode())
     }
 
-    /// Answers a request of a dialer whose connection comes from `remote`.
+    /// Answers a request of a dialer whose connection comes from `remote`. The extensions of a successful response have
+    /// the [`Change`] for the audit log.
     pub async fn answer(&self, request: Request<Body>, remote: IpAddr) -> Response<Body> {
         match self.answer_or_refuse(request, remote).await {
-            Ok(body) => Response::new(body),
+            Ok((body, change)) => {
+                let mut response = Response::new(body);
+                response.extensions_mut().insert(change);
+                response
+            }
             Err(Refusal(status, why)) => (status, Body::from(why)).into_response(),
         }
     }
 
     /// Authenticates and answers a request of a dialing peer: to redeem a token, open a stream, or end the peering.
-    async fn answer_or_refuse(&self, request: Request<Body>, remote: IpAddr) -> Result<Body, Refusal> {
+    async fn answer_or_refuse(&self, request: Request<Body>, remote: IpAddr) -> Result<(Body, Change), Refusal> {
         if !self.is_enabled {
             return Err("peering is disabled in the configuration of the other cluster".to_owned().into());
         }
@@ -122,18 +128,21 @@ impl Peerings {
             path if path == EXCHANGE.name => {
                 let peering = state.check_peering_token(id, &secret).map_err(String::from)?;
                 let body = Limited::new(body, EXCHANGE_MAX).collect().await.map_err(|error| error.to_string())?;
-                Ok(EXCHANGE.answer(&body.to_bytes(), |exchange| self.accept(peering, secret, exchange)).await?.into())
+                let answer =
+                    EXCHANGE.answer(&body.to_bytes(), |exchange| self.accept(peering, secret, exchange)).await?;
+                Ok((answer.into(), Change::new("join", "peering", &peering.name)))
             }
             STREAM => {
-                let session = Session::of(authenticate(&state, id, secret)?);
+                let peering = authenticate(&state, id, secret)?;
+                let change = Change::new("login", "peering", &peering.name);
                 self.refuse_copy(id, &head.headers).await?;
-                Ok(self.stream(session, body, remote))
+                Ok((self.stream(Session::of(peering), body, remote), change))
             }
             path if path == TERMINATE.name => {
                 let peering = authenticate(&state, id, secret)?;
                 self.propose(PeeringOp::Terminate { id, expected: peering.side.clone() }).await?;
                 tracing::info!(peer = peering.name, "a cluster peer has deleted its peering");
-                Ok(Body::from("null"))
+                Ok((Body::from("null"), Change::new("delete", "peering", &peering.name)))
             }
             other => Err(format!("the other cluster does not support {other}: upgrade its servers").into()),
         }

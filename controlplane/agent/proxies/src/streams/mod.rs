@@ -15,6 +15,7 @@
 //!
 //! A proxy that holds its own private key gets its leaf from `certificates`, under the same authorization rules.
 
+mod audit;
 mod certificate_quota;
 mod certificates;
 mod freshness;
@@ -205,7 +206,9 @@ impl ResourceSource for Proxies {
             is_confirmed = shared.wait_current(&opening).await?;
         }
         // Refuses an unregistered proxy, and a token without `service:write` for the proxy's service.
-        let service = shared.admit(&shared.store.current(), &token, &proxy)?;
+        let admitted = shared.admit(&shared.store.current(), &token, &proxy);
+        shared.audit(&token, &opening.extensions, &proxy, admitted.as_ref());
+        let service = admitted?;
         shared.record_holder(&proxy, &token);
 
         // While the cluster is being rebuilt, a running proxy may have newer roots and endpoints than the state.
@@ -243,7 +246,8 @@ impl Admission for Shared {
         node_name: &str,
     ) -> Result<(ProxyId, ServiceName), StreamRefused> {
         let proxy = proxy_id(id, node_name, call.get::<OnBehalf>().map_or(&self.node, |agent| &agent.node));
-        let service = self.admit(&self.store.current(), token, &proxy)?;
+        let admitted = self.admit(&self.store.current(), token, &proxy);
+        let service = admitted.inspect_err(|refusal| self.audit(token, call, &proxy, Err(refusal)))?;
         Ok((proxy, service))
     }
 

@@ -84,6 +84,9 @@ acl {{
 }}
 default_intention_policy = "deny"
 
+# Who has done what: at most 512 MiB in the folder "audit" of data_dir.
+audit {{ enabled = true }}
+
 ui_config {{ enabled = true }}
 telemetry {{ prometheus_retention_time = "60s" }}
 

@@ -1,6 +1,7 @@
 //! Tests which API endpoints each kind of ACL token may use. The expected results are in `access.table`;
 //! `UPDATE_GOLDEN=1` rewrites that file, so review the difference.
 
+mod audit;
 mod secrets;
 mod views;
 
