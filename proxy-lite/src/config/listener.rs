@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use weft_names::caller_address::{CALLED_PORT_METADATA, NETWORKS_CHAIN};
+use weft_names::caller_address::{CALLED_PORT_METADATA, NETWORKS_CHAIN, ONLY_REDIRECTED_METADATA};
 use weft_names::{OPTIONAL_PROXY_HEADER, detection, on_demand, outside};
 use weft_proto::Any;
 use weft_proto::envoy::core::{Metadata, TrafficDirection};
@@ -63,6 +63,8 @@ pub(crate) struct Admission {
     pub(crate) keeps_called_port: bool,
     /// Clients without TLS may connect from any address, and not only from the allowed networks.
     pub(crate) is_permissive: bool,
+    /// That holds only for those that the kernel has redirected from the application's port.
+    pub(crate) is_own_port_strict: bool,
     /// A further address of the listener, of IPv6.
     pub(crate) ipv6: Option<SocketAddr>,
     /// The number of open connections that the filter chain may have.
@@ -244,6 +246,7 @@ impl Listener {
             is_behind_proxies: has_trusted_hops || wire.traffic_direction() != TrafficDirection::Outbound,
             keeps_called_port: metadata(chain.metadata.as_ref(), CALLED_PORT_METADATA).is_some(),
             is_permissive: is_for(chain, "raw_buffer"),
+            is_own_port_strict: metadata(chain.metadata.as_ref(), ONLY_REDIRECTED_METADATA).is_some(),
             ipv6: further_address(wire)?,
             connections_max,
         };

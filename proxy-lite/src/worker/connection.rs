@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::first_bytes::has_mesh_tls;
-use super::plain_text::{PlainAccess, until_refused};
+use super::plain_text::{PlainAccess, PlainClient, until_refused};
 use super::{Shared, age_max, suites};
 use crate::access_log::Entry;
 use crate::address::NetAddr;
@@ -70,7 +70,9 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
     let Some(ends) = local_address(&stream, &live, called).map(|local| (remote, local)) else { return };
 
     // In permissive mode and for allowed networks, the first bytes need not be the mesh's TLS.
-    let needs_tls = PlainAccess::of(&live, remote.ip()) == PlainAccess::Refused;
+    let redirected_from = if live.plain_text.is_some() { called_at_other_port(&stream, ends) } else { None };
+    let plain_client = PlainClient { ip: remote.ip(), is_redirected: redirected_from.is_some() };
+    let needs_tls = PlainAccess::of(&live, plain_client) == PlainAccess::Refused;
     let mut plain_text = if needs_tls { None } else { live.plain_text.as_ref() };
     if plain_text.is_some() {
         let Ok(Some(is_of_mesh)) = timeout_at(deadline, has_mesh_tls(&stream, ends.1)).await else { return };
@@ -80,13 +82,13 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
     }
     if let Some(plain_text) = plain_text {
         let accepted = ListenerHandle::new(Arc::clone(plain_text));
-        let called = if plain_text.admission.keeps_called_port { called_at_other_port(&stream, ends) } else { None };
+        let called = if plain_text.admission.keeps_called_port { redirected_from } else { None };
         drop(live);
         // Reports the plaintext caller to the agent, now and every minute. It never returns.
         let reports = crate::access_log::agent::plain_caller(remote, called.unwrap_or(ends.1));
         return tokio::select! {
             biased;
-            () = until_refused(&current, remote.ip(), reports) => {}
+            () = until_refused(&current, plain_client, reports) => {}
             () = serve(Conn::of_client(Stream::Tcp(stream), ends, called), None, None, accepted, pools) => {}
         };
     }

@@ -31,5 +31,8 @@ pub const CALLER_METADATA: &str = "weft.from_caller_address";
 /// The key in the metadata of a filter chain for callers without TLS, whose connections keep the port that they have called.
 pub const CALLED_PORT_METADATA: &str = "weft.to_called_port";
 
+/// The key in the metadata of a filter chain for callers without TLS, if they must have called the application's port.
+pub const ONLY_REDIRECTED_METADATA: &str = "weft.only_redirected";
+
 /// The name of the default filter chain in which the built-in proxy serves the callers from allowed networks.
 pub const NETWORKS_CHAIN: &str = "source networks";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
@@ -9,7 +10,8 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, 
 const NLMSG_DONE: u16 = 3;
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const REQUEST_DUMP: u16 = 0x301;
-const IP_FAMILIES: [u8; 2] = [2, 10];
+const AF_INET: u8 = 2;
+const AF_INET6: u8 = 10;
 const TCP: u8 = 6;
 const STATE_LISTEN: u32 = 1 << 10;
 
@@ -19,21 +21,30 @@ const REQUEST_LENGTH: u8 = 72;
 
 /// The ports in the network namespace of the calling thread.
 pub(super) fn read() -> io::Result<BTreeSet<u16>> {
+    Ok(listeners()?.iter().map(SocketAddr::port).collect())
+}
+
+/// Those of [`read`] that have a listener outside loopback.
+pub(super) fn read_public() -> io::Result<BTreeSet<u16>> {
+    Ok(listeners()?.iter().filter(|listener| !listener.ip().is_loopback()).map(SocketAddr::port).collect())
+}
+
+fn listeners() -> io::Result<Vec<SocketAddr>> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, Some(netlink::SOCK_DIAG))?;
 
-    let mut ports = BTreeSet::new();
+    let mut listeners = Vec::new();
     let mut buffer = vec![0; 32 << 10];
-    for family in IP_FAMILIES {
+    for family in [AF_INET, AF_INET6] {
         rustix::net::send(&socket, &request(family), SendFlags::empty())?;
 
         let mut is_done = false;
         while !is_done {
             let (length, _) = rustix::net::recv(&socket, &mut buffer[..], RecvFlags::empty())?;
-            is_done = collect(&buffer[..length], &mut ports).ok_or(io::ErrorKind::Unsupported)?;
+            is_done = collect(&buffer[..length], &mut listeners).ok_or(io::ErrorKind::Unsupported)?;
         }
     }
-    Ok(ports)
+    Ok(listeners)
 }
 
 fn request(family: u8) -> Vec<u8> {
@@ -48,17 +59,28 @@ fn request(family: u8) -> Vec<u8> {
     request
 }
 
-/// Adds the ports of one datagram. Returns whether it was the last one, or `None` if the kernel reports an error.
-fn collect(mut messages: &[u8], ports: &mut BTreeSet<u16>) -> Option<bool> {
+/// Adds the listeners of one datagram. Returns whether it was the last one, or `None` if the kernel reports an error.
+fn collect(mut messages: &[u8], listeners: &mut Vec<SocketAddr>) -> Option<bool> {
     while !messages.is_empty() {
         let length = usize::try_from(u32::from_ne_bytes(*messages.first_chunk()?)).ok()?;
         let kind = u16::from_ne_bytes(*messages.get(4..)?.first_chunk()?);
         match (kind, messages.get(HEADER_LENGTH..length)?) {
             (NLMSG_DONE, [0, 0, 0, 0, ..]) => return Some(true),
-            (SOCK_DIAG_BY_FAMILY, &[_, _, _, _, high, low, ..]) => ports.insert(u16::from_be_bytes([high, low])),
+            (SOCK_DIAG_BY_FAMILY, socket) => listeners.push(local_address(socket)?),
             _ => return None,
-        };
+        }
         messages = messages.get(length.next_multiple_of(4)..)?;
     }
     Some(false)
+}
+
+/// Reads an `inet_diag_msg`.
+fn local_address(socket: &[u8]) -> Option<SocketAddr> {
+    let (&[family, _, _, _, high, low, _, _], address) = socket.split_first_chunk::<8>()?;
+    let ip = if family == AF_INET {
+        IpAddr::from(*address.first_chunk::<4>()?)
+    } else {
+        IpAddr::from(*address.first_chunk::<16>()?)
+    };
+    Some(SocketAddr::new(ip.to_canonical(), u16::from_be_bytes([high, low])))
 }

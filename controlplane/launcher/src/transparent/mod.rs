@@ -320,6 +320,7 @@ impl Machine {
         let unavailable = Unavailable {
             in_mesh: &in_mesh,
             local: &self.closed_ports.local,
+            public: None,
             awaits_proxies,
             are_proxies_stopping: self.are_proxies_stopping,
         };
@@ -357,6 +358,11 @@ impl Machine {
                 }
             }
 
+            let public = match rules.firewall_sees {
+                FirewallView::Sidecars => namespace.enter(listening_ports::read_public).ok(),
+                FirewallView::Applications => None,
+            };
+            let unavailable = Unavailable { public: public.as_ref(), ..unavailable };
             if let Err(error) = namespace.write_unavailable(rules.unavailable_script(&unavailable)) {
                 faults.push(format!("cannot write the rules for closed ports: {error}"));
             }

@@ -1,6 +1,7 @@
 //! A host keeps its behaviour when it moves into the mesh: its firewall decides as before, and dead applications refuse.
 
 mod drawn;
+mod evasions;
 mod host;
 mod programs;
 mod verified;

@@ -6,6 +6,7 @@ peer.py call SECONDS SOURCE,HOST,PORT…  makes all calls at once, and prints th
 
 import contextlib
 import json
+import os
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -16,8 +17,9 @@ QUESTION = b"who is there?\n"
 
 
 def serve(name: str, port: int) -> None:
-    """Answers calls forever."""
-    with socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True) as listener:
+    """Answers calls forever, at the address in the variable BIND or else at all."""
+    address = (os.environ.get("BIND", "::"), port)
+    with socket.create_server(address, family=socket.AF_INET6, dualstack_ipv6=True) as listener:
         while True:
             connection, caller = listener.accept()
             # An idle connection of a proxy must not block other callers.

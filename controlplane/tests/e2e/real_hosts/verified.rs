@@ -117,7 +117,7 @@ async fn with_outcome(host: &Host, service: &str, outcome: &str) -> BTreeSet<Str
     addresses.filter(|address| ADDRESSES.contains(&address.as_str())).collect()
 }
 
-async fn until_printed(host: &Host, line: &str, text: &str) {
+pub(super) async fn until_printed(host: &Host, line: &str, text: &str) {
     until_ok(&format!("{line} prints {text:?}"), 10 * SECOND, async || {
         let printed = host.shell(line).await.unwrap_or_else(|printed| printed);
         if printed.contains(text) { Ok(()) } else { Err(printed) }

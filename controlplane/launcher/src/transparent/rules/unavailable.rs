@@ -21,6 +21,8 @@ pub(in crate::transparent) struct Unavailable<'a> {
     pub(in crate::transparent) in_mesh: &'a BTreeSet<SocketAddr>,
     /// The closed ports of this machine, by the ID of their sidecar.
     pub(in crate::transparent) local: &'a BTreeMap<String, Vec<u16>>,
+    /// The ports that listen outside loopback in the network namespace; `None` if that is not known.
+    pub(in crate::transparent) public: Option<&'a BTreeSet<u16>>,
     /// Whether a proxy that does not listen will do so shortly.
     pub(in crate::transparent) awaits_proxies: bool,
     /// Whether the proxies are about to stop for a restart. They would accept outbound connections until they end.
@@ -34,7 +36,7 @@ impl Rules<'_> {
             chains.extend(self.refuse_calls(unavailable.in_mesh));
         }
         match self.firewall_sees {
-            FirewallView::Sidecars => chains.push(self.refuse_arrivals(unavailable.local)),
+            FirewallView::Sidecars => chains.push(self.refuse_arrivals(unavailable)),
             FirewallView::Applications if unavailable.awaits_proxies => chains.push(self.await_proxies(unavailable)),
             FirewallView::Applications => {}
         }
@@ -64,13 +66,19 @@ impl Rules<'_> {
         [refusing, calling]
     }
 
-    /// Refuses redirected connections to closed ports. With the other view, the kernel itself looks for a listener.
-    fn refuse_arrivals(&self, closed: &BTreeMap<String, Vec<u16>>) -> Chain {
+    /// Refuses redirected connections to ports that are closed, or open only on loopback. With the other view, the kernel
+    /// itself looks for a listener.
+    fn refuse_arrivals(&self, unavailable: &Unavailable<'_>) -> Chain {
         let mut chain = Chain::filter("arriving", Hook::Input, LAST);
         for protected in self.protected_ports() {
-            if closed.get(&protected.sidecar.id).is_some_and(|ports| ports.contains(&protected.port)) {
-                let to_listener = packets().syn().tcp_dport(protected.listener_port);
-                chain.add(to_listener.conntrack(Conntrack::OriginalPort(protected.port.into())).then(RejectWithReset));
+            let Some(closed) = unavailable.local.get(&protected.sidecar.id) else { continue };
+            let to_listener = packets().syn().tcp_dport(protected.listener_port);
+            let redirected = to_listener.conntrack(Conntrack::OriginalPort(protected.port.into()));
+
+            if closed.contains(&protected.port) {
+                chain.add(redirected.then(RejectWithReset));
+            } else if unavailable.public.is_some_and(|public| !public.contains(&protected.port)) {
+                chain.add(redirected.arriving_from_network().then(RejectWithReset));
             }
         }
         chain

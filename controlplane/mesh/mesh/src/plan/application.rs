@@ -68,6 +68,13 @@ impl LocalApp {
         }
     }
 
+    /// Whether the proxy connects to loopback, whichever address its client has called.
+    pub(super) fn is_called_on_loopback(&self) -> bool {
+        let Local::Tcp { host, .. } = &self.local else { return false };
+        let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        is_loopback && self.source != Source::Caller
+    }
+
     /// Chooses the source address of the sidecar's connections to the application (the caller's, a dedicated proxy
     /// address, or localhost), and whether they begin with a PROXY protocol header. `is_listener_ours` is false for a
     /// user-defined listener, which does not tell Envoy the caller's address.

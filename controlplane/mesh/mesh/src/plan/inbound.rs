@@ -10,7 +10,7 @@ use weft_model::catalog::{
 };
 use weft_model::config_entry::MutualTlsMode;
 use weft_model::config_entry::Protocol;
-use weft_model::registration::transparent::MachineFault;
+use weft_model::registration::transparent::{DEFAULTS_META, MachineFault};
 use weft_names::Network;
 use weft_state::StateView;
 
@@ -54,6 +54,9 @@ pub struct Inbound {
     pub balance: bool,
     /// Whether connections without TLS are forwarded to the application, without any check: for migrations.
     pub is_permissive: bool,
+    /// Whether permissive mode applies only to redirected connections. At the listener's own port, it would let strangers reach
+    /// an application that listens only on loopback.
+    pub is_own_port_strict: bool,
     /// The networks whose connections are forwarded in that way in strict mode too.
     pub networks: BTreeSet<Network>,
     /// Whether the kernel redirects all ports of the application to the listener, and these connections keep their port.
@@ -180,6 +183,7 @@ fn add_listener(
 
     let app = app.of_sidecar(view, service, proxy, inbound.form, custom_listener.is_none());
     inbound.passes_caller = app.source == Source::Caller && !app.is_for_built_in_proxy;
+    inbound.is_own_port_strict = service.meta.contains_key(DEFAULTS_META) && app.is_called_on_loopback();
     // With `has_separate_callers`, the allowed callers of a TCP service may be xDS resources of their own. That needs
     // an unmodified listener: the name of a user-defined filter chain would not change with a revocation.
     let is_unmodified = custom_listener.is_none() && listeners.extensions.patches.is_empty();
@@ -442,6 +446,7 @@ fn listener(
         keeps_header_case,
         balance: config.is("balance_inbound_connections", EXACT, notices).unwrap_or_default(),
         is_permissive: false,
+        is_own_port_strict: false,
         networks: BTreeSet::new(),
         keeps_called_port: false,
         passes_caller: false,

@@ -8,6 +8,7 @@ use weft_mesh::authz::Authorization;
 use weft_mesh::names;
 use weft_mesh::plan::{ExposedPort, Inbound, ListenerForm, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
+use weft_names::caller_address::{CALLED_PORT_METADATA, ONLY_REDIRECTED_METADATA};
 use weft_names::detection;
 use weft_names::patterns::MESH_SERVER_NAME;
 use weft_proto::any;
@@ -38,12 +39,12 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, setting
         ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
     };
     let has_networks = !inbound.networks.is_empty() && matches!(inbound.bind, Bind::Tcp { .. });
-    if inbound.passes_caller
-        || ((inbound.keeps_called_port || has_networks) && inbound.form != ListenerForm::BuiltInProxy)
-    {
+    let needs_called_port =
+        inbound.keeps_called_port || has_networks || (inbound.is_permissive && inbound.is_own_port_strict);
+    if inbound.passes_caller || (needs_called_port && inbound.form != ListenerForm::BuiltInProxy) {
         by_called_port(&mut listener, inbound, settings);
     } else if inbound.is_permissive {
-        add_plain_text(&mut listener, filter::plain_text(inbound, settings), inbound.keeps_called_port);
+        add_plain_text(&mut listener, filter::plain_text(inbound, settings), inbound);
     }
     if has_networks {
         source_networks::add(&mut listener, inbound, settings);
@@ -74,7 +75,7 @@ pub(super) fn inbound_chain(
 }
 
 /// Lets a listener also accept connections without TLS, which get these filters.
-fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, keeps_called_port: bool) {
+fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, inbound: &Inbound) {
     let transport = |protocol: &str| {
         Some(FilterChainMatch { transport_protocol: protocol.to_owned(), ..FilterChainMatch::default() })
     };
@@ -82,7 +83,10 @@ fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, keeps_called_po
         chain.filter_chain_match = transport("tls");
     }
     let filter_chain_match = transport("raw_buffer");
-    let metadata = keeps_called_port.then(|| marked(weft_names::caller_address::CALLED_PORT_METADATA));
+    let mut metadata = inbound.keeps_called_port.then(|| marked(CALLED_PORT_METADATA));
+    if inbound.is_own_port_strict {
+        metadata.get_or_insert_default().filter_metadata.extend(marked(ONLY_REDIRECTED_METADATA).filter_metadata);
+    }
     listener.filter_chains.push(FilterChain { filter_chain_match, filters, metadata, ..FilterChain::default() });
     listener.listener_filters = vec![tls_inspector()];
     // With protocols like that of MySQL, the server speaks first: its clients send nothing that could be inspected.
@@ -104,14 +108,19 @@ fn by_called_port(listener: &mut Listener, inbound: &Inbound, settings: &Setting
     }
 
     // A connection comes from the mesh if it has TLS, and calls the listener's own port or a server name of the mesh.
+    let calls_own_port = matcher::is(&DestinationPortInput::default(), MatchPattern::Exact(port.to_string()));
     let is_of_mesh = matcher::all(vec![
         matcher::is(&TransportProtocolInput::default(), MatchPattern::Exact("tls".to_owned())),
         matcher::any(vec![
-            matcher::is(&DestinationPortInput::default(), MatchPattern::Exact(port.to_string())),
+            calls_own_port.clone(),
             matcher::is(&ServerNameInput::default(), MatchPattern::SafeRegex(matcher::regex(MESH_SERVER_NAME))),
         ]),
     ]);
-    let others = select(if inbound.is_permissive { PLAIN } else { &secured.name });
+
+    let mut others = select(if inbound.is_permissive { PLAIN } else { &secured.name });
+    if inbound.is_permissive && inbound.is_own_port_strict {
+        others = matcher::nested(matcher::either(calls_own_port, select(&secured.name), Some(Box::new(others))));
+    }
     listener.filter_chain_matcher = Some(matcher::either(is_of_mesh, select(&secured.name), Some(Box::new(others))));
     let plain =
         || FilterChain { name: PLAIN.to_owned(), filters: filter::plain_text(inbound, settings), ..Default::default() };

@@ -66,6 +66,11 @@ pub(super) fn either(predicate: Predicate, chosen: OnMatch, others: Option<Box<O
     Matcher { matcher_type: Some(MatcherType::MatcherList(MatcherList { matchers })), on_no_match: others }
 }
 
+/// Leaves the choice to another matcher.
+pub(super) fn nested(matcher: Matcher) -> OnMatch {
+    OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
+}
+
 const fn predicate(of: MatchType) -> Predicate {
     Predicate { match_type: Some(of) }
 }

@@ -20,12 +20,12 @@ use weft_proto::google::protobuf::{Struct, Value};
 use weft_proto::xds::r#type::matcher::v3::Matcher;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::FieldMatcher;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::{MatchMap, TreeType};
-use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherList, MatcherTree, MatcherType, OnMatch, on_match};
+use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherList, MatcherTree, MatcherType, OnMatch};
 use weft_proto::{Message, Name};
 
 use super::common::{bind_address, boolean, millis, with_ipv6};
 use super::listener::{detecting, original_dst, tls_inspector};
-use super::matcher::{extension, in_networks, select};
+use super::matcher::{extension, in_networks, nested, select};
 use super::{access_log, filter};
 
 /// How long a client may send nothing before its connection counts as one without a server name.
@@ -171,7 +171,7 @@ fn by_network(rules: &[(Option<Network>, String)]) -> OnMatch {
     }
     let list = Some(MatcherType::MatcherList(MatcherList { matchers }));
     let matcher = Matcher { matcher_type: list, on_no_match: others.map(Box::new) };
-    OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
+    nested(matcher)
 }
 
 fn by_host(hosts: &CalledHosts, others: Option<OnMatch>) -> OnMatch {
@@ -190,7 +190,7 @@ fn choice<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>, others: O
         return others.unwrap_or_default();
     }
     let matcher = Matcher { matcher_type: tree(input, map), on_no_match: others.map(Box::new) };
-    OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
+    nested(matcher)
 }
 
 fn tree<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>) -> Option<MatcherType> {
