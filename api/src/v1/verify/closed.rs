@@ -67,6 +67,7 @@ pub(super) async fn check(
         results.extend(without_address(instance, survey, &observed));
         results.extend(last_hops(probers, instance, &observed).await);
     }
+    gaps.extend(instance.machine_problem());
     gaps.retain(|gap| results.iter().all(|result| result.message != gap.message));
     results.extend(gaps.into_iter().map(|gap| CheckResult::new(Check::Closed, &instance.service, Err(gap))));
     results

@@ -9,9 +9,9 @@ use weft_client::failure::Failure;
 use weft_model::registration::transparent::MachineFault;
 use weft_probe::{ATTEMPTS, Entry, Exposure, Observation};
 
-use super::State;
 use super::registered::Sidecar;
 use super::stranger::Stranger;
+use super::{State, preflight};
 
 /// What the probes have shown about one sidecar and its application.
 #[derive(Debug, Default)]
@@ -32,6 +32,8 @@ pub enum Loss {
     Unseen(SocketAddr),
     #[error("not known: {0}")]
     Unprobed(String),
+    #[error("open: its connections bypass the firewall's rule `{rule}`")]
+    FirewallBypassed { rule: String, is_switch_safe: bool },
 }
 
 impl Loss {
@@ -40,7 +42,13 @@ impl Loss {
             Self::Bypassed(_) => MachineFault::Bypassed,
             Self::ProxyDown => MachineFault::ProxyDown,
             Self::Unseen(_) | Self::Unprobed(_) => MachineFault::Unverified,
+            Self::FirewallBypassed { .. } => MachineFault::FirewallBypassed,
         }
+    }
+
+    /// Whether it usually stays until somebody changes the machine.
+    pub(super) const fn is_lasting(&self) -> bool {
+        matches!(self, Self::FirewallBypassed { .. })
     }
 }
 
@@ -60,7 +68,7 @@ impl Examiner {
         }
 
         let mut previous = std::mem::take(&mut self.strangers);
-        let mut evidence = BTreeMap::new();
+        let mut evidence = BTreeMap::<String, Evidence>::new();
         for (netns, sidecars) in by_namespace {
             let kept = previous.remove(&netns).filter(Stranger::is_current);
             let stranger = kept.map_or_else(|| Stranger::beside(netns.as_deref()), Ok);
@@ -76,6 +84,10 @@ impl Examiner {
                     }
                 }
             }
+        }
+
+        for (id, loss) in preflight::redirected::losses(state) {
+            evidence.entry(id).or_default().loss.get_or_insert(loss);
         }
         evidence
     }

@@ -11,6 +11,7 @@ use weft_model::registration::transparent::MachineFault;
 use super::evidence::{Examiner, Loss};
 use super::follow::Report;
 use super::registered::Sidecar;
+use super::settings::FirewallView;
 use super::{Machine, READY_MAX, State, generation};
 
 /// How long the sidecars report that the rules were restored.
@@ -67,7 +68,7 @@ async fn probe_repeatedly(
                 tracing::warn!("{id}: {loss}");
             }
         }
-        let pause = if losses.is_empty() { PAUSE_MAX } else { PAUSE_DURING_LOSS };
+        let pause = if losses.values().all(Loss::is_lasting) { PAUSE_MAX } else { PAUSE_DURING_LOSS };
         published.send_replace(losses);
 
         sleep(PAUSE_MIN).await;
@@ -102,7 +103,22 @@ impl Machine {
             }
             report.extend(reported.map(|fault| (sidecar.id.clone(), fault)));
         }
+        self.restore_firewall(&report);
         self.follower.report(report);
+    }
+
+    /// Lets the firewall see the applications, if that ends a bypass and breaks no call that the firewall allows. A fault is
+    /// reported only after a while, so a half-loaded firewall does not decide this.
+    fn restore_firewall(&mut self, report: &Report) {
+        let is_due = self.monitor.losses.borrow().iter().any(|(id, loss)| {
+            matches!(loss, Loss::FirewallBypassed { is_switch_safe: true, .. }) && report.get(id) == Some(&loss.fault())
+        });
+        if is_due && self.state.has_inherited_view() {
+            tracing::warn!(
+                "the firewall sees the applications from now on, and refuses the callers that have bypassed it"
+            );
+            self.state.default_view = FirewallView::Applications;
+        }
     }
 
     fn fault_of(&self, sidecar: &Sidecar) -> Option<MachineFault> {

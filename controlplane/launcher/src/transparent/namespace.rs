@@ -80,6 +80,11 @@ impl Namespace {
         Ok(namespace)
     }
 
+    /// Opens the namespace at `netns`, or the host's.
+    pub(super) fn at(netns: Option<&Path>) -> io::Result<Self> {
+        netns.map_or_else(|| Ok(Self::host()), Self::open)
+    }
+
     /// Creates an empty namespace that exists until it is dropped. Also returns a path to it for child processes.
     pub(super) fn create() -> io::Result<(Self, String)> {
         let creating = std::thread::Builder::new().spawn(|| {

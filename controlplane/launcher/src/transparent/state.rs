@@ -85,10 +85,15 @@ impl State {
         self.settings.firewall_sees.unwrap_or(self.default_view)
     }
 
+    /// Whether the firewall sees the sidecars although root has not chosen that.
+    pub(super) fn has_inherited_view(&self) -> bool {
+        self.settings.firewall_sees.is_none() && self.default_view == FirewallView::Sidecars
+    }
+
     /// Describes what is valid, but probably not intended.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.settings.warnings();
-        if self.settings.firewall_sees.is_none() && self.default_view == FirewallView::Sidecars {
+        if self.has_inherited_view() {
             let warning = "a firewall's rules for the ports and users of services do not apply, because an earlier version \
                            has enabled this machine: to change firewall_sees, run \
                            `weft transparent enable --firewall-sees-applications`";

@@ -6,6 +6,7 @@ use weft_testkit::{Process, SECOND, binary, in_own_network, program_from, until,
 
 use super::drawn::{Drawn, firewall};
 use super::host::{Host, as_user, call, install_program, load, until_result};
+use super::verified::until_printed;
 use super::{a_restart_refuses_no_call, follow_advice, record, until_unchanged};
 use crate::transparent_machine::command;
 
@@ -43,14 +44,11 @@ async fn moves_unchanged(host: &Host, reload: &str) {
     until_unchanged(host, &before).await;
 }
 
-#[tokio::test]
-#[ignore = "needs firewalld"]
-async fn firewalld_decides_as_before() {
-    let Some(host) = start().await else { return };
+/// Starts firewalld, which admits two callers to `db`.
+async fn firewalld(host: &Host) -> [Process; 2] {
     host.shell("install -d /run/dbus").await.unwrap();
-    let _bus = daemon(&host, "dbus", "dbus-daemon --system --nofork", "test -S /run/dbus/system_bus_socket").await;
-    let _firewalld =
-        daemon(&host, "firewalld", "firewalld --nofork --log-target console", "firewall-cmd --state").await;
+    let bus = daemon(host, "dbus", "dbus-daemon --system --nofork", "test -S /run/dbus/system_bus_socket").await;
+    let firewalld = daemon(host, "firewalld", "firewalld --nofork --log-target console", "firewall-cmd --state").await;
 
     let zones = "set -e
         firewall-cmd --permanent --zone work --add-source 10.79.0.2 --add-source 10.78.0.2
@@ -59,6 +57,37 @@ async fn firewalld_decides_as_before() {
         firewall-cmd --permanent --add-forward-port port=80:proto=tcp:toport=8080
         firewall-cmd --reload";
     host.shell(zones).await.unwrap();
+    [firewalld, bus]
+}
+
+async fn enable_with_version_0_3(host: &Host) {
+    install_program("weft", &program_from("WEFT_RELEASED_MACHINE", "scripts/released.sh e22d4e3e"));
+    host.weft("transparent enable").await.unwrap();
+    until_result(&host.stranger, OF_FRIEND, "db sees 10.79.0.2").await;
+    install_program("weft", &binary());
+}
+
+#[tokio::test]
+#[ignore = "needs firewalld and version 0.3"]
+async fn the_upgrade_from_version_0_3_restores_firewalld() {
+    let Some(host) = start().await else { return };
+    let _firewalld = firewalld(&host).await;
+    host.shell("firewall-cmd --zone work --add-port 21000/tcp && firewall-cmd --add-port 21001/tcp").await.unwrap();
+    enable_with_version_0_3(&host).await;
+    until_result(&host.stranger, OF_STRANGER, "db sees 10.79.0.3").await;
+
+    host.signal_unit("USR2");
+    until("the machine has switched", 40 * SECOND, async || host.weft("transparent status").await.is_ok()).await;
+    until_result(&host.stranger, OF_STRANGER, "unreachable").await;
+    until_result(&host.stranger, OF_FRIEND, "db sees 10.79.0.2").await;
+    until_result(&host.client, ",10.78.0.1,5000", "db sees 10.78.0.2").await;
+}
+
+#[tokio::test]
+#[ignore = "needs firewalld"]
+async fn firewalld_decides_as_before() {
+    let Some(host) = start().await else { return };
+    let _firewalld = firewalld(&host).await;
     moves_unchanged(&host, "firewall-cmd --reload").await;
 
     let egress = "set -e
@@ -172,11 +201,7 @@ async fn a_machine_of_version_0_3_works_after_the_upgrade() {
         firewall(&rules.map(|rule| ("input", rule)))
     };
     load(&admitting("21000-21255"));
-    install_program("weft", &program_from("WEFT_RELEASED_MACHINE", "scripts/released.sh e22d4e3e"));
-    host.weft("transparent enable").await.unwrap();
-    until_result(&host.stranger, OF_FRIEND, "db sees 10.79.0.2").await;
-
-    install_program("weft", &binary());
+    enable_with_version_0_3(&host).await;
     host.signal_unit("USR2");
     until("the new proxies have taken over", 20 * SECOND, async || host.proxies().len() == 3).await;
     a_restart_refuses_no_call(&host).await;
@@ -184,6 +209,12 @@ async fn a_machine_of_version_0_3_works_after_the_upgrade() {
     host.applications.remove("api");
     until_result(&host.stranger, ",10.78.0.1,8080", "refused").await;
     until_result(&host.client, ",10.78.0.1,8080", "refused").await;
+
+    until_printed(&host, "weft transparent status", "bypass the firewall's rule `table inet host").await;
+    until_printed(&host, "weft lint", "bypass a rule of the firewall").await;
+    until_printed(&host, "weft status", "not in the mesh: api, db").await;
+    until_printed(&host, "weft verify db", "✕ closed     db: ").await;
+    until_result(&host.client, ",10.78.0.1,5000", "db sees 10.78.0.2").await;
 
     let switch = "transparent enable --firewall-sees-applications";
     let refusal = format!("{:?}", host.weft(switch).await);

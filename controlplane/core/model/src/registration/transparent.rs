@@ -100,6 +100,7 @@ pub enum MachineFault {
     ProxyDown,
     NoIdentity,
     Unverified,
+    FirewallBypassed,
 }
 
 impl MachineFault {
@@ -108,7 +109,14 @@ impl MachineFault {
     pub fn of(sidecar: &Service) -> Option<Self> {
         sidecar.proxy.as_ref().filter(|proxy| proxy.is_transparent())?;
         let value = sidecar.meta.get(RULES_META)?;
-        let others = [Self::Restored, Self::Bypassed, Self::ProxyDown, Self::NoIdentity, Self::Unverified];
+        let others = [
+            Self::Restored,
+            Self::Bypassed,
+            Self::ProxyDown,
+            Self::NoIdentity,
+            Self::Unverified,
+            Self::FirewallBypassed,
+        ];
         Some(others.into_iter().find(|fault| fault.as_str() == value.as_str()).unwrap_or(Self::Missing))
     }
 
@@ -122,6 +130,7 @@ impl MachineFault {
             Self::ProxyDown => "proxy-down",
             Self::NoIdentity => "no-identity",
             Self::Unverified => "unverified",
+            Self::FirewallBypassed => "firewall-bypassed",
         }
     }
 
@@ -138,6 +147,9 @@ impl MachineFault {
             Self::ProxyDown => "its proxy does not listen, so the service is either unreachable or unprotected",
             Self::NoIdentity => "the calls of its processes are not redirected to its proxy",
             Self::Unverified => "the machine cannot verify that the service is protected",
+            Self::FirewallBypassed => {
+                "its redirected connections bypass a rule of the firewall, which `weft transparent status` names"
+            }
         }
     }
 }

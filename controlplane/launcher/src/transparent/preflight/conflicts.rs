@@ -14,7 +14,7 @@ use crate::nftables::DNS_PORT;
 use crate::transparent::rules::INTERNAL_PORT;
 
 /// The first and the last port that agents give to sidecars by default.
-const SIDECAR_PORTS: [u16; 2] = [21000, 21255];
+pub(super) const SIDECAR_PORTS: [u16; 2] = [21000, 21255];
 
 /// The services of one network namespace.
 pub(super) struct Host {
@@ -102,13 +102,13 @@ pub(super) fn find<'a>(ruleset: &'a Ruleset, host: &'a Host) -> Vec<Conflict<'a>
     conflicts
 }
 
-const fn syn(port: u16) -> Syn {
+pub(super) const fn syn(port: u16) -> Syn {
     Syn {
         port,
         tracked_port: port,
         sender: Sender::Unknown,
         is_on_loopback: false,
-        is_translated: false,
+        is_translated: None,
         destination: None,
     }
 }
@@ -240,7 +240,7 @@ impl<'a> Check<'a> {
     fn local_calls(&self, port: u16) -> Found<'a> {
         let local = Syn { is_on_loopback: true, ..syn(port) };
         let before = self.trace(local);
-        let after = self.trace(Syn { is_translated: true, ..local });
+        let after = self.trace(Syn { is_translated: Some(true), ..local });
         before.stricter_than(&after)?;
         Some((*after.without(&before).first()?, Reason::AdmitsTranslated(port)))
     }
@@ -321,10 +321,7 @@ impl Conflict<'_> {
 
 impl fmt::Display for Conflict<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.chain.table {
-            Table::Nft { family, name } => writeln!(f, "table {family} {name}, chain {}", self.rule.text)?,
-            Table::Iptables { program, name } => writeln!(f, "{program} -t {name} {}", self.rule.text)?,
-        }
+        writeln!(f, "{}", self.rule.quoted(&self.chain.table))?;
 
         let advice = match self.reason {
             Reason::RefusesProxies { proxy_user } => format!(

@@ -5,8 +5,10 @@
 //! ```
 
 mod conflicts;
+mod evasion;
 mod iptables;
 mod nft;
+pub mod redirected;
 mod ruleset;
 #[cfg(test)]
 mod tests;

@@ -82,7 +82,8 @@ pub(super) struct Syn {
     pub(super) tracked_port: u16,
     pub(super) sender: Sender,
     pub(super) is_on_loopback: bool,
-    pub(super) is_translated: bool,
+    /// With `None`, only a packet from the network may have been translated.
+    pub(super) is_translated: Option<bool>,
     /// `None` for any address except loopback.
     pub(super) destination: Option<IpAddr>,
 }
@@ -112,6 +113,11 @@ impl Ruleset {
         let ranges = rules.flat_map(|rule| &rule.conditions).flat_map(Condition::ports);
         let bounds = ranges.flat_map(|range| [*range.start(), range.end().saturating_add(1)]);
         bounds.filter_map(|port| u16::try_from(port).ok()).chain([1]).collect()
+    }
+
+    /// Whether every chain surely does the same with two packets that differ in their port, if only in separate rules.
+    pub(super) fn treats_alike(&self, first: Syn, second: Syn) -> bool {
+        self.chains().all(|chain| chain.steps(first).is_some_and(|steps| Some(steps) == chain.steps(second)))
     }
 
     /// Follows a packet through a base chain.
@@ -169,6 +175,48 @@ impl Ruleset {
     }
 }
 
+impl Chain {
+    /// The actions that a packet may meet, each with the words of its open conditions. `None` if these involve the port.
+    fn steps(&self, syn: Syn) -> Option<Vec<(&Action, Vec<&str>)>> {
+        let is_open = |condition: &Condition| !condition.ports().is_empty() && condition.holds(syn).is_none();
+
+        let mut steps = Vec::new();
+        for rule in &self.rules {
+            match Condition::all_hold(&rule.conditions, syn) {
+                Some(false) => {}
+                Some(true) => steps.push((&rule.action, Vec::new())),
+                None if rule.conditions.iter().any(is_open) => return None,
+                None => steps.push((&rule.action, rule.words_without_port())),
+            }
+        }
+        Some(steps)
+    }
+}
+
+impl Rule {
+    fn words_without_port(&self) -> Vec<&str> {
+        let mut kept = Vec::new();
+        let mut words = self.text.split_whitespace();
+        while let Some(word) = words.next() {
+            // `-m` only names a module of iptables, which differs for a range of ports.
+            if matches!(word, "dport" | "--dport" | "--dports" | "-m") {
+                words.next();
+            } else {
+                kept.push(word);
+            }
+        }
+        kept
+    }
+
+    /// The rule with its table.
+    pub(super) fn quoted(&self, table: &Table) -> String {
+        match table {
+            Table::Nft { family, name } => format!("table {family} {name}, chain {}", self.text),
+            Table::Iptables { program, name } => format!("{program} -t {name} {}", self.text),
+        }
+    }
+}
+
 impl Table {
     /// `None` if the table sees both versions.
     pub(super) fn version(&self) -> Option<IpVersion> {
@@ -198,7 +246,8 @@ impl Condition {
                 Sender::Owner(uid) | Sender::Proxy(uid) => Some(contains(uids, uid)),
                 Sender::Unknown => None,
             },
-            Self::Translated if syn.is_on_loopback => Some(syn.is_translated),
+            Self::Translated if syn.is_on_loopback => syn.is_translated.or(Some(false)),
+            Self::Translated => syn.is_translated,
             Self::Group if matches!(syn.sender, Sender::Proxy(_)) => Some(false),
             Self::Interface(names) if syn.is_on_loopback => Some(names.iter().any(|name| name == "lo")),
             Self::Interface(names) if names.iter().all(|name| name == "lo") => Some(false),
@@ -209,7 +258,7 @@ impl Condition {
             },
             Self::All(conditions) => Self::all_hold(conditions, syn),
             Self::Not(condition) => condition.holds(syn).map(|result| !result),
-            Self::Translated | Self::Group | Self::Interface(_) | Self::Unknown => None,
+            Self::Group | Self::Interface(_) | Self::Unknown => None,
         }
     }
 

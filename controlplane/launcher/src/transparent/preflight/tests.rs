@@ -1,11 +1,11 @@
 //! Which rules of iptables stop `enable`, and which do not.
 
 use super::conflicts::{Host, ServicePort, find};
-use super::iptables;
 use super::ruleset::{Ruleset, Sender};
+use super::{evasion, iptables};
 
-/// The conflicts of rules that are separated by semicolons, for a service of the user 1001 whose sidecar already runs.
-fn conflicts(rules: &str) -> String {
+/// Rules that are separated by semicolons, and a service of the user 1001 whose sidecar already runs.
+fn machine(rules: &str) -> (Ruleset, Host) {
     let rules = rules.replace("; ", "\n-A ");
     let saved = format!("*any\n:PREROUTING ACCEPT\n:INPUT ACCEPT\n:OUTPUT ACCEPT\n:own -\n-A {rules}");
     let ruleset = Ruleset::new(iptables::parse("iptables-nft", &saved));
@@ -15,6 +15,11 @@ fn conflicts(rules: &str) -> String {
         owners: vec![Sender::Owner(1001)],
         ports: vec![ServicePort { port: 5000, listener_port: 21000, has_running_sidecar: true }],
     };
+    (ruleset, host)
+}
+
+fn conflicts(rules: &str) -> String {
+    let (ruleset, host) = machine(rules);
     find(&ruleset, &host).iter().map(ToString::to_string).collect()
 }
 
@@ -58,5 +63,37 @@ fn other_rules_are_named_with_their_fix() {
         ("PREROUTING -s 10.0.0.9/32 -p tcp --dport 5000 -j DROP", "sidecar's port 21000"),
     ] {
         assert!(conflicts(rules).contains(fix), "{rules}: {}", conflicts(rules));
+    }
+}
+
+#[test]
+fn a_bypassed_firewall_is_restored_only_if_allowed_calls_go_on() {
+    let admitting = |first: &str, at_application: &str, at_sidecar: &str| {
+        format!(
+            "INPUT -i lo -j ACCEPT; {first}INPUT -s {at_application} -m tcp --dport 5000 -j ACCEPT; \
+             INPUT -s {at_sidecar} -m multiport --dports 21000:21255 -j ACCEPT; INPUT -j DROP"
+        )
+    };
+    let translated = "INPUT --ctstate DNAT -j ACCEPT; ";
+
+    for (rules, is_bypassed, is_switch_safe) in [
+        (admitting("", "10.0.0.2", "10.0.0.2"), false, true),
+        (admitting(translated, "10.0.0.2", "10.0.0.2"), true, true),
+        (admitting(translated, "10.0.0.2", "10.0.0.0/8"), true, false),
+        (admitting("", "10.0.0.2", "10.0.0.0/8"), true, false),
+        ("INPUT --dport 5000 -j own; own -s 10.0.0.9 -j DROP".to_owned(), true, false),
+        ("INPUT -s 10.0.0.9 -j DROP".to_owned(), false, true),
+        ("OUTPUT --uid-owner 1001 -j own; own -d 10.0.0.0/8 -j REJECT".to_owned(), true, false),
+        ("OUTPUT --uid-owner 1002 -j REJECT".to_owned(), false, true),
+        ("OUTPUT -o lo -j ACCEPT; OUTPUT --uid-owner 900 -j ACCEPT; OUTPUT -j DROP".to_owned(), false, false),
+        ("OUTPUT -d 240.0.0.0/4 -j DROP".to_owned(), false, false),
+    ] {
+        let (ruleset, host) = machine(&rules);
+        let rule = evasion::inbound(&ruleset, 5000, 21000).or(evasion::outbound(&ruleset, Sender::Owner(1001), 900));
+        assert_eq!(
+            (rule.is_some(), evasion::is_switch_safe(&ruleset, &host)),
+            (is_bypassed, is_switch_safe),
+            "{rules}"
+        );
     }
 }

@@ -88,8 +88,10 @@ fn machine_problem(view: &StateView<'_>, caller: &ProxyId) -> Option<Problem> {
         MachineFault::Restored => None,
         MachineFault::NoIdentity => Some(Problem::failed(message, fix)),
         // A machine reports only one fault, which may hide that calls are not redirected.
-        MachineFault::Missing | MachineFault::Bypassed | MachineFault::ProxyDown | MachineFault::Unverified => {
-            Some(Problem::unknown(message, fix))
-        }
+        MachineFault::Missing
+        | MachineFault::Bypassed
+        | MachineFault::ProxyDown
+        | MachineFault::Unverified
+        | MachineFault::FirewallBypassed => Some(Problem::unknown(message, fix)),
     }
 }

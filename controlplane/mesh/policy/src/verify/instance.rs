@@ -8,6 +8,7 @@ use weft_mesh::plan::{self, ListenerForm, LocalApp, application_cluster};
 use weft_mesh::{Mesh, Part, ProxyId, effective};
 use weft_model::catalog::Service;
 use weft_model::health::SERF_HEALTH;
+use weft_model::registration::transparent::MachineFault;
 use weft_model::{NodeName, ServiceName};
 use weft_probe::task::Source;
 use weft_probe::{Entry, Exposure, Observation, Survey, is_routable};
@@ -35,6 +36,7 @@ pub struct Instance {
     /// The places of the node's other instances, which may have the same port at another address.
     neighbours: BTreeSet<SocketAddr>,
     is_transparent: bool,
+    fault: Option<MachineFault>,
 }
 
 /// A port of the application, with its public listener.
@@ -130,6 +132,7 @@ impl Instance {
             sidecar_ports,
             neighbours,
             is_transparent: effective::is_transparent(view, &sidecar),
+            fault: MachineFault::of(&sidecar),
         })
     }
 
@@ -225,6 +228,24 @@ impl Instance {
                 format!("the application on {node} listens on {ip}, and no other machine of the mesh can probe it"),
                 self.fix_if_open(),
             )),
+        }
+    }
+
+    /// What the instance's machine knows about callers for which no probe stands.
+    #[must_use]
+    pub fn machine_problem(&self) -> Option<Problem> {
+        let fault = self.fault?;
+        let message = format!("{}: {}", self.proxy, fault.description());
+        let fix = "Run `weft transparent status` on its machine";
+        match fault {
+            MachineFault::FirewallBypassed => Some(Problem::failed(message, fix)),
+            // The firewall of a prober can make an unprotected port look closed.
+            MachineFault::Missing => Some(Problem::unknown(message, fix)),
+            MachineFault::Restored
+            | MachineFault::Bypassed
+            | MachineFault::ProxyDown
+            | MachineFault::NoIdentity
+            | MachineFault::Unverified => None,
         }
     }
 

@@ -1,0 +1,55 @@
+//! Checks the firewalls that see connections after their redirection.
+
+use std::collections::BTreeMap;
+
+use weft_client::failure::{Context, Failure};
+
+use super::{describe, evasion, read_ruleset};
+use crate::nftables::features;
+use crate::transparent::evidence::Loss;
+use crate::transparent::namespace::Namespace;
+use crate::transparent::settings::FirewallView;
+use crate::transparent::{State, rules};
+
+/// The sidecars of a machine of version 0.3 whose connections bypass its firewall, by their ID.
+pub(in crate::transparent) fn losses(state: &State) -> BTreeMap<String, Loss> {
+    if !state.has_inherited_view() {
+        return BTreeMap::new();
+    }
+
+    find_losses(state).unwrap_or_else(|failure| {
+        let loss = Loss::Unprobed(failure.to_string().replace('\n', " "));
+        state.redirected.iter().map(|id| (id.clone(), loss.clone())).collect()
+    })
+}
+
+fn find_losses(state: &State) -> Result<BTreeMap<String, Loss>, Failure> {
+    let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
+    for sidecar in state.registered.transparent_sidecars() {
+        by_namespace.entry(state.netns(sidecar)).or_default().push(sidecar);
+    }
+
+    let mut bypassed = Vec::new();
+    let mut is_switch_safe = true;
+    for (netns, sidecars) in by_namespace {
+        let Ok(namespace) = Namespace::at(netns) else {
+            is_switch_safe = false;
+            continue;
+        };
+        let ruleset = read_ruleset(&namespace)?;
+
+        for sidecar in sidecars {
+            let host =
+                describe(&namespace, state, std::slice::from_ref(sidecar)).context("cannot list the addresses")?;
+            let inbound = host.ports.iter().find_map(|port| evasion::inbound(&ruleset, port.port, port.listener_port));
+            let outbound = || host.owners.iter().find_map(|&owner| evasion::outbound(&ruleset, owner, host.proxy_user));
+            bypassed.extend(inbound.or_else(outbound).map(|rule| (sidecar.id.clone(), rule)));
+            is_switch_safe = is_switch_safe && evasion::is_switch_safe(&ruleset, &host);
+        }
+    }
+
+    if is_switch_safe && !bypassed.is_empty() {
+        is_switch_safe = features::require(&rules::features(&state.settings, FirewallView::Applications)).is_ok();
+    }
+    Ok(bypassed.into_iter().map(|(id, rule)| (id, Loss::FirewallBypassed { rule, is_switch_safe })).collect())
+}
