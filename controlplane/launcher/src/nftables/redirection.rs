@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use weft_nftables::Statement::{
-    Accept, DnatTo, Drop, Redirect, RedirectToPort, Reject, RejectWithReset, Return, SetMark, Tproxy,
+    Accept, DnatTo, DnatToPort, Drop, Redirect, RedirectToPort, Reject, RejectWithReset, Return, SaveMark, SetAddress,
+    SetMark, SetTag, SnatToSource, Tproxy,
 };
 use weft_nftables::{
-    Addresses, Chain, Conntrack, Hook, IpVersion, Mark, Packets, Priority, Script, Table, TableId, any_of, none_of,
-    packets,
+    Addresses, Chain, Conntrack, Hook, IpVersion, Mark, Operand, Packets, Priority, Script, Side, Table, TableId, Tag,
+    any_of, none_of, packets,
 };
 
 use super::features::Feature;
+use super::second_pass::{self, AFTER_FIREWALL, BEFORE_FIREWALL};
 use super::{DNS_PORT, address_swap, egress_exemptions};
 
 /// The mark of the packets that reach the proxy by TPROXY: "weft" in ASCII.
@@ -57,6 +59,8 @@ pub struct Redirection {
     pub may_be_machine: bool,
     /// Whether the kernel cannot tell local addresses from others. Forwarded connections are then redirected too.
     pub lacks_fib: bool,
+    /// Whether the firewall judges an inbound connection before it is redirected.
+    pub asks_firewall: bool,
 }
 
 /// The script that removes the redirection.
@@ -107,6 +111,10 @@ impl Redirection {
         if self.uses_tproxy {
             features.push(Feature::Tproxy);
         }
+        if self.asks_firewall {
+            features.extend([Feature::Zones, Feature::Labels, Feature::Dup(IpVersion::V4)]);
+            features.extend(self.has_ipv6.then_some(Feature::Dup(IpVersion::V6)));
+        }
         features
     }
 
@@ -115,7 +123,11 @@ impl Redirection {
         let mut chains =
             if self.uses_tproxy { self.tproxy_chains(version) } else { vec![self.outbound_chain(version)] };
         if let Some(inbound_port) = self.inbound_port {
-            chains.push(self.inbound_chain(version, inbound_port));
+            if self.asks_firewall {
+                chains.extend(self.admission_chains(version, inbound_port));
+            } else {
+                chains.push(self.inbound_chain(version, inbound_port));
+            }
         }
 
         let mut exchanged = Chain::nat("exchanged", Hook::Postrouting, Priority::SNAT);
@@ -155,6 +167,9 @@ impl Redirection {
     fn tproxy_chains(&self, version: IpVersion) -> Vec<Chain> {
         let mut marking = Chain::route(OUTBOUND_CHAIN, Priority::Mangle);
         marking.add(self.sent_by_excluded_users().then(Return));
+        if self.asks_firewall {
+            marking.add(packets().tag(any_of(&self.tags())).then(Return));
+        }
         // Replies are no outbound connections, whether they go to the proxy or to the caller of a port that is not redirected.
         marking.add(packets().conntrack(Conntrack::Reply).then(Return));
         self.skip_excluded_destinations(&mut marking, version);
@@ -198,6 +213,71 @@ impl Redirection {
         self.skip_open_ports(&mut chain, inbound_port);
         chain.add(packets().syn().then(RedirectToPort(inbound_port)));
         chain
+    }
+
+    /// Like [`Self::inbound_chain`], but in a [second pass](second_pass).
+    fn admission_chains(&self, version: IpVersion, inbound_port: u16) -> Vec<Chain> {
+        let tagged = || packets().tag(any_of(&self.tags()));
+
+        // This changes nothing, but keeps other programs from forwarding a connection around the proxy.
+        let mut inbound = Chain::nat("inbound", Hook::Prerouting, Priority::DNAT);
+        self.skip_excluded_callers(&mut inbound, version);
+        inbound.add(packets().tcp_dport(any_of(&self.direct_ports(inbound_port))).then(Return));
+        for &port in self.default_ports.iter().chain(self.inbound_ports.keys()) {
+            let local = if self.lacks_fib { packets() } else { packets().local_daddr() };
+            inbound.add(local.tcp_dport(port).syn().then(DnatToPort(port)));
+        }
+
+        let mut resent = Chain::nat("resent", Hook::Output, Priority::Mangle);
+        for tag @ Tag(listener_port) in self.tags() {
+            resent.add(packets().tag(tag).tcp().then(SaveMark).then(DnatToPort(listener_port)));
+        }
+
+        // A copy has the caller's address on loopback. It must be neither masqueraded nor dropped as spoofed.
+        let mut unmasked = Chain::nat("unmasked", Hook::Postrouting, Priority::FILTER);
+        unmasked.add(tagged().then(SnatToSource(version)));
+        let mut hidden = Chain::filter("hidden", Hook::Prerouting, BEFORE_FIREWALL);
+        hidden.add(tagged().arriving_on_loopback().then(SetAddress(
+            version,
+            Side::Source,
+            Operand::Packet(Side::Destination),
+        )));
+
+        vec![
+            inbound,
+            self.admitted_chain(version, inbound_port),
+            second_pass::resending_chain(tagged(), version),
+            second_pass::tracking_chain(tagged()),
+            resent,
+            unmasked,
+            hidden,
+        ]
+    }
+
+    /// Tags the SYNs that have passed the firewall, and gives their copies the caller's address back.
+    fn admitted_chain(&self, version: IpVersion, inbound_port: u16) -> Chain {
+        let mut chain = Chain::filter("admitted", Hook::Input, AFTER_FIREWALL);
+        let copies = || packets().tag(any_of(&self.tags())).arriving_on_loopback();
+        chain.add(copies().conntrack(Conntrack::ConfirmedWithoutDnat).then(Drop));
+        chain.add(copies().then(SetAddress(version, Side::Source, Operand::Reply(Side::Destination))));
+        chain.add(packets().arriving_on_loopback().then(Return));
+
+        self.skip_excluded_callers(&mut chain, version);
+        chain.add(packets().tcp_dport(any_of(&self.direct_ports(inbound_port))).then(Return));
+        for (&application_port, &listener_port) in &self.inbound_ports {
+            chain.add(packets().tcp_dport(application_port).syn().then(SetTag(Tag(listener_port))).then(Return));
+        }
+
+        self.skip_open_ports(&mut chain, inbound_port);
+        if !self.default_ports.is_empty() {
+            chain.add(packets().syn().tcp_dport(none_of(&self.served_ports(inbound_port))).then(RejectWithReset));
+        }
+        chain.add(packets().syn().then(SetTag(Tag(inbound_port))));
+        chain
+    }
+
+    fn tags(&self) -> Vec<Tag> {
+        self.inbound_port.iter().chain(self.inbound_ports.values()).copied().map(Tag).collect()
     }
 
     /// Marks the application's replies to the proxy, and drops inbound connections that have evaded the redirection.

@@ -43,6 +43,8 @@ fn the_rulesets_of_namespaces_are_as_recorded() {
         "redirect_tproxy",
         &Redirection { uses_tproxy: true, may_be_machine: true, ..with_exclusions() }.script(),
     );
+    let behind_firewall = Redirection { asks_firewall: true, default_ports: vec![8080], ..with_exclusions() };
+    assert_golden("redirect_behind_firewall", &behind_firewall.script());
     assert_golden("redirect_removal", &removal(true));
 }
 

@@ -73,7 +73,7 @@ impl Namespace {
         let handle = Handle { path: path.to_owned(), file: File::open(path)? };
         let namespace = Self { handle: Some(handle), ..Self::host() };
         if namespace.is_at(Path::new("/proc/self/ns/net")) {
-            return Err(io::Error::other("this is the namespace of the machine"));
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, "this is the namespace of the machine"));
         }
 
         namespace.enter(|| Ok(()))?;

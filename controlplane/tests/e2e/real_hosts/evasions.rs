@@ -1,10 +1,12 @@
 //! The redirection leads nobody around a loopback address or a firewall.
 
 use serde_json::json;
-use weft_testkit::in_own_network;
+use weft_testkit::{Process, SECOND, in_own_network, until};
 
-use super::drawn::Drawn;
-use super::host::{Host, as_user, call, until_result};
+use super::drawn::{Drawn, firewall};
+use super::host::{Host, answered, as_user, call, load, until_result};
+use super::verified::until_printed;
+use crate::transparent_machine::command;
 
 async fn an_application_on_loopback_stays_private(has_envoy: bool) {
     if !in_own_network() {
@@ -28,7 +30,7 @@ async fn an_application_on_loopback_stays_private(has_envoy: bool) {
     assert!(results.values().all(|result| !result.contains("sees")), "{results:?}");
 
     host.shell(r#"sed -i '1i firewall_sees = "sidecars"' /etc/weft-transparent.hcl"#).await.unwrap();
-    super::verified::until_printed(&host, "nft list table inet weft_unavailable", "chain arriving").await;
+    until_printed(&host, "nft list table inet weft_unavailable", "chain arriving").await;
     until_result(&host.stranger, ",10.79.0.1,5000", "refused").await;
     until_result(&host.stranger, ",10.79.0.1,8080", "api sees 127.0.0.6").await;
 }
@@ -41,4 +43,51 @@ async fn the_built_in_proxy_keeps_loopback_private() {
 #[tokio::test]
 async fn envoy_keeps_loopback_private() {
     an_application_on_loopback_stays_private(true).await;
+}
+
+const REDIRECT: &str = "connect redirect-traffic --proxy-id one-sidecar-proxy --proxy-uid 0";
+
+/// Redirects a host whose firewall accepts translated connections, and admits 10.79.0.2 but not 10.79.0.3 to `db`.
+pub(super) async fn redirect_behind_firewall(host: &Host, uses_tproxy: bool) -> Process {
+    let proxy = json!({ "Mode": "transparent", "TransparentProxy": { "TPROXY": uses_tproxy }, "Config": { "bind_address": "0.0.0.0" } });
+    host.agent
+        .register(&json!({ "Name": "one", "Port": 5000, "Connect": { "SidecarService": { "Proxy": proxy } } }))
+        .await;
+    let line =
+        format!("/run/host/weft connect proxy --sidecar-for one --state-dir= --http-addr {}", host.agent.address());
+    let proxy = Process::start("proxy", &mut command(&line), host.scratch.path());
+
+    for (flag, result) in [("--firewall-sees-sidecars", "db sees 10.79.0.3"), ("", "unreachable")] {
+        host.weft(&format!("{REDIRECT} {flag}")).await.unwrap();
+        until_result(&host.stranger, "10.79.0.2,10.79.0.1,5000", "db sees 10.79.0.2").await;
+        until_result(&host.stranger, "10.79.0.3,10.79.0.1,5000", result).await;
+    }
+    proxy
+}
+
+#[tokio::test]
+async fn redirect_traffic_keeps_the_firewall() {
+    if !in_own_network() {
+        return;
+    }
+    let rules = [
+        ("input", "ip saddr 100.64.0.0/10 iifname != to79 drop"),
+        ("input", "ct status dnat accept"),
+        ("input", "ip saddr 10.79.0.3 tcp dport 5000 drop"),
+    ];
+    let host = Host::start(&Drawn { firewall: firewall(&rules), ..Drawn::default() }).await;
+    let _proxy = redirect_behind_firewall(&host, false).await;
+    until_result(&host.stranger, "100.64.0.2,10.79.0.1,5000", "db sees 100.64.0.2").await;
+    until_result(&host.stranger, ",fd79::1,5000", "db sees fd79::2").await;
+    until_result(&host.stranger, ",10.79.0.1,9100", "refused").await;
+
+    host.set_mode("strict").await;
+    until("the proxy refuses admitted strangers", 10 * SECOND, async || {
+        answered(&call(&host.stranger, 10.0, ",10.79.0.1,5000 ,fd79::1,5000").await).is_empty()
+    })
+    .await;
+
+    load(&firewall(&[("output", "meta skuid 2001 tcp dport 7000 drop")]));
+    let refusal = host.weft(REDIRECT).await.unwrap_err();
+    assert!(refusal.contains("chain output: meta skuid 2001 tcp dport 7000 drop"), "{refusal}");
 }

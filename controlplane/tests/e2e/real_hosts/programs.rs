@@ -106,6 +106,14 @@ async fn firewalld_decides_as_before() {
 }
 
 #[tokio::test]
+#[ignore = "needs firewalld"]
+async fn firewalld_decides_after_redirect_traffic() {
+    let Some(host) = start().await else { return };
+    let _firewalld = firewalld(&host).await;
+    let _proxy = super::evasions::redirect_behind_firewall(&host, true).await;
+}
+
+#[tokio::test]
 #[ignore = "needs ufw"]
 async fn ufw_decides_as_before() {
     let Some(host) = start().await else { return };

@@ -57,7 +57,8 @@ pub(super) fn parse(listing: &Listing, text: &str) -> Vec<Chain> {
 
     let mut chains = BTreeMap::new();
     for listed in listing.nftables.iter().filter_map(|entry| entry.chain.as_ref()) {
-        if !listed.table.starts_with("weft_") && !matches!(listed.family.as_str(), "arp" | "bridge") {
+        let is_own = listed.table == "weft" || listed.table.starts_with("weft_");
+        if !is_own && !matches!(listed.family.as_str(), "arp" | "bridge") {
             chains.insert((listed.table(), &listed.name), chain(listed));
         }
     }

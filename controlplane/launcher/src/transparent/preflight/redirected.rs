@@ -1,15 +1,55 @@
 //! Checks the firewalls that see connections after their redirection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use weft_client::failure::{Context, Failure};
 
+use super::ruleset::Sender;
 use super::{describe, evasion, read_ruleset};
-use crate::nftables::features;
+use crate::nftables::{Redirection, features};
 use crate::transparent::evidence::Loss;
 use crate::transparent::namespace::Namespace;
 use crate::transparent::settings::FirewallView;
 use crate::transparent::{State, rules};
+
+/// For each direction, a rule of the firewall that a redirection would lead around.
+#[derive(Default)]
+pub struct BypassedRules {
+    pub inbound: Option<String>,
+    pub outbound: Option<String>,
+}
+
+impl BypassedRules {
+    /// Reads the firewall of the network namespace at `netns`, or of the current one.
+    pub fn find(redirection: &Redirection, netns: Option<&Path>) -> Result<Self, Failure> {
+        let namespace = match Namespace::at(netns) {
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Namespace::host(),
+            opened => opened.context("cannot enter the network namespace")?,
+        };
+        let ruleset = read_ruleset(&namespace)?;
+
+        let mut ports = BTreeSet::from_iter(redirection.default_ports.iter().copied());
+        if ports.is_empty() {
+            let tables: BTreeSet<_> = ruleset.chains().map(|chain| &chain.table).collect();
+            ports.extend(tables.into_iter().flat_map(|table| ruleset.distinct_ports(table)));
+        }
+        ports.extend(redirection.inbound_ports.keys());
+        ports.retain(|port| {
+            !redirection.excluded_inbound_ports.contains(port) && Some(*port) != redirection.inbound_port
+        });
+
+        let inbound = ports.into_iter().find_map(|port| {
+            let listener_port = redirection.inbound_ports.get(&port).copied().unwrap_or(redirection.inbound_port?);
+            evasion::inbound(&ruleset, port, listener_port)
+        });
+        let outbound =
+            redirection.uids.first().and_then(|&proxy_user| evasion::outbound(&ruleset, Sender::Unknown, proxy_user));
+
+        // TPROXY leaves outbound packets as they are.
+        Ok(Self { inbound, outbound: if redirection.uses_tproxy { None } else { outbound } })
+    }
+}
 
 /// The sidecars of a machine of version 0.3 whose connections bypass its firewall, by their ID.
 pub(in crate::transparent) fn losses(state: &State) -> BTreeMap<String, Loss> {

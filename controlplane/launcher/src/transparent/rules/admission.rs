@@ -1,21 +1,11 @@
-//! The rules that redirect a connection to an application's port only after the host's firewall has admitted it.
-//!
-//! firewalld accepts every translated connection, and the kernel cannot translate a destination after the input hook. So
-//! the first packet makes two passes. All later ones belong to an ordinary translated connection.
-//!
-//! ```text
-//! SYN ─> the firewall ─> tagged, if the application listens ─> sent again over loopback ─> translated ─> sidecar
-//! ```
+//! The [second pass](second_pass) of the connections that the firewall has admitted to a listening application.
 
-use weft_nftables::Operand::Original;
-use weft_nftables::Statement::{
-    Accept, CopyToLoopback, DnatToPort, Drop, LoadMark, SaveMark, SetAddress, SetConntrackZone, SetLabel, SetTag,
-    SetTcpPort, SnatToSource,
-};
-use weft_nftables::{Chain, Conntrack, Hook, IpVersion, Packets, Side, Tag, any_of, packets};
+use weft_nftables::Statement::{Accept, DnatToPort, Drop, SaveMark, SetLabel, SetTag, SnatToSource};
+use weft_nftables::{Chain, Conntrack, IpVersion, Packets, Tag, any_of, packets};
 
 use super::Rules;
-use super::firewall::{AFTER_RESTORING, BEFORE_FIREWALL, INBOUND};
+use super::firewall::INBOUND;
+use crate::nftables::second_pass;
 use crate::transparent::settings::FirewallView;
 
 impl Rules<'_> {
@@ -41,24 +31,12 @@ impl Rules<'_> {
         }
     }
 
-    /// Replaces a tagged SYN with a copy that has the addresses with which it arrived. Dropping the SYN also discards its
-    /// connection, so the copy carries the mark that the firewall may have given to that.
     pub(super) fn resending_chain(&self, version: IpVersion) -> Option<Chain> {
-        let mut rule = self.admitted()?.arriving_from_network().then(LoadMark);
-        for side in [Side::Source, Side::Destination] {
-            rule = rule.then(SetAddress(version, side, Original(side))).then(SetTcpPort(side, Original(side)));
-        }
-
-        let mut chain = Chain::filter("resending", Hook::Input, AFTER_RESTORING);
-        chain.add(rule.then(CopyToLoopback(version)).then(Drop));
-        Some(chain)
+        Some(second_pass::resending_chain(self.admitted()?, version))
     }
 
-    /// The kernel tracks a copy only if it is given a zone.
     pub(super) fn tracking_chain(&self) -> Option<Chain> {
-        let mut chain = Chain::filter("tracking", Hook::Output, BEFORE_FIREWALL);
-        chain.add(self.admitted()?.then(SetConntrackZone(0)));
-        Some(chain)
+        self.admitted().map(second_pass::tracking_chain)
     }
 
     /// Sends the copies to their listeners. For a `nat` chain at the output hook.

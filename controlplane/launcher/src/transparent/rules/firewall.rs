@@ -20,6 +20,7 @@ use weft_nftables::{
 };
 
 use super::{ROOT, Rules};
+use crate::nftables::second_pass::{AFTER_FIREWALL, BEFORE_FIREWALL};
 
 const OUTBOUND: Label = Label(101);
 pub(super) const INBOUND: Label = Label(102);
@@ -28,10 +29,7 @@ const INTERNAL: Label = Label(103);
 /// The port that the firewall sees in packets of a connection that it has already judged. Nothing listens there.
 pub(in crate::transparent) const INTERNAL_PORT: u16 = 15000;
 
-pub(super) const BEFORE_FIREWALL: Priority = Priority::Number(-1_000_000);
 const AFTER_DNAT: Priority = Priority::Number(-99);
-const AFTER_FIREWALL: Priority = Priority::Number(1_000_000);
-pub(super) const AFTER_RESTORING: Priority = Priority::Number(1_000_001);
 /// The priority of weft's own filters, which need the real addresses.
 pub(super) const LAST: Priority = Priority::Number(1_000_002);
 

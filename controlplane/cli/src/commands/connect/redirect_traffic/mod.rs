@@ -12,6 +12,7 @@ use weft_client::HttpFlags;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, DONE, Failure};
 use weft_launcher::nftables::{self, OUTBOUND_CHAIN, Redirection, TPROXY_MARK, TPROXY_ROUTING_TABLE, features};
+use weft_launcher::transparent::preflight::redirected::BypassedRules;
 use weft_model::catalog::TransparentProxy;
 use weft_nftables::{Addresses, Script, TableId};
 
@@ -80,6 +81,9 @@ pub(crate) struct RedirectTraffic {
     /// Refuse the outgoing packets that the proxy does not see: UDP except DNS, and IPv6 unless it is redirected
     #[arg(long)]
     refuse_unproxied: bool,
+    /// Redirect connections even if they then bypass the firewall's rules for the application's ports and users
+    #[arg(long)]
+    firewall_sees_sidecars: bool,
     /// Network namespace in which to write the rules
     #[arg(long, value_name = "FILE")]
     netns: Option<PathBuf>,
@@ -95,7 +99,7 @@ pub(crate) struct RedirectTraffic {
 
 impl RedirectTraffic {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let redirection = if self.remove { None } else { Some(self.redirection(env).await?) };
+        let redirection = if self.remove { None } else { Some(self.keeping_firewall(self.redirection(env).await?)?) };
         let script = match &redirection {
             Some(redirection) => redirection.script(),
             None => nftables::removal(self.refuse_ipv6),
@@ -109,6 +113,38 @@ impl RedirectTraffic {
         self.remove_stale_tables(redirection.as_ref())?;
         self.set_tproxy_routing(redirection.is_some_and(|redirection| redirection.uses_tproxy))?;
         Ok(DONE)
+    }
+
+    /// Adapts a redirection to the firewall, or fails if a rule would lose its effect.
+    fn keeping_firewall(&self, redirection: Redirection) -> Result<Redirection, Failure> {
+        if self.firewall_sees_sidecars {
+            return Ok(redirection);
+        }
+
+        let bypassed = match BypassedRules::find(&redirection, self.netns.as_deref()) {
+            Ok(bypassed) => bypassed,
+            // Printing needs no privileges.
+            Err(_) if self.print => BypassedRules::default(),
+            Err(error) => {
+                features::require(&[])?;
+                return Err(Failure::new(format!(
+                    "{error}\nTo redirect without this check, give --firewall-sees-sidecars."
+                )));
+            }
+        };
+
+        if let Some(rule) = bypassed.outbound {
+            return Err(Failure::new(format!(
+                "the proxy would lead a user's connections around this rule of the firewall, so nothing was changed:\n  {rule}\n\
+                 Apply the rule to the proxy's user too, use `weft transparent enable`, or accept this with --firewall-sees-sidecars."
+            )));
+        }
+        if let Some(rule) = &bypassed.inbound {
+            eprintln!(
+                "Note: callers of the application's ports have to pass the firewall there, including this rule:\n  {rule}"
+            );
+        }
+        Ok(Redirection { asks_firewall: bypassed.inbound.is_some(), ..redirection })
     }
 
     /// Removes the tables of an earlier run that the `current` redirection, if any, has not replaced.
@@ -176,6 +212,7 @@ impl RedirectTraffic {
             // Pods get their rules from flags alone.
             may_be_machine: self.proxy_id.is_some(),
             lacks_fib: self.proxy_id.is_none() && !self.print && features::lacks_fib(),
+            asks_firewall: false,
         })
     }
 
