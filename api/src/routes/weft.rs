@@ -53,6 +53,7 @@ pub(super) const ROUTES: &[Route] = &[
             param("name", Form::Required, "The service to verify.").names(Named::Service),
             param("node", Form::Text, "Only the instances on this node, and the calls that they make."),
             param("calls", Form::Text, "The calls to follow: `all` (the default), `outgoing` or `none`."),
+            param("handshakes", Form::Bool, "Begin TLS handshakes with Envoy too, which counts them as connections."),
             param("from", Form::Text, "Probe only the last hops, for this service of another datacenter.")
                 .names(Named::Service),
             param("gateways", Form::Bool, "With `from`: begin at the mesh gateways."),

@@ -44,6 +44,10 @@ async fn probes_leave_no_trace_and_name_the_broken_hop(calling: ProxyKind, calle
     assert_eq!(application.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
     assert_eq!(web.sum_of_stats("^cluster.api.*upstream_cx_total$").await, 0);
     assert_eq!(api.sum_of_stats("^cluster.local_app.*upstream_cx_total$").await, 0);
+    assert_eq!(
+        api.sum_of_stats("public_listener.*downstream_cx_total$|^listener.*ssl.(handshake|connection_error)$").await,
+        0
+    );
     assert_eq!(agent.get("/v1/weft/refusals").await["Pairs"], json!([]));
 
     // A denied call is not expected to work.

@@ -23,7 +23,8 @@ async fn a_failure_between_datacenters_names_its_hop() {
 
     for (mode, text) in [("none", "db in dc2\n"), ("remote", "db in dc2\n"), ("local", "db in dc2 through")] {
         dc1.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": mode}})).await;
-        until_printed(&dc1, "verify db", 0, text).await;
+        until_printed(&dc1, "verify db --handshakes", 0, text).await;
+        until_printed(&dc1, "verify db", 3, "which is Envoy").await;
     }
 
     let as_json = "verify db --format json";
@@ -33,4 +34,24 @@ async fn a_failure_between_datacenters_names_its_hop() {
     until_printed(&dc1, as_json, 2, r#""Hop": "remote-gateway""#).await;
     dc1.kill_proxy("gateway");
     until_printed(&dc1, as_json, 2, r#""Hop": "local-gateway""#).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn built_in_gateways_pass_a_probe_without_counting_it() {
+    let federation = Federation::new().await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    dc1.define("db", Protocol::Tcp).await;
+    dc1.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "local"}})).await;
+    dc2.start_service_with("db", Protocol::Tcp, ProxyKind::Own, "db").await;
+    for datacenter in [&mut dc1, &mut dc2] {
+        let flags = format!("--gateway mesh --register --proxy-id gateway --address {}:8443", datacenter.address);
+        datacenter.start_proxy("gateway", ProxyKind::Own, &flags);
+    }
+    dc1.start_caller("web", ProxyKind::Own, &[Upstream::new("db", Protocol::Tcp, "dc2", "")]).await;
+
+    until_printed(&dc1, "verify db", 0, "db in dc2 through").await;
+    for datacenter in [&dc1, &dc2] {
+        let counters = "^cluster.*internal.*upstream_cx_total$|^tcp.*downstream_cx_total$";
+        assert_eq!(datacenter.proxy("gateway").sum_of_stats(counters).await, 0);
+    }
 }

@@ -207,7 +207,7 @@ pub(crate) fn refused_handshake(remote: SocketAddr, server_name: Option<&str>, w
         | HandshakeError::NoCertificate
         | HandshakeError::Certificate(_)
         | HandshakeError::Identity(_) => ("verify cert failed: no trusted certificate", None),
-        HandshakeError::Other(_) => return,
+        HandshakeError::Probe | HandshakeError::Other(_) => return,
     };
     let tls_properties = tls(peer, server_name);
     let common = common(&Entry { remote: Some(&NetAddr::Ip(remote)), ..Entry::begun(SystemTime::now()) });

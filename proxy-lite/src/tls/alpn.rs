@@ -2,6 +2,8 @@
 
 /// The ALPN name for TCP connections in HTTP/2 streams, each opened by a `CONNECT` (RFC 9113, 8.5).
 pub(crate) const TUNNELS: &[u8] = b"weft-tunnels/1";
+/// Marks the handshake of a probe. No server selects it.
+pub(super) const PROBE: &[u8] = b"weft-probe/1";
 pub(crate) const HTTP_2: &[u8] = b"h2";
 pub(crate) const HTTP_1: &[u8] = b"http/1.1";
 

@@ -99,6 +99,7 @@ pub(super) async fn connect(
     Box::pin(shake_hands(client, Opening { tcp, input: Vec::new(), server_name: None, hides_name: false })).await
 }
 
+#[cfg(test)]
 pub(super) async fn accept(tcp: TcpStream, config: Arc<ServerConfig>) -> io::Result<Established> {
     Opening::read(tcp).await?.accept(config).await
 }

@@ -17,6 +17,8 @@ pub(crate) enum HandshakeError {
     Identity(String),
     /// The certificate has this SPIFFE id, which is not among the wanted ones.
     Unwanted(String),
+    /// The client is a probe of `weft verify`, which never completes its handshake.
+    Probe,
     /// Another error of TLS or of the connection.
     Other(String),
 }
@@ -37,6 +39,7 @@ impl From<io::Error> for HandshakeError {
 impl fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Probe => f.write_str("the peer is a probe"),
             Self::NoTls => f.write_str("the peer does not speak TLS"),
             Self::NoCertificate => rustls::Error::NoCertificatesPresented.fmt(f),
             Self::Certificate(wrong) => wrong.fmt(f),

@@ -44,7 +44,7 @@ pub(crate) use handshake::TlsSession;
 pub(crate) use handshake_error::HandshakeError;
 pub(crate) use peer::Peer;
 pub(crate) use pem::{normalize as normalize_pem, percent_encoded as percent_encoded_pem};
-pub(crate) use probe::verify_server;
+pub(crate) use probe::{is_probe, verify_server};
 pub(crate) use secret::{Leaf, Roots, SecretContent, SecretFiles};
 pub(crate) use stream::TlsStream;
 pub(crate) use transport::{OWN_LEAF, TlsSettings, Transport};
@@ -186,8 +186,15 @@ impl Identity {
         wanted: &Transport,
         is_http: bool,
     ) -> Result<(TlsStream, Rc<Peer>), HandshakeError> {
-        let accepting = handshake::accept(stream, Arc::clone(&self.servers[usize::from(is_http)]));
-        let (stream, certificates) = accepting.await?;
+        let opening = handshake::Opening::read(stream).await?;
+        let is_probe = is_probe(&opening.input);
+        let accepted = opening.accept(Arc::clone(&self.servers[usize::from(is_http)])).await;
+
+        let (stream, certificates) = match accepted.map_err(HandshakeError::from) {
+            // A refusal counts even if the client claims to be a probe.
+            Err(HandshakeError::Other(_)) if is_probe => return Err(HandshakeError::Probe),
+            accepted => accepted?,
+        };
         Ok((stream, self.proven(&certificates, &wanted.peers)?))
     }
 

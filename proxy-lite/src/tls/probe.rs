@@ -12,7 +12,13 @@ use tokio::net::TcpStream;
 use weft_probe::task::ExpectedServer;
 
 use super::verifier::ChainOnly;
-use super::{Peer, Roots};
+use super::{Peer, Roots, alpn};
+use crate::inspect::client_hello;
+
+/// Whether a ClientHello claims to be that of a probe. Anybody can claim that.
+pub(crate) fn is_probe(hello: &[u8]) -> bool {
+    client_hello::protocols(hello).iter().any(|protocol| protocol == alpn::PROBE)
+}
 
 /// Checks that the server has the key of a valid certificate with the expected identity.
 pub(crate) async fn verify_server(stream: &mut TcpStream, expected: &ExpectedServer) -> anyhow::Result<()> {
@@ -20,7 +26,8 @@ pub(crate) async fn verify_server(stream: &mut TcpStream, expected: &ExpectedSer
     let provider = Arc::new(aws_lc_rs::default_provider());
     let verifier = Arc::new(ChainOnly::new(Arc::clone(&roots.store), &provider));
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let config = config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    let mut config = config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    config.alpn_protocols = [alpn::PROBE, alpn::HTTP_2, alpn::HTTP_1].map(<[u8]>::to_vec).into();
 
     // As in real calls, a name that TLS cannot carry is left out.
     let address = ServerName::from(stream.peer_addr()?.ip());

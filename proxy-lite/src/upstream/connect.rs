@@ -176,6 +176,7 @@ fn counted(target: &Target, connected: Result<TlsStream, HandshakeError>) -> Res
             HandshakeError::NoTls
             | HandshakeError::NoCertificate
             | HandshakeError::Certificate(_)
+            | HandshakeError::Probe
             | HandshakeError::Other(_),
         ) => UpstreamEvent::TlsError,
     });

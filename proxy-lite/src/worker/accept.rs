@@ -16,7 +16,7 @@ use weft_names::on_demand::WAIT_MS;
 
 use super::connection::{NewConnection, serve, serve_tcp};
 use super::spread::{Accepted, Assigned, Spread};
-use super::{Shared, Socket, first_bytes};
+use super::{Shared, Socket, first_bytes, probes};
 use crate::address::NetAddr;
 use crate::clients::{AddressOf, Client, Exceeded};
 use crate::config::{self, ConnectionSource};
@@ -207,7 +207,9 @@ async fn serve_direct(mut new: NewConnection, current: ListenerHandle, shared: S
         let serving = pin!(async {
             let chain = timeout_at(new.deadline, select_chain(&mut new, &current, &shared)).await;
             let chain = chain.map_err(|_| InspectionTimeout)?.ok_or(NoFilterChain)?;
-            serve_tcp(new, chain.begun(), Rc::clone(&shared.pools)).await;
+            if !probes::pass(&mut new, &current, &chain).await {
+                serve_tcp(new, chain.begun(), Rc::clone(&shared.pools)).await;
+            }
             Ok(())
         });
         unless_evicted(client.as_deref(), serving).await?

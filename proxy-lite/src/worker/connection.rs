@@ -180,6 +180,7 @@ async fn shake_hands(stream: TcpStream, live: &ActiveListener) -> Result<(Stream
 fn record_failure(live: &ActiveListener, remote: SocketAddr, why: &HandshakeError) {
     tracing::debug!(listener = live.name, "the TLS handshake with a client has failed: {why}");
     live.stats.happened(match why {
+        HandshakeError::Probe => return,
         HandshakeError::NoCertificate => DownstreamEvent::NoCertificate,
         HandshakeError::Certificate(_) => DownstreamEvent::WrongCertificate,
         HandshakeError::Identity(_) | HandshakeError::Unwanted(_) => DownstreamEvent::WrongIdentity,

@@ -28,6 +28,15 @@ pub(super) async fn server_name(stream: &TcpStream) -> Option<String> {
     peek(stream, parse).await.map(Option::unwrap_or_default)
 }
 
+/// Whether a client's handshake, which stays unread, is that of a probe for a service of the mesh.
+pub(super) async fn is_probe(stream: &TcpStream) -> bool {
+    let parse = |input: &[u8]| {
+        let is_of_mesh = client_hello::server_name(input)?.is_some_and(|name| name.parse::<ServerName>().is_ok());
+        Ok(is_of_mesh && crate::tls::is_probe(input))
+    };
+    peek(stream, parse).await == Some(true)
+}
+
 /// Takes the header of the PROXY protocol from a connection; `None`: it has no valid one.
 pub(super) async fn proxy_header(stream: &mut TcpStream) -> Option<ProxyHeader> {
     let header = peek(stream, proxy_header::read).await?;

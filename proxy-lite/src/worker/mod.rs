@@ -5,6 +5,7 @@ mod accept;
 mod connection;
 mod first_bytes;
 mod plain_text;
+mod probes;
 mod spread;
 #[cfg(test)]
 mod tests;

@@ -90,7 +90,7 @@ pub(crate) async fn verify(call: ApiCall) -> ApiResult {
     drop(state);
 
     let probers = Probers::new(call.host.server()?.all.clone(), rows, roots, listed.servers.unreported.is_empty());
-    let tracer = Tracer::new(&call, &probers);
+    let tracer = Tracer::new(&call, &probers)?;
     let mut checks: Vec<BoxFuture<'_, Vec<CheckResult>>> = Vec::new();
     for instance in &instances {
         checks.push(closed::check(&probers, &call.host.agent.node.name, instance, &paths).boxed());

@@ -53,6 +53,11 @@ impl Probers {
         self.have_all_servers_answered && self.proxies.get(id).is_some_and(|proxy| proxy.row.state.is(SyncState::Away))
     }
 
+    /// Whether a proxy's statistics include the handshake of a probe. Only the built-in proxy recognizes one.
+    pub(super) fn counts_handshakes(&self, id: &ProxyId) -> bool {
+        self.proxies.get(id).is_none_or(|proxy| proxy.row.program.as_deref() != Some("weft"))
+    }
+
     fn proxy(&self, id: &ProxyId) -> Result<&Proxy, Problem> {
         let fix = "Use a token that may read the services and nodes on the way";
         self.proxies

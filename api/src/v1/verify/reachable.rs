@@ -17,8 +17,11 @@ use weft_probe::{ATTEMPTS, Answer};
 
 use super::probers::Probers;
 use crate::call::ApiCall;
+use crate::error::ApiError;
 use crate::query::Query;
 use crate::{access, members};
+
+const WITH_HANDSHAKES: &str = "Add --handshakes, whose connections Envoy counts";
 
 type SharedResult = Arc<OnceCell<Result<(), Problem>>>;
 
@@ -26,14 +29,19 @@ type SharedResult = Arc<OnceCell<Result<(), Problem>>>;
 pub(super) struct Tracer<'a> {
     call: &'a ApiCall,
     probers: &'a Probers,
-    /// The results beyond the first hop to a remote target. All callers share one handshake, because gateways count it, and
-    /// Envoy may connect to the application for it.
+    /// Whether the user accepts handshakes that Envoy counts, and for which it may connect to the application.
+    may_count: bool,
+    /// Whether the paths are the last hops of another datacenter's calls.
+    is_arriving: bool,
+    /// The results beyond the first hop to a remote target, by the question to its datacenter and the hop's address.
     remote: Mutex<BTreeMap<(Target, String), SharedResult>>,
 }
 
 impl<'a> Tracer<'a> {
-    pub(super) fn new(call: &'a ApiCall, probers: &'a Probers) -> Self {
-        Self { call, probers, remote: Mutex::default() }
+    pub(super) fn new(call: &'a ApiCall, probers: &'a Probers) -> Result<Self, ApiError> {
+        let may_count = call.flag("handshakes")?;
+        let is_arriving = call.query.get("from").is_some();
+        Ok(Self { call, probers, may_count, is_arriving, remote: Mutex::default() })
     }
 
     pub(super) async fn check(&self, path: &Path) -> Vec<CheckResult> {
@@ -67,6 +75,9 @@ impl<'a> Tracer<'a> {
                     .await
                     .map_err(|problem| problem.at(Hop::Sidecar))?;
                 let application = self.probers.reach_application(instance, port, source, address.ip()).await?;
+                if self.is_arriving {
+                    self.allow_handshake(caller).and(self.allow_handshake(&instance.proxy))?;
+                }
                 format!("{} and its application at {application}", instance.proxy)
             }
             Next::LocalGateway { address, is_agent_address, proxy, remote } => {
@@ -77,6 +88,7 @@ impl<'a> Tracer<'a> {
                 for gateway in remote {
                     self.connect(proxy, gateway, Hop::RemoteGateway).await?;
                 }
+                self.probers.check_end(proxy).await.map_err(|problem| problem.at(Hop::LocalGateway))?;
                 self.beyond(path, &address.to_string(), Hop::LocalGateway).await?;
                 format!("{} through {proxy}", described(&path.target))
             }
@@ -137,6 +149,15 @@ impl<'a> Tracer<'a> {
         self.probers.connect(&path.caller, task, to).await
     }
 
+    /// Only a handshake shows where a connection to another datacenter ends, and it has to pass this proxy.
+    fn allow_handshake(&self, proxy: &ProxyId) -> Result<(), Problem> {
+        if self.may_count || !self.probers.counts_handshakes(proxy) {
+            return Ok(());
+        }
+        let message = format!("the hops accept connections, but no probe has passed through {proxy}, which is Envoy");
+        Err(Problem::unknown(message, WITH_HANDSHAKES))
+    }
+
     /// Returns the caller's address.
     async fn reach_sidecar(
         &self,
@@ -150,33 +171,41 @@ impl<'a> Tracer<'a> {
         }
 
         let text = address.to_string();
-        let mut source = None;
-        if port.connects_early {
-            let own = self.connect(&path.caller, &text, Hop::Sidecar).await?;
-            source = self.arrives(&path.caller, address, instance).await?.then_some(own);
-        }
-        let source = match source {
-            Some(source) => source,
-            None => self.shake_hands(path, &text, &place(Hop::Sidecar, &text)).await?,
-        };
-
+        let mut source = self.connect(&path.caller, &text, Hop::Sidecar).await?;
+        // A built-in proxy that answers this is new enough to recognize a probe.
         self.probers.check_end(&instance.proxy).await?;
+
+        if self.allow_handshake(&instance.proxy).is_ok() {
+            source = self.shake_hands(path, &text, &place(Hop::Sidecar, &text)).await?;
+        } else if !self.arrives(&path.caller, address, instance, port).await? {
+            let message = format!(
+                "a connection of {} to {text} is accepted, but {} has not seen it",
+                path.caller, instance.proxy
+            );
+            return Err(Problem::unknown(message, WITH_HANDSHAKES));
+        }
         instance.replaced.clone().map_or(Ok(source), Err)
     }
 
-    /// Whether a half-open connection is seen at the sidecar. That replaces a handshake which the application would notice.
-    async fn arrives(&self, caller: &ProxyId, address: SocketAddr, instance: &Instance) -> Result<bool, Problem> {
+    /// Whether a half-open connection is seen at the sidecar. That replaces a handshake which Envoy would count.
+    async fn arrives(
+        &self,
+        caller: &ProxyId,
+        address: SocketAddr,
+        instance: &Instance,
+        port: &Port,
+    ) -> Result<bool, Problem> {
         for _ in 0..ATTEMPTS {
             let probes = self.probers.probe(caller, vec![address]).await?;
             let survey = self.probers.survey(&instance.proxy, &probes).await?;
             let Some(probe) = probes.first() else { break };
             if probe.answer == Answer::Own {
-                return Ok(
-                    survey.addresses == self.probers.place(caller).await?.addresses && survey.listens_at(address)
-                );
+                return Ok(survey.addresses == self.probers.place(caller).await?.addresses
+                    && survey.listens_at(address)
+                    && port.listens_at(address));
             }
             if let Some(arrival) = survey.arrival(probe) {
-                return Ok(arrival.at.port() == address.port());
+                return Ok(port.listens_at(arrival.at));
             }
         }
         Ok(false)
@@ -188,9 +217,13 @@ impl<'a> Tracer<'a> {
         let checking = async {
             // A failure over there names its hop, which a failed handshake through the gateways does not.
             let last_hops = self.ask_datacenter(path, first).await;
-            if last_hops.as_ref().is_err_and(|problem| problem.outcome == Outcome::Failed) {
+            if last_hops.as_ref().is_err_and(|problem| problem.outcome == Outcome::Failed || !self.may_count) {
                 return last_hops;
             }
+            if let Next::LocalGateway { proxy, .. } = &path.next {
+                self.allow_handshake(proxy)?;
+            }
+
             let to = format!("{} by way of {}", described(&path.target), place(first, address));
             self.shake_hands(path, address, &to).await.map_err(|problem| problem.at(first)).and(last_hops)
         };
@@ -201,7 +234,7 @@ impl<'a> Tracer<'a> {
         let target = &path.target;
         let unknown = |why: &str| {
             let message =
-                format!("the sidecar of {} answers, but its application was not probed: {why}", described(target));
+                format!("the first hop to {} answers, but its application was not probed: {why}", described(target));
             Problem::unknown(message, "Run `weft verify` for the service in its own cluster").at(Hop::Application)
         };
         if !target.peer.is_empty() {
@@ -211,6 +244,7 @@ impl<'a> Tracer<'a> {
         // The token may write the verified service, which is the caller or the called one.
         let query = Query::default().with("name", &target.service).with("from", self.call.query.text("name"));
         let query = query.with("subset", &target.subset).with("port", &target.port);
+        let query = query.with("handshakes", self.may_count.to_string());
         let url = format!("/v1/weft/verify?{}", query.with("gateways", (first != Hop::Sidecar).to_string()).encode());
         let answer: Verification =
             members::ask(self.call, &target.datacenter, &url).await.map_err(|why| unknown(&why))?;

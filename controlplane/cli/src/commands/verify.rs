@@ -38,6 +38,9 @@ pub(crate) struct Verify {
     /// Test only the instances on this node, and the calls that they make
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
+    /// Begin TLS handshakes with Envoy too, which counts them, and on a TCP port connects to the application
+    #[arg(long)]
+    handshakes: bool,
     #[command(flatten)]
     format: FormatFlag,
     #[command(flatten)]
@@ -49,9 +52,7 @@ impl Verify {
         let connection = self.mesh.connect(env, self.service.iter()).await?;
         let client = connection.client.clone().expecting_filtered();
         let verification: Verification = match &self.service {
-            Some(service) => {
-                request(&client, service.given(), self.node.as_deref()).read().await.context("Error verifying")?
-            }
+            Some(service) => self.request(&client, service.given()).read().await.context("Error verifying")?,
             None => self.all_services(&connection, client).await?,
         };
 
@@ -64,6 +65,10 @@ impl Verify {
             Outcome::Unknown => NOT_KNOWN,
             Outcome::Failed => FOUND_FAULT,
         })
+    }
+
+    fn request<'a>(&self, client: &'a Client, service: &str) -> Request<'a> {
+        request(client, service, self.node.as_deref()).param_if("handshakes", self.handshakes.then_some("true"))
     }
 
     /// Verifies each service with the calls that it makes, so that no edge is probed twice.
@@ -86,7 +91,7 @@ impl Verify {
     }
 
     async fn outgoing(&self, client: &Client, service: &ServiceName) -> Result<Vec<CheckResult>, Failure> {
-        let request = request(client, service.as_str(), self.node.as_deref()).param("calls", "outgoing");
+        let request = self.request(client, service.as_str()).param("calls", "outgoing");
         let answer = request.read::<Verification>().await;
         if let Err(ClientError::Status { code: Some(ErrorCode::Denied), .. }) = answer {
             let problem =

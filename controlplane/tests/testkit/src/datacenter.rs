@@ -144,7 +144,7 @@ impl Datacenter {
         json!({"SidecarService": {"Port": free_port(), "Proxy": proxy, "Check": {"TTL": "24h", "Status": "passing"}}})
     }
 
-    fn start_proxy(&mut self, id: &str, sidecar: ProxyKind, flags: &str) {
+    pub fn start_proxy(&mut self, id: &str, sidecar: ProxyKind, flags: &str) {
         let name = format!("{}-{id}", self.name);
         let dir = &self.dir;
         let flags = format!("{flags} --http-addr {0}:8500 --grpc-addr {0}:8502", self.address);

@@ -125,6 +125,13 @@ impl Balance {
         (0..self.endpoints.list.len()).any(|endpoint| self.is_healthy(endpoint, || self.now()))
     }
 
+    /// An endpoint that may get connections. Choosing it affects no balancing.
+    pub(crate) fn any_healthy(&self) -> Option<&NetAddr> {
+        let list = &self.endpoints.list;
+        let healthy = (0..list.len()).find(|&endpoint| self.is_healthy(endpoint, || self.now()))?;
+        Some(&list.get(healthy)?.address)
+    }
+
     fn is_healthy(&self, endpoint: usize, now: impl FnOnce() -> u64) -> bool {
         let both = self.endpoints.list.get(endpoint).zip(self.detector.endpoints().get(endpoint));
         both.is_some_and(|(endpoint, health)| {

@@ -1,10 +1,10 @@
 //! An instance behind a sidecar: where strangers might reach it, and what the probes there mean.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use weft_mesh::address::{Bind, Local};
-use weft_mesh::plan::{self, ListenerForm, LocalApp, application_cluster};
+use weft_mesh::plan::{self, Inbound, ListenerForm, LocalApp, application_cluster};
 use weft_mesh::{Mesh, Part, ProxyId, effective};
 use weft_model::catalog::Service;
 use weft_model::health::SERF_HEALTH;
@@ -51,8 +51,16 @@ pub struct Port {
     pub application: Option<SocketAddr>,
     pub source: Source,
     pub is_permissive: bool,
-    /// Whether the sidecar connects to the application before the TLS handshake is complete, as Envoy does for TCP.
-    pub connects_early: bool,
+    /// The addresses of the public listener in the sidecar's network namespace.
+    binds: Vec<SocketAddr>,
+}
+
+impl Port {
+    /// Whether the public listener gets the connections that arrive at an address.
+    #[must_use]
+    pub fn listens_at(&self, address: SocketAddr) -> bool {
+        Survey { listeners: self.binds.clone(), ..Survey::default() }.listens_at(address)
+    }
 }
 
 impl Instance {
@@ -86,7 +94,7 @@ impl Instance {
                 application: socket_address(&app.local),
                 source: source(app),
                 is_permissive: inbound.is_permissive,
-                connects_early: !app.is_for_built_in_proxy && !inbound.protocol.is_http(),
+                binds: binds(inbound),
             })
         };
         let named = sidecar.ports.iter().filter(|port| !port.default).map(|port| port.name.as_str());
@@ -271,6 +279,12 @@ pub(super) fn agent_addresses(view: &StateView<'_>, node: &NodeName) -> BTreeSet
     let addresses = [&node.value.address].into_iter().chain(node.value.tagged_addresses.get("lan_ipv6"));
     let further = node.value.reported_addresses().map(|reported| reported.address);
     addresses.filter_map(|address| address.parse().ok()).chain(further).collect()
+}
+
+fn binds(inbound: &Inbound) -> Vec<SocketAddr> {
+    let Bind::Tcp { ip, port } = inbound.bind else { return Vec::new() };
+    let ipv6 = inbound.has_ipv6.then_some(Ipv6Addr::UNSPECIFIED.into());
+    [ip].into_iter().chain(ipv6).map(|ip| SocketAddr::new(ip, port)).collect()
 }
 
 fn socket_address(local: &Local) -> Option<SocketAddr> {
