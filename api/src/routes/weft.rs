@@ -56,6 +56,13 @@ pub(super) const ROUTES: &[Route] = &[
             param("handshakes", Form::Bool, "Begin TLS handshakes with Envoy too, which counts them as connections."),
             param("from", Form::Text, "Probe only the last hops, for this service of another datacenter.")
                 .names(Named::Service),
+            param("caller", Form::Text, "With `from`: the service that the intentions here have to allow.")
+                .names(Named::Service),
+            param(
+                "roots",
+                Form::Text,
+                "With `from`: the IDs of the CA roots that have to be trusted here, separated by commas.",
+            ),
             param("gateways", Form::Bool, "With `from`: begin at the mesh gateways."),
             param("subset", Form::Text, "With `from`: the called subset."),
             param("port", Form::Text, "With `from`: the name of the called port."),

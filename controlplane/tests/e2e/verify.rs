@@ -53,6 +53,10 @@ async fn probes_leave_no_trace_and_name_the_broken_hop(calling: ProxyKind, calle
     // A denied call is not expected to work.
     agent.intend("web", "api", "deny").await;
     assert_eq!(agent.get("/v1/weft/verify?name=api").await["Results"].as_array().unwrap().len(), 1);
+    for (caller, reason) in [("caller=web", "the intentions deny web"), ("roots=other", "is not trusted")] {
+        let arriving = agent.get(&format!("/v1/weft/verify?name=api&from=web&{caller}")).await;
+        assert!(arriving["Outcome"] == "failed" && arriving.to_string().contains(reason), "{arriving}");
+    }
     agent.forget_intention("web", "api").await;
 
     drop(application);

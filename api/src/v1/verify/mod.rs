@@ -150,6 +150,19 @@ fn plan(
             ..Target::default()
         };
         work.paths = planner.arriving(from, &target, *mode);
+
+        // This datacenter may have another default policy, or lag behind in intentions and roots.
+        if let Some(caller) = call.query.get("caller")
+            && planner.is_denied(&caller.into(), &target)
+        {
+            let fix = "Compare `weft intention check` in both datacenters";
+            work.gaps.push(Problem::failed(format!("the intentions deny {caller}"), fix).at(Hop::Sidecar));
+        }
+        let trusted = trusted_roots(state);
+        if call.query.text("roots").split_terminator(',').any(|root| !trusted.contains(root)) {
+            let message = "the root of the caller's certificate is not trusted".to_owned();
+            work.gaps.push(Problem::failed(message, "Check the replication with `weft status`").at(Hop::Sidecar));
+        }
     } else {
         let node = call.query.text("node");
         let mut own = Vec::new();

@@ -58,6 +58,11 @@ impl Probers {
         self.proxies.get(id).is_none_or(|proxy| proxy.row.program.as_deref() != Some("weft"))
     }
 
+    /// The IDs of the roots that have issued the certificates of a proxy.
+    pub(super) fn leaf_roots(&self, id: &ProxyId) -> Vec<&str> {
+        self.proxies.get(id).into_iter().flat_map(|proxy| &proxy.row.leaf_roots).map(String::as_str).collect()
+    }
+
     fn proxy(&self, id: &ProxyId) -> Result<&Proxy, Problem> {
         let fix = "Use a token that may read the services and nodes on the way";
         self.proxies

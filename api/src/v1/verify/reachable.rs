@@ -33,8 +33,8 @@ pub(super) struct Tracer<'a> {
     may_count: bool,
     /// Whether the paths are the last hops of another datacenter's calls.
     is_arriving: bool,
-    /// The results beyond the first hop to a remote target, by the question to its datacenter and the hop's address.
-    remote: Mutex<BTreeMap<(Target, String), SharedResult>>,
+    /// The results beyond the first hop to a remote target, also by the question to its datacenter and the hop's address.
+    remote: Mutex<BTreeMap<(Target, String, String), SharedResult>>,
 }
 
 impl<'a> Tracer<'a> {
@@ -213,10 +213,12 @@ impl<'a> Tracer<'a> {
 
     /// Checks the way from a first hop that accepts connections to the applications of a remote target.
     async fn beyond(&self, path: &Path, address: &str, first: Hop) -> Result<(), Problem> {
-        let shared = Arc::clone(self.remote.lock().entry((path.target.clone(), address.to_owned())).or_default());
+        let url = self.question(path, first);
+        let key = (path.target.clone(), url.clone(), address.to_owned());
+        let shared = Arc::clone(self.remote.lock().entry(key).or_default());
         let checking = async {
             // A failure over there names its hop, which a failed handshake through the gateways does not.
-            let last_hops = self.ask_datacenter(path, first).await;
+            let last_hops = self.ask_datacenter(path, first, &url).await;
             if last_hops.as_ref().is_err_and(|problem| problem.outcome == Outcome::Failed || !self.may_count) {
                 return last_hops;
             }
@@ -230,7 +232,18 @@ impl<'a> Tracer<'a> {
         shared.get_or_init(|| checking).await.clone()
     }
 
-    async fn ask_datacenter(&self, path: &Path, first: Hop) -> Result<(), Problem> {
+    /// The URL at which the target's datacenter verifies the last hops.
+    fn question(&self, path: &Path, first: Hop) -> String {
+        let target = &path.target;
+        // The token may write the verified service, which is the caller or the called one.
+        let query = Query::default().with("name", &target.service).with("from", self.call.query.text("name"));
+        let query = query.with("caller", &path.from).with("roots", self.probers.leaf_roots(&path.caller).join(","));
+        let query = query.with("subset", &target.subset).with("port", &target.port);
+        let query = query.with("handshakes", self.may_count.to_string());
+        format!("/v1/weft/verify?{}", query.with("gateways", (first != Hop::Sidecar).to_string()).encode())
+    }
+
+    async fn ask_datacenter(&self, path: &Path, first: Hop, url: &str) -> Result<(), Problem> {
         let target = &path.target;
         let unknown = |why: &str| {
             let message =
@@ -241,13 +254,8 @@ impl<'a> Tracer<'a> {
             return Err(unknown("a peer runs no probes for this cluster"));
         }
 
-        // The token may write the verified service, which is the caller or the called one.
-        let query = Query::default().with("name", &target.service).with("from", self.call.query.text("name"));
-        let query = query.with("subset", &target.subset).with("port", &target.port);
-        let query = query.with("handshakes", self.may_count.to_string());
-        let url = format!("/v1/weft/verify?{}", query.with("gateways", (first != Hop::Sidecar).to_string()).encode());
         let answer: Verification =
-            members::ask(self.call, &target.datacenter, &url).await.map_err(|why| unknown(&why))?;
+            members::ask(self.call, &target.datacenter, url).await.map_err(|why| unknown(&why))?;
 
         let worst = answer.results.into_iter().max_by_key(|result| result.outcome);
         let worst = worst.ok_or_else(|| unknown("its datacenter has no way to it"))?;

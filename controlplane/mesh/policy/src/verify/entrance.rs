@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use weft_mesh::address::Bind;
-use weft_mesh::plan::Outbound;
+use weft_mesh::plan::{ConnectionFilter, Outbound};
 use weft_mesh::{Part, Plan, ProxyId};
 use weft_model::discovery_chain::Target;
 use weft_model::registration::transparent::MachineFault;
@@ -66,8 +66,19 @@ fn leads_to(tables: &[&String], outbound: &Outbound, target: &Target) -> bool {
     tables.contains(&&outbound.name) || clusters.any(|id| id.target == *target)
 }
 
-/// Probes follow the plan, so they say nothing about a cluster or a listener that the user has replaced.
+/// Probes follow the plan, so they say nothing about a cluster or a listener that the user has replaced. Nor
+/// do they reach a filter that judges connections.
 pub(super) fn replacement(proxy: &ProxyId, part: &Part) -> Option<Problem> {
+    let judges = |filters: &[ConnectionFilter]| {
+        filters.iter().any(|filter| matches!(filter, ConnectionFilter::Authorizer(_) | ConnectionFilter::Wasm(_)))
+    };
+    if matches!(part.inner(), Part::Inbound(inbound) if judges(&inbound.connection_filters))
+        || matches!(part.inner(), Part::Outbound(outbound) if judges(&outbound.connection_filters))
+    {
+        let message = format!("an extension of {proxy} judges each connection, and probes do not ask it");
+        return Some(Problem::unknown(message, "Make a call, and run `weft troubleshoot`"));
+    }
+
     let Part::Patched(patched) = part else { return None };
     patched.replacement.as_ref()?;
     let message = format!("{proxy} has a custom cluster or listener for this call, which probes do not follow");

@@ -157,6 +157,13 @@ impl<'a> Planner<'a> {
         plan.omitted.keys().map(problem).collect()
     }
 
+    /// Whether this datacenter's intentions refuse all calls of a service to a target.
+    #[must_use]
+    pub fn is_denied(&self, from: &ServiceName, target: &Target) -> bool {
+        let ruling = self.calls.guard(&target.service).ruling(&Caller::own(from), &[target.port.as_str()]);
+        target.is_guarded() && ruling.action == Some(Action::Deny)
+    }
+
     fn form(&self, proxy: &ProxyId) -> ListenerForm {
         let is_built_in = self.proxies.get(proxy).is_some_and(|row| row.program.as_deref() == Some("weft"));
         if is_built_in { ListenerForm::BuiltInProxy } else { ListenerForm::LATEST }
@@ -206,11 +213,7 @@ impl<'a> Planner<'a> {
     /// Whether calls to a cluster are allowed and expected to work.
     fn is_called(&self, plan: &Plan, cluster: &Cluster) -> bool {
         let target = &cluster.id.target;
-        if target.is_plain() || self.only_calls(target) {
-            return false;
-        }
-        let ruling = self.calls.guard(&target.service).ruling(&Caller::own(&plan.service), &[target.port.as_str()]);
-        if target.is_guarded() && ruling.action == Some(Action::Deny) {
+        if target.is_plain() || self.only_calls(target) || self.is_denied(&plan.service, target) {
             return false;
         }
 
