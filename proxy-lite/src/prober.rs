@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -18,7 +19,8 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use weft_base::backoff::Backoff;
 use weft_base::secret_file::{self, Durability};
-use weft_probe::task::{Condition, ExpectedServer, MESSAGE_BYTES_MAX, Reply, Source, Task};
+use weft_probe::half_open::reply_of;
+use weft_probe::task::{Condition, ExpectedServer, MESSAGE_BYTES_MAX, OwnerTask, Reply, Source, Task};
 use weft_probe::{Answer, Survey, half_open, probe_all, rate};
 use weft_proto::probe::probe_service_client::ProbeServiceClient;
 use weft_proto::probe::{ProbeReply, ProbeTask};
@@ -30,10 +32,14 @@ use crate::{config, tls, xds};
 /// The number of tasks that run at the same time.
 const RUNNING_MAX: usize = 32;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
+const MACHINE_MAX: Duration = Duration::from_secs(5);
 /// A survey reads the whole socket table, and counts as this many probes.
 const SURVEY_COST: usize = 4;
+/// The same for a probe as the owner, which starts processes.
+const OWNER_COST: usize = 5;
 
 /// The proxy for which probes are run.
+#[derive(Clone)]
 pub struct Prober {
     proxy_id: String,
     node_name: String,
@@ -118,7 +124,7 @@ impl Prober {
             }
 
             if is_ready().await {
-                weft_tasks::spawn_in(&mut running, answer(task, self.open_file.clone(), replies.clone()));
+                weft_tasks::spawn_in(&mut running, answer(task, self.clone(), replies.clone()));
             } else {
                 replies.send(encode(&task, &Reply::Unable("the proxy is not ready".to_owned()))).await?;
             }
@@ -127,8 +133,8 @@ impl Prober {
     }
 }
 
-async fn answer(task: ProbeTask, open_file: Option<PathBuf>, replies: mpsc::Sender<ProbeReply>) {
-    let reply = run(&task.json, open_file).await.unwrap_or_else(|error| Reply::Unable(format!("{error:#}")));
+async fn answer(task: ProbeTask, prober: Prober, replies: mpsc::Sender<ProbeReply>) {
+    let reply = run(&task.json, prober).await.unwrap_or_else(|error| Reply::Unable(format!("{error:#}")));
     // If the stream has ended, nobody waits for the reply.
     let _ = replies.send(encode(&task, &reply)).await;
 }
@@ -141,7 +147,8 @@ fn encode(task: &ProbeTask, reply: &Reply) -> ProbeReply {
     }
 }
 
-async fn run(json: &[u8], open_file: Option<PathBuf>) -> anyhow::Result<Reply> {
+async fn run(json: &[u8], prober: Prober) -> anyhow::Result<Reply> {
+    let Prober { proxy_id, open_file, .. } = prober;
     match serde_json::from_slice::<Task>(json).context("this version of weft does not know the probe")? {
         Task::Survey(probes) => {
             rate::admit(SURVEY_COST).await?;
@@ -149,6 +156,13 @@ async fn run(json: &[u8], open_file: Option<PathBuf>) -> anyhow::Result<Reply> {
         }
         Task::Probe(addresses) => Ok(Reply::Probes(probe_all(&addresses).await?)),
         Task::Connect(to) => Ok(reply_of(half_open::connect(admit(&to).await?)).await?),
+        Task::AsOwner(to) => {
+            rate::admit(OWNER_COST).await?;
+            let socket = open_file.context("no machine runs the proxy")?.with_file_name(OwnerTask::SOCKET);
+            timeout(MACHINE_MAX, ask_machine(&socket, &OwnerTask { proxy_id, to }))
+                .await?
+                .context("its machine does not answer")
+        }
         Task::Handshake { to, expected } => Ok(shake_hands(admit(&to).await?, &expected).await?),
         Task::Application { address, source, caller, called } => {
             rate::admit(1).await?;
@@ -157,6 +171,7 @@ async fn run(json: &[u8], open_file: Option<PathBuf>) -> anyhow::Result<Reply> {
         Task::Condition => Ok(Reply::Condition(Condition {
             clock_seconds: jiff::Timestamp::now().as_second(),
             has_rules: application::has_swap_rules(),
+            has_machine: open_file.is_some(),
         })),
         Task::NoteOpen { open, undecided } => {
             if let Some(file) = open_file {
@@ -165,6 +180,16 @@ async fn run(json: &[u8], open_file: Option<PathBuf>) -> anyhow::Result<Reply> {
             Ok(Reply::Noted)
         }
     }
+}
+
+async fn ask_machine(socket: &Path, task: &OwnerTask) -> anyhow::Result<Reply> {
+    let mut machine = UnixStream::connect(socket).await?;
+    machine.write_all(&serde_json::to_vec(task)?).await?;
+    machine.shutdown().await?;
+
+    let mut reply = Vec::new();
+    machine.take(MESSAGE_BYTES_MAX as u64).read_to_end(&mut reply).await?;
+    Ok(serde_json::from_slice(&reply)?)
 }
 
 fn note_open(file: &Path, mut open: Vec<SocketAddr>, undecided: &[SocketAddr]) -> anyhow::Result<()> {
@@ -186,17 +211,6 @@ async fn admit(to: &str) -> anyhow::Result<SocketAddr> {
     let address = timeout(HANDSHAKE_MAX, lookup_host(to)).await??.next().context("the name has no address")?;
     half_open::check(address.ip())?;
     Ok(address)
-}
-
-async fn reply_of(connecting: impl Future<Output = io::Result<TcpStream>>) -> io::Result<Reply> {
-    let mut source = None;
-    let noting_source = async {
-        let stream = connecting.await?;
-        source = Some(stream.local_addr()?.ip());
-        Ok::<_, io::Error>(stream)
-    };
-    let answer = half_open::answer_of(noting_source).await?;
-    Ok(source.map_or(Reply::NotConnected(answer), Reply::Connected))
 }
 
 async fn shake_hands(to: SocketAddr, expected: &ExpectedServer) -> io::Result<Reply> {

@@ -128,7 +128,30 @@ impl<'a> Tracer<'a> {
                 self.connect(caller, &listener.to_string(), Hop::Caller).await.map_err(Problem::into_unknown)?;
             }
         }
-        Ok(())
+        if condition.has_machine { self.dial_as_owner(path).await } else { Ok(()) }
+    }
+
+    /// Checks that the firewall of a transparent machine lets the calling application reach its proxy.
+    async fn dial_as_owner(&self, path: &Path) -> Result<(), Problem> {
+        let mut has_way = false;
+        let mut refusal = None;
+        for address in path.dialed() {
+            match self.probers.connect(&path.caller, Task::AsOwner(address), &address.to_string()).await {
+                Ok(_) => has_way = true,
+                Err(problem) if problem.outcome == Outcome::Failed => refusal = Some(problem),
+                Err(problem) => {
+                    return Err(Problem {
+                        fix: "Check its owner with `weft transparent status` on its machine".to_owned(),
+                        ..problem
+                    });
+                }
+            }
+        }
+
+        let Some(refusal) = refusal else { return Ok(()) };
+        let refusal = Problem { fix: "Allow this in the firewall of the caller's machine".to_owned(), ..refusal };
+        // Only the application knows which of the addresses it dials.
+        Err(if has_way { refusal.into_unknown() } else { refusal })
     }
 
     async fn check_address(&self, proxy: &ProxyId, ip: IpAddr) -> Result<(), Problem> {

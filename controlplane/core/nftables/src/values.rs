@@ -110,6 +110,11 @@ pub struct Cgroup {
 }
 
 impl Cgroup {
+    /// The path below `/sys/fs/cgroup`.
+    pub fn relative_path(&self) -> &str {
+        &self.path
+    }
+
     /// The cgroup at depth `level` of its hierarchy, with a `path` relative to `/sys/fs/cgroup`.
     /// Returns `None` if the path contains a quote, which nft cannot escape.
     pub fn new(level: usize, path: String) -> Option<Self> {

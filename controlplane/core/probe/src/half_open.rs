@@ -11,6 +11,7 @@ use socket2::SockRef;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
+use crate::task::Reply;
 use crate::{ProbeError, is_routable, rate, survey};
 
 /// How long a probe waits. This covers one repetition of a lost SYN.
@@ -133,6 +134,21 @@ pub async fn answer_of(connecting: impl Future<Output = io::Result<TcpStream>>) 
         Ok(Err(error)) => answer_of_error(error),
         Err(_) => Ok(Answer::Silent),
     }
+}
+
+/// Like [`answer_of`], with the source address of an accepted connection.
+///
+/// # Errors
+/// As for [`answer_of`].
+pub async fn reply_of(connecting: impl Future<Output = io::Result<TcpStream>>) -> io::Result<Reply> {
+    let mut source = None;
+    let noting_source = async {
+        let stream = connecting.await?;
+        source = Some(stream.local_addr()?.ip());
+        Ok::<_, io::Error>(stream)
+    };
+    let answer = answer_of(noting_source).await?;
+    Ok(source.map_or(Reply::NotConnected(answer), Reply::Connected))
 }
 
 /// # Errors

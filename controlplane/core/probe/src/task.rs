@@ -17,6 +17,8 @@ pub enum Task {
     Probe(Vec<SocketAddr>),
     /// Open a half-open connection to `HOST:PORT`.
     Connect(String),
+    /// Let the proxy's transparent machine open a half-open connection as the processes of its service.
+    AsOwner(SocketAddr),
     /// Begin a TLS handshake at `HOST:PORT`, and end it when the server's certificate is verified.
     Handshake { to: String, expected: ExpectedServer },
     /// Open a half-open connection to the application, as for a caller that has reached the sidecar at `called`.
@@ -34,6 +36,21 @@ pub struct Condition {
     pub clock_seconds: i64,
     /// Whether weft's nftables rules act on a test packet in the proxy's network namespace.
     pub has_rules: bool,
+    /// Whether a transparent machine runs the proxy.
+    #[serde(default)]
+    pub has_machine: bool,
+}
+
+/// How a prober passes [`Task::AsOwner`] on. The machine answers with a [`Reply`].
+#[derive(Serialize, Deserialize)]
+pub struct OwnerTask {
+    pub proxy_id: String,
+    pub to: SocketAddr,
+}
+
+impl OwnerTask {
+    /// The machine's Unix socket, in the directory with the state of its proxies.
+    pub const SOCKET: &str = ".owners";
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

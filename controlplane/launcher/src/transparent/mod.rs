@@ -13,6 +13,7 @@ mod listening_ports;
 mod monitor;
 mod names;
 mod namespace;
+pub mod owner_probes;
 pub mod preflight;
 mod proxies;
 pub mod registered;
@@ -43,6 +44,7 @@ use follow::Follower;
 use monitor::Monitor;
 use names::{Change, DnsCache};
 use namespace::Namespace;
+use owner_probes::{OwnerProbes, Owners};
 use rules::{Processes, Rules, Unavailable};
 use settings::{FirewallView, ProxyProgram, Settings};
 use slices::Slices;
@@ -106,6 +108,7 @@ pub struct Machine {
     logged_faults: BTreeSet<String>,
     follower: Follower,
     monitor: Monitor,
+    owner_probes: OwnerProbes,
 }
 
 impl Machine {
@@ -153,6 +156,7 @@ impl Machine {
             logged_faults: BTreeSet::new(),
             follower,
             monitor: Monitor::start(),
+            owner_probes: OwnerProbes::default(),
         };
         // If the rules have disappeared since the last run, the next ones reset the connections that bypass a proxy.
         machine.check_previous_rules();
@@ -325,6 +329,7 @@ impl Machine {
             are_proxies_stopping: self.are_proxies_stopping,
         };
 
+        let mut owners = Owners::new(&self.state);
         let mut are_all_written = true;
         for namespace in std::iter::once(&mut self.host).chain(self.namespaces.values_mut()) {
             if namespace.detect_lost_rules() {
@@ -338,6 +343,7 @@ impl Machine {
             if is_disabled {
                 rules.workloads.clear();
             }
+            owners.add(namespace.path(), &rules);
             let script = rules.script();
 
             match namespace.write_rules(&script) {
@@ -369,6 +375,7 @@ impl Machine {
 
             start_listeners(namespace, &self.dns_cache, &rules.agent, faults);
         }
+        self.owner_probes.serve(owners, &self.state.proxy_state_dir);
         are_all_written && !is_disabled
     }
 

@@ -1,11 +1,13 @@
 //! The file in which root says which processes of a transparent machine are which service.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use weft_model::{ServiceName, decode, hcl};
+use weft_names::Network;
 use weft_nftables::Addresses;
 
 const SSH_PORT: u16 = 22;
@@ -141,6 +143,13 @@ impl Settings {
     /// The network namespaces that own a service.
     pub(super) fn namespaces(&self) -> impl Iterator<Item = &PathBuf> {
         self.service.values().filter_map(|owner| owner.netns.as_ref())
+    }
+
+    /// Whether the connections to an address bypass the proxies.
+    pub(super) fn excludes(&self, address: IpAddr) -> bool {
+        self.excluded_networks.iter().any(|text| {
+            text.parse() == Ok(address) || Network::parse(text).is_some_and(|network| network.contains(address))
+        })
     }
 
     /// Describes the settings that are valid, but probably not intended.

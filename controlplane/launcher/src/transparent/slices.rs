@@ -14,7 +14,9 @@ use weft_nftables::Cgroup;
 use super::rules::Processes;
 use super::settings::cgroup_path;
 
-const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+pub(super) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+/// The cgroup of the idle process within a slice.
+pub(super) const IDLE_CGROUP: &str = "weft-transparent";
 
 /// A shell script that joins the cgroup `$0`, and leaves a process there that runs until its input is closed.
 const IDLE_SCRIPT: &str = r#"exec 3<&0; echo 0 >"$0/cgroup.procs" && { cat <&3 & }"#;
@@ -36,7 +38,7 @@ impl Slices {
         let path = format!("{}{path_in_hierarchy}", hierarchy_prefix()?);
 
         let slice_dir = Path::new(CGROUP_ROOT).join(&path);
-        let idle_dir = slice_dir.join("weft-transparent");
+        let idle_dir = slice_dir.join(IDLE_CGROUP);
         std::fs::create_dir_all(&idle_dir)?;
 
         let inode = slice_dir.metadata()?.ino();

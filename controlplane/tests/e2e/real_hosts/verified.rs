@@ -158,6 +158,22 @@ async fn a_breach_that_only_others_see_shows_too(host: &Host) {
     until_gauge_is(host, 0).await;
 }
 
+async fn rules_for_the_caller_count(host: &mut Host) {
+    for (rule, result) in [("tcp dport 5000", "✕"), ("ip daddr 10.78.0.1 tcp dport 5000", "?")] {
+        load(&firewall(&[("output", &format!("meta skuid 2002 {rule} reject with tcp reset"))]));
+        let printed = host.weft("verify db").await.unwrap_err();
+        assert!(printed.contains(&format!("{result} reachable  api → db")), "{printed}");
+        assert!(printed.contains("10.78.0.1:5000: for the user 2002, the connection"), "{printed}");
+    }
+    load(&firewall(&[]));
+
+    for (user, text) in [(2009, "runs as 2009, who is not its owner"), (2002, "✓ reachable  api → db")] {
+        host.applications.remove("api");
+        host.serve(&as_user(user), "api", 8080).await;
+        until_printed(host, "weft verify db", text).await;
+    }
+}
+
 /// Runs a command when the unit is started, which is after `enable` has read the firewall.
 fn at_start(command: &str) {
     let script = fs::read_to_string("/run/host/systemctl").unwrap();
@@ -210,9 +226,10 @@ async fn a_loss_of_protection_shows_everywhere() {
     if !in_own_network() {
         return;
     }
-    let host = Host::start(&Drawn::default()).await;
+    let mut host = Host::start(&Drawn::default()).await;
     host.weft("transparent enable").await.unwrap();
     all_is_verified_once_it_can_be_reached(&host).await;
+    rules_for_the_caller_count(&mut host).await;
 
     let (cause, cure) = BREACHES[1].commands(5000);
     host.shell(&cause).await.unwrap();

@@ -15,7 +15,7 @@ use weft_client::HttpFlags;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Failure};
 use weft_launcher::supervisor::{self, Sidecars};
-use weft_launcher::transparent::{Machine, Options};
+use weft_launcher::transparent::{Machine, Options, owner_probes};
 
 use enable::Enable;
 use status::Status;
@@ -80,6 +80,10 @@ impl Transparent {
 
 impl Run {
     async fn run(&self, env: &Env) -> CommandResult {
+        if let Some(address) = env.plain(owner_probes::VARIABLE) {
+            return owner_probes::run_child(address).await;
+        }
+
         let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
         // This fails only if another subscriber is already installed, which then gets the log.
         let _ = log.try_init();

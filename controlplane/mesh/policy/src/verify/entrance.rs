@@ -1,10 +1,11 @@
 //! The first hop of a call: from the application to its own proxy.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use weft_mesh::address::Bind;
 use weft_mesh::plan::{ConnectionFilter, Outbound};
-use weft_mesh::{Part, Plan, ProxyId};
+use weft_mesh::{Part, Plan, ProxyId, mesh_gateways};
+use weft_model::Datacenter;
 use weft_model::discovery_chain::Target;
 use weft_model::registration::transparent::MachineFault;
 use weft_state::StateView;
@@ -17,12 +18,14 @@ pub struct Entrance {
     pub listeners: Vec<SocketAddr>,
     /// Whether nftables rules have to take the calls there.
     pub is_redirected: bool,
+    /// The address that an application then dials for the name of the target.
+    pub virtual_ip: Option<Ipv4Addr>,
     /// What is wrong even if all probes succeed.
     pub problem: Option<Problem>,
 }
 
 impl Entrance {
-    pub(super) fn of(view: &StateView<'_>, plan: &Plan, target: &Target) -> Self {
+    pub(super) fn of(view: &StateView<'_>, plan: &Plan, target: &Target, local: &Datacenter) -> Self {
         let tables = tables_with(plan, target);
         let mut declared = Vec::new();
         let mut transparent = None;
@@ -48,8 +51,14 @@ impl Entrance {
             Bind::Tcp { ip, port } => Some(SocketAddr::new(*ip, *port)),
             Bind::Pipe { .. } => None,
         });
-        Self { listeners: listeners.collect(), is_redirected: transparent.is_some(), problem }
+        let virtual_ip = virtual_ip(view, target, local);
+        Self { listeners: listeners.collect(), is_redirected: transparent.is_some(), virtual_ip, problem }
     }
+}
+
+fn virtual_ip(view: &StateView<'_>, target: &Target, local: &Datacenter) -> Option<Ipv4Addr> {
+    let Some(origin) = mesh_gateways::origin(target, local) else { return view.virtual_ip(&target.service) };
+    view.imported_ips(&origin).find(|(service, _)| **service == target.service).map(|(_, ip)| ip)
 }
 
 /// The names of the route tables that have a target.

@@ -1,7 +1,7 @@
 //! The ways of allowed calls, from the plans that the callers' proxies get.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use weft_mesh::call::{CallView, Caller};
@@ -37,6 +37,30 @@ pub struct Path {
     pub expected: Arc<ExpectedServer>,
     pub entrance: Entrance,
     pub next: Next,
+}
+
+impl Path {
+    /// The addresses that the calling application may dial for this call.
+    #[must_use]
+    pub fn dialed(&self) -> Vec<SocketAddr> {
+        /// At a virtual address, every port without a name leads to the default one.
+        const ANY_PORT: u16 = 80;
+
+        if !self.entrance.is_redirected {
+            let locally = |listener: &SocketAddr| {
+                if listener.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, listener.port()).into() } else { *listener }
+            };
+            return self.entrance.listeners.iter().map(locally).collect();
+        }
+
+        let mut instance = None;
+        if let Next::Sidecar { address, port, .. } = &self.next {
+            instance = port.registered.map(|port| SocketAddr::new(address.ip(), port));
+        }
+        let port = instance.map_or(ANY_PORT, |instance| instance.port());
+        let by_name = self.entrance.virtual_ip.map(|ip| SocketAddr::from((ip, port)));
+        by_name.into_iter().chain(instance.filter(|instance| !instance.ip().is_loopback())).collect()
+    }
 }
 
 /// Where the caller's proxy connects.
@@ -178,7 +202,7 @@ impl<'a> Planner<'a> {
                 if count <= PATHS_MAX && is_wanted(&cluster.id.target) && self.is_called(&plan, cluster) {
                     let edge =
                         (plan.service.clone(), cluster.id.target.clone(), cluster.id.gateway, cluster.peer.clone());
-                    let entrance = Entrance::of(self.view, &plan, &cluster.id.target);
+                    let entrance = Entrance::of(self.view, &plan, &cluster.id.target, &mesh.scope().datacenter);
                     count += usize::from(edges.entry(edge).or_default().insert(caller.clone(), entrance).is_none());
                 }
             }
