@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_mesh::ProxyId;
 use weft_model::NodeName;
-use weft_policy::verify::report::{Check, CheckResult, Problem};
+use weft_policy::verify::report::{Check, CheckResult, Hop, Problem};
 use weft_policy::verify::{Instance, Path};
 use weft_probe::task::Task;
 use weft_probe::{ATTEMPTS, Answer, Entry, Exposure, Observation, Probe, Survey, probe_all};
@@ -65,6 +65,7 @@ pub(super) async fn check(
         gaps.extend(probers.ask(&instance.proxy, note).await.err());
         gaps.extend(unprobed(instance, survey, &entries));
         results.extend(without_address(instance, survey, &observed));
+        results.extend(false_claims(instance, &observed));
         results.extend(last_hops(probers, instance, &observed).await);
     }
     gaps.extend(instance.machine_problem());
@@ -211,6 +212,28 @@ fn without_address(instance: &Instance, survey: &Survey, observed: &BTreeMap<Ent
                 address: address.to_string(),
                 ..CheckResult::new(Check::Closed, &instance.service, verdict)
             });
+        }
+    }
+    results
+}
+
+/// The claimed addresses at which callers find a program, but no sidecar. This trusts nothing that the claiming machine says.
+fn false_claims(instance: &Instance, observed: &BTreeMap<Entry, Observations>) -> Vec<CheckResult> {
+    let mut results = Vec::new();
+    for (entry, observations) in observed.iter().filter(|(entry, _)| instance.claimed.contains(&entry.address.ip())) {
+        let has_program = observations.values().any(|seen| seen.answer == Answer::Accepted);
+        let has_sidecar = observations.values().any(|seen| seen.control_answer == Answer::Accepted);
+        if has_program && !has_sidecar {
+            let message = format!(
+                "{} claims {}, where a program answers but no sidecar, so calls from the mesh to that address fail",
+                instance.proxy.node, entry.address
+            );
+            let fix = "If that is another host, declare it as a Destination. Otherwise open the sidecar's port there";
+            results.push(CheckResult::new(
+                Check::Reachable,
+                &instance.service,
+                Err(Problem::failed(message, fix).at(Hop::Sidecar)),
+            ));
         }
     }
     results

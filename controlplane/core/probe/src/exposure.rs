@@ -42,6 +42,8 @@ pub enum Exposure {
 pub struct Observation {
     pub entry: Entry,
     pub answer: Answer,
+    /// The answer at the sidecar's own port.
+    pub control_answer: Answer,
     pub exposure: Exposure,
     /// The prober's address as the instance sees it.
     pub source: Option<IpAddr>,
@@ -96,7 +98,8 @@ impl Entry {
             (None, Answer::Refused | Answer::Silent | Answer::Unreachable | Answer::Own) => Exposure::Unreached,
         };
         let source = arrival.or(control).map(|arrival| arrival.from.ip());
-        Observation { entry: self, answer, exposure, source, is_listening }
+        let control_answer = probe_to(self.control()).map_or(Answer::Own, |probe| probe.answer);
+        Observation { entry: self, answer, control_answer, exposure, source, is_listening }
     }
 }
 

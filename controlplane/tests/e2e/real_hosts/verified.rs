@@ -174,6 +174,22 @@ async fn rules_for_the_caller_count(host: &mut Host) {
     }
 }
 
+async fn a_false_claim_is_named(host: &mut Host) {
+    // For the client, this address of the machine leads to a host outside the mesh.
+    let outside = host.stranger.clone();
+    host.serve(&outside, "namesake", 5000).await;
+    let namespace = host.applications["namesake"].id();
+    let client = &host.client;
+    let link = format!(
+        "set -e; ip addr add 10.77.0.1/32 dev to79
+        {client} ip link add side type veth peer name side netns {namespace}
+        {client} ip addr add 10.77.0.2/24 dev side; {client} ip link set side up
+        {outside} ip addr add 10.77.0.1/24 dev side; {outside} ip link set side up"
+    );
+    host.shell(&link).await.unwrap();
+    until_printed(host, "weft verify db", "claims 10.77.0.1:5000, where a program answers but no sidecar").await;
+}
+
 /// Runs a command when the unit is started, which is after `enable` has read the firewall.
 fn at_start(command: &str) {
     let script = fs::read_to_string("/run/host/systemctl").unwrap();
@@ -256,6 +272,7 @@ async fn a_loss_of_protection_shows_everywhere() {
     assert!(status.contains("has undone its move") && status.matches("in the mesh").count() == 3, "{status}");
 
     assert_eq!(host.weft("transparent enable").await.unwrap().matches("in the mesh").count(), 4);
+    a_false_claim_is_named(&mut host).await;
 }
 
 #[tokio::test]

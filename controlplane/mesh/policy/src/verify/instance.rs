@@ -31,6 +31,8 @@ pub struct Instance {
     pub addresses: BTreeSet<IpAddr>,
     /// The addresses that the agent of its node reports for itself.
     pub agent_addresses: BTreeSet<IpAddr>,
+    /// Those of `addresses` that are not registered, but only claimed by that agent.
+    pub claimed: BTreeSet<IpAddr>,
     /// The public listeners of all sidecars on the node.
     pub sidecar_ports: BTreeSet<u16>,
     /// The places of the node's other instances, which may have the same port at another address.
@@ -127,6 +129,8 @@ impl Instance {
 
         let of_application =
             application.as_ref().and_then(|application| address(view, &proxy.node, &application.value));
+        let mut claimed = BTreeSet::from_iter(view.instance_addresses(&proxy.node, &sidecar));
+        claimed.retain(|ip| Some(*ip) != own_address && view.reports_address(&proxy.node, *ip));
         let addresses =
             own_address.into_iter().chain(of_application).chain(view.instance_addresses(&proxy.node, &sidecar));
         Some(Self {
@@ -137,6 +141,7 @@ impl Instance {
             replaced,
             addresses: addresses.filter(|ip| is_routable(*ip)).collect(),
             agent_addresses: agent_addresses(view, &proxy.node),
+            claimed,
             sidecar_ports,
             neighbours,
             is_transparent: effective::is_transparent(view, &sidecar),
