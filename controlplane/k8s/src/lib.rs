@@ -49,6 +49,7 @@ mod webhook;
 pub use controller::{Replica, run};
 pub use kubernetes::Kubernetes;
 pub use openings::{Opening, default_entry, default_rule};
+pub use pod::ADMIN_PORT;
 pub use settings::Settings;
 pub use webhook::login::{BOOTSTRAP_FILE, CA_FILE, Credentials, TOKEN_FILE, log_in};
 

@@ -2,9 +2,13 @@
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
+use std::process::Command;
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, ProxyKind, SECOND, Scratch, callee, caller, free_port, run, until_ok};
+use weft_testkit::{
+    Agent, Process, ProxyKind, SECOND, Scratch, binary, callee, caller, envoy_binary, free_port, in_own_network, run,
+    until_ok,
+};
 
 /// Waits until `weft verify api` has this exit code, and a result with this text. Returns that result.
 async fn until_found(agent: &Agent, code: i32, text: &str) -> Value {
@@ -122,4 +126,32 @@ async fn envoy_probes_the_built_in_proxy() {
 #[tokio::test]
 async fn the_built_in_proxy_probes_envoy() {
     probes_leave_no_trace_and_name_the_broken_hop(ProxyKind::Own, ProxyKind::Envoy).await;
+}
+
+#[tokio::test]
+async fn the_prober_of_a_pod_serves_its_envoy() {
+    // The admin port of a pod is fixed.
+    if !in_own_network() {
+        return;
+    }
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    let application = TcpListener::bind("127.0.0.1:0").unwrap();
+    agent.register(&callee("api", "api", application.local_addr().unwrap().port(), free_port())).await;
+
+    let bootstrap =
+        run(&["connect", "envoy", "--sidecar-for", "api", "--bootstrap", "--http-addr", &agent.address()]).await;
+    let mut envoy = Command::new(envoy_binary());
+    envoy.args(["--disable-hot-restart", "--concurrency", "1", "--config-yaml", &bootstrap.stdout]);
+    let _envoy = Process::start("envoy", &mut envoy, scratch.path());
+    until_found(&agent, 3, "runs no probes").await;
+
+    let port = &agent.get("/v1/agent/xds").await["xDS"]["Ports"]["Plaintext"];
+    let mut prober = Command::new(binary());
+    prober
+        .args(["k8s", "prober"])
+        .env("CONNECT_PROXY_ID", "api-sidecar-proxy")
+        .env("WEFT_GRPC_ADDR", format!("127.0.0.1:{port}"));
+    let _prober = Process::start("prober", &mut prober, scratch.path());
+    until_found(&agent, 0, "listens only on loopback").await;
 }

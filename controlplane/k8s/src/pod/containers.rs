@@ -173,22 +173,28 @@ impl Containers<'_> {
 
     /// The containers that run beside the application. The built-in proxy is also the prober.
     pub(super) fn sidecars(&self, probes: &[Probe]) -> Result<Vec<Value>, String> {
-        let mut sidecar = self.sidecar()?;
-        if probes.is_empty() {
-            return Ok(vec![sidecar]);
+        let mut sidecars = Vec::from_iter(self.prober());
+        sidecars.push(self.sidecar()?);
+        if !probes.is_empty() {
+            // Kubernetes expands `$(NAME)` in the value of a variable.
+            let probes = variable(prober::VARIABLE, &json!(probes).to_string().replace('$', "\\u0024"));
+            manifest::append(&mut sidecars[0], "env", &[probes]);
         }
-        // Kubernetes expands `$(NAME)` in the value of a variable.
-        let probes = [variable(prober::VARIABLE, &json!(probes).to_string().replace('$', "\\u0024"))];
+        Ok(sidecars)
+    }
+
+    /// The container beside Envoy that runs the probes of the kubelet and of `weft verify`.
+    pub(super) fn prober(&self) -> Option<Value> {
         if self.program == Program::Weft {
-            manifest::append(&mut sidecar, "env", &probes);
-            return Ok(vec![sidecar]);
+            return None;
         }
 
         let mut prober = self.container("weft-prober", &self.settings.image, "weft", &words("k8s prober"));
-        prober["env"] = json!(probes);
+        prober["env"] = json!(self.environment());
         prober["restartPolicy"] = json!("Always");
         prober["resources"] = self.settings.inject.init_resources.clone();
-        Ok(vec![prober, sidecar])
+        prober["volumeMounts"] = json!([{"name": VOLUME, "mountPath": DIR, "readOnly": true}]);
+        Some(prober)
     }
 
     /// Delays the shutdown of a job's Envoy until it has reported its last calls, because Envoy does not flush them on exit.

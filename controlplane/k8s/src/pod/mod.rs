@@ -35,7 +35,7 @@ pub(crate) const PUBLIC_PORT: u16 = 20000;
 /// The port at which a proxy answers `/ready`.
 pub(crate) const READY_PORT: u16 = 20600;
 /// The port of a proxy's admin interface, on the loopback address.
-pub(crate) const ADMIN_PORT: u16 = 19000;
+pub const ADMIN_PORT: u16 = 19000;
 /// The name of the sidecar's container.
 pub(crate) const PROXY_CONTAINER: &str = "weft-proxy";
 /// The name of the first container that the webhook adds.

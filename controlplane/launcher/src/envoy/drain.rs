@@ -14,19 +14,17 @@ use rustix::process::{Pid, Signal, getppid, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use vmm_sys_util::signal::{Error, block_signal, unblock_signal};
+use weft_client::Client;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, DONE};
-use weft_client::{Client, HttpFlags};
 
 use crate::envoy::bootstrap::{AGENT_CLUSTER, RELAY_CLUSTER};
-use crate::envoy::probes::Probes;
+use crate::envoy::probes::{Probes, admin_client, is_ready};
 
 /// The environment variable that makes `weft connect envoy` the child process. Its value is a [`Drain`] in JSON.
 const VARIABLE: &str = "WEFT_ENVOY_DRAIN";
 
 const POLL: Duration = Duration::from_millis(200);
-/// How long the admin interface may take to say that Envoy is ready.
-const READY_MAX: Duration = Duration::from_secs(2);
 
 /// How often Envoy gets SIGINT before it is killed. While it starts, it may ignore that signal.
 const INTERRUPTS: usize = 25;
@@ -87,7 +85,7 @@ impl Drain {
     pub async fn run(&self) -> CommandResult {
         let probing = async {
             let Some(probes) = &self.probes else { return std::future::pending().await };
-            probes.serve(|| self.is_ready()).await
+            probes.serve(|| is_ready(self.admin_client())).await
         };
         tokio::select! {
             () = self.until_terminated() => {}
@@ -113,11 +111,6 @@ impl Drain {
         while self.running_envoy().is_some() && !has_to_drain() {
             sleep(POLL).await;
         }
-    }
-
-    async fn is_ready(&self) -> bool {
-        let Some(admin) = self.admin_client() else { return false };
-        admin.get("/ready").timeout(READY_MAX).send().await.is_ok()
     }
 
     /// Envoy's process ID. `None` once Envoy has exited, which gives this process another parent.
@@ -160,10 +153,7 @@ impl Drain {
         } else {
             self.admin.to_string()
         };
-
-        let mut flags = HttpFlags::default();
-        flags.http_addr = Some(address);
-        flags.client(&Env::default()).ok()
+        admin_client(address)
     }
 }
 

@@ -1,18 +1,21 @@
-//! Runs the probes of `weft verify` for Envoy, in the child process that also drains it.
+//! Runs the probes of `weft verify` for Envoy, in the child process that also drains it, or in a container of its pod.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tonic::metadata::AsciiMetadataValue;
 use weft_client::env::Env;
-use weft_client::{Tls, TlsSettings};
+use weft_client::{Client, HttpFlags, Tls, TlsSettings};
 use weft_model::secret::Secret;
 use weft_proxy_lite::{ControlPlane, Prober};
 
 /// After a stream that has lasted this long, the next one is opened soon.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// How long the admin interface may take to say that Envoy is ready.
+const READY_MAX: Duration = Duration::from_secs(2);
 
 /// How the child process reaches the control plane in the name of its Envoy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -26,6 +29,11 @@ pub struct Probes {
 }
 
 impl Probes {
+    /// Runs the probes for the Envoy whose admin interface is at this address.
+    pub async fn serve_beside(&self, admin: SocketAddr) -> Infallible {
+        self.serve(|| is_ready(admin_client(admin.to_string()))).await
+    }
+
     /// Serves one address after the other. Errors are not logged, because Envoy logs the same ones for its own stream.
     pub(super) async fn serve<F: Future<Output = bool>>(&self, is_ready: impl Fn() -> F) -> Infallible {
         let prober = Prober::new(self.proxy_id.clone(), self.node_name.clone());
@@ -54,4 +62,15 @@ impl Probes {
         token.set_sensitive(true);
         Some(ControlPlane { addresses: Vec::new(), tls, token: (!self.token.is_empty()).then_some(token) })
     }
+}
+
+pub(super) fn admin_client(address: String) -> Option<Client> {
+    let mut flags = HttpFlags::default();
+    flags.http_addr = Some(address);
+    flags.client(&Env::default()).ok()
+}
+
+pub(super) async fn is_ready(admin: Option<Client>) -> bool {
+    let Some(admin) = admin else { return false };
+    admin.get("/ready").timeout(READY_MAX).send().await.is_ok()
 }

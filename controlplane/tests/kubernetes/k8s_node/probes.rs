@@ -42,6 +42,9 @@ pub(super) async fn check() {
         let calls =
             format!("curl -sSL -w '%{{http_code}} ' {address}:{port}/{{login,login/,}} {address}:20299/{{drain,}}");
         assert_eq!(sh(&calls).await, "200 404 404 404 404", "what others get of {pod}");
+        let verify = super::weft("verify");
+        until_prints(&format!("{{ {verify} || true; }} | grep '{address}:8080'"), "✓ closed").await;
+
         let logs = format!("kubectl -n shop logs {pod} -c server");
         let log = sh(&logs).await;
         assert!(log.contains("url:/started") && !log.contains("url:/drain"), "{log}");

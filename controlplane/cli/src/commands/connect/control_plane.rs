@@ -35,7 +35,7 @@ pub(super) fn addresses(
 }
 
 /// Parses comma-separated gRPC addresses, which must agree on the use of TLS.
-fn parse_addresses(given: &str) -> Result<Vec<Address>, Failure> {
+pub(crate) fn parse_addresses(given: &str) -> Result<Vec<Address>, Failure> {
     let mut addresses = Vec::new();
     for text in given.split(',') {
         addresses.push(Address::parse(text.trim(), "gRPC address", GRPC, Security::Plain)?);

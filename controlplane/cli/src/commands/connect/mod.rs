@@ -3,7 +3,7 @@
 mod abandoned_dirs;
 mod ca;
 mod client_limits;
-mod control_plane;
+pub(super) mod control_plane;
 mod envoy;
 mod expose;
 mod gateway;
