@@ -58,3 +58,4 @@ pub use prober::Prober;
 pub use refresh::{ReportedFaults, WatchedSecret};
 pub use run::{Settings, raise_file_limit, run};
 pub use state::{Saved, StateDir, StateFileError};
+pub use upstream::bound_source::default_source;

@@ -25,8 +25,9 @@ pub(super) fn reaches(source: IpAddr, endpoint: SocketAddr) -> bool {
     source.is_ipv4() == endpoint.is_ipv4() && !endpoint.ip().is_loopback()
 }
 
-/// Connecting a UDP socket looks up the route, and sends nothing.
-fn default_source(to: SocketAddr) -> Option<IpAddr> {
+/// The source address that the kernel chooses. Connecting a UDP socket looks up the route, and sends nothing.
+#[must_use]
+pub fn default_source(to: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).ok()?;
     socket.connect(to).ok()?;

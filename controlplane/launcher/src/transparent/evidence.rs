@@ -11,7 +11,7 @@ use weft_probe::{ATTEMPTS, Entry, Exposure, Observation};
 
 use super::registered::Sidecar;
 use super::stranger::Stranger;
-use super::{State, preflight};
+use super::{State, bound_sources, preflight};
 
 /// What the probes have shown about one sidecar and its application.
 #[derive(Debug, Default)]
@@ -34,6 +34,10 @@ pub enum Loss {
     Unprobed(String),
     #[error("open: its connections bypass the firewall's rule `{rule}`")]
     FirewallBypassed { rule: String, is_switch_safe: bool },
+    #[error(
+        "it calls {to} from {from}, which Envoy does not keep: set proxy = \"weft\", or add that host to excluded_networks"
+    )]
+    SourceLost { from: IpAddr, to: SocketAddr },
 }
 
 impl Loss {
@@ -43,12 +47,13 @@ impl Loss {
             Self::ProxyDown => MachineFault::ProxyDown,
             Self::Unseen(_) | Self::Unprobed(_) => MachineFault::Unverified,
             Self::FirewallBypassed { .. } => MachineFault::FirewallBypassed,
+            Self::SourceLost { .. } => MachineFault::SourceLost,
         }
     }
 
     /// Whether it usually stays until somebody changes the machine.
     pub(super) const fn is_lasting(&self) -> bool {
-        matches!(self, Self::FirewallBypassed { .. })
+        matches!(self, Self::FirewallBypassed { .. } | Self::SourceLost { .. })
     }
 }
 
@@ -86,7 +91,8 @@ impl Examiner {
             }
         }
 
-        for (id, loss) in preflight::redirected::losses(state) {
+        let of_sources = bound_sources::losses(state, &state.registered.sidecars);
+        for (id, loss) in preflight::redirected::losses(state).into_iter().chain(of_sources) {
             evidence.entry(id).or_default().loss.get_or_insert(loss);
         }
         evidence

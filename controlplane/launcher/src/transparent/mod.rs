@@ -5,6 +5,7 @@
 //! root's settings, the agent's sidecars ─> State ─> rules of each namespace, a proxy for each sidecar
 //! ```
 
+mod bound_sources;
 mod closed_ports;
 pub mod evidence;
 mod follow;

@@ -91,3 +91,35 @@ async fn redirect_traffic_keeps_the_firewall() {
     let refusal = host.weft(REDIRECT).await.unwrap_err();
     assert!(refusal.contains("chain output: meta skuid 2001 tcp dport 7000 drop"), "{refusal}");
 }
+
+#[tokio::test]
+#[ignore = "starts Envoys, and waits for the unit's report"]
+async fn envoy_replaces_no_bound_source_in_silence() {
+    if !in_own_network() {
+        return;
+    }
+    let host = Host::start(&Drawn { has_envoy: true, floating_address: Some("10.79.0.100"), ..Drawn::default() }).await;
+    let connect = async |source: &str| {
+        let script = format!(
+            "import socket, time; held = socket.create_connection(('10.79.0.2', 7000), 9, ('{source}', 0)); time.sleep(300)"
+        );
+        let mut python = command(&format!("{} /usr/bin/python3 -S -c", as_user(2001)));
+        let process = Process::start("bound", python.arg(script), host.scratch.path());
+        until_printed(&host, &format!("ss -tn state established src {source}"), ":7000").await;
+        process
+    };
+    let loss = "it calls 10.79.0.2:7000 from 10.79.0.100";
+
+    let _usual = connect("10.79.0.1").await;
+    let bound = connect("10.79.0.100").await;
+    let refusal = host.weft("transparent enable").await.unwrap_err();
+    assert!(refusal.contains(loss), "{refusal}");
+    drop(bound);
+    host.weft("transparent enable").await.unwrap();
+
+    let _bound = connect("10.79.0.100").await;
+    until_printed(&host, "weft transparent status", loss).await;
+    // A change of the ruleset makes the unit look before its minute is over.
+    load(&firewall(&[]));
+    until_printed(&host, "weft lint", "binds a source address").await;
+}

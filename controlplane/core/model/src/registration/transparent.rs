@@ -101,6 +101,7 @@ pub enum MachineFault {
     NoIdentity,
     Unverified,
     FirewallBypassed,
+    SourceLost,
 }
 
 impl MachineFault {
@@ -115,6 +116,7 @@ impl MachineFault {
             Self::ProxyDown,
             Self::NoIdentity,
             Self::Unverified,
+            Self::SourceLost,
             Self::FirewallBypassed,
         ];
         Some(others.into_iter().find(|fault| fault.as_str() == value.as_str()).unwrap_or(Self::Missing))
@@ -131,6 +133,7 @@ impl MachineFault {
             Self::NoIdentity => "no-identity",
             Self::Unverified => "unverified",
             Self::FirewallBypassed => "firewall-bypassed",
+            Self::SourceLost => "source-lost",
         }
     }
 
@@ -147,6 +150,7 @@ impl MachineFault {
             Self::ProxyDown => "its proxy does not listen, so the service is either unreachable or unprotected",
             Self::NoIdentity => "the calls of its processes are not redirected to its proxy",
             Self::Unverified => "the machine cannot verify that the service is protected",
+            Self::SourceLost => "its application binds a source address, which Envoy does not keep",
             Self::FirewallBypassed => {
                 "its redirected connections bypass a rule of the firewall, which `weft transparent status` names"
             }

@@ -23,7 +23,7 @@ use weft_client::failure::{Context, Failure};
 use super::namespace::Namespace;
 use super::registered::Sidecar;
 use super::settings::{FirewallView, Settings};
-use super::{State, listening_ports, rules};
+use super::{State, bound_sources, listening_ports, rules};
 use crate::nftables::features;
 use conflicts::{Host, ServicePort};
 use ruleset::{Ruleset, Sender};
@@ -41,6 +41,9 @@ pub fn check(settings: &Settings, sidecars: &[Sidecar], state_dir: &Path) -> Res
     };
 
     features::require(&rules::features(settings, state.firewall_sees()))?;
+    if let Some((id, loss)) = bound_sources::losses(&state, sidecars).pop_first() {
+        return Err(Failure::new(format!("nothing was changed, because of {id}: {loss}")));
+    }
     if state.firewall_sees() == FirewallView::Sidecars {
         return Ok(());
     }

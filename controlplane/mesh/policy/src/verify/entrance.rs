@@ -112,6 +112,7 @@ fn machine_problem(view: &StateView<'_>, caller: &ProxyId) -> Option<Problem> {
         | MachineFault::Bypassed
         | MachineFault::ProxyDown
         | MachineFault::Unverified
+        | MachineFault::SourceLost
         | MachineFault::FirewallBypassed => Some(Problem::unknown(message, fix)),
     }
 }

@@ -258,7 +258,8 @@ impl Instance {
             | MachineFault::Bypassed
             | MachineFault::ProxyDown
             | MachineFault::NoIdentity
-            | MachineFault::Unverified => None,
+            | MachineFault::Unverified
+            | MachineFault::SourceLost => None,
         }
     }
 
