@@ -384,15 +384,26 @@ impl Machine {
     }
 
     async fn a_truncated_answer_is_completed(&self) {
-        for host in 1..=8 {
+        for host in 1..=40 {
             self.agent
                 .register(
                     &json!({ "Name": "many", "ID": format!("many-{host}"), "Address": format!("127.0.8.{host}") }),
                 )
                 .await;
         }
-        let addresses = output(format!("{DB} dig +short +noedns many.service.consul")).await;
-        assert_eq!(addresses.lines().count(), 8, "{addresses}");
+        let resolver = tokio::net::TcpListener::bind("127.0.0.53:53").await.unwrap();
+        for (caller, flags) in
+            [(DB, "+ignore"), (DB, "+noedns @fd79::2"), (&self.container, "+noedns @10.78.0.1"), (DB, "+noedns")]
+        {
+            let addresses = output(format!("{caller} dig +short {flags} many.service.consul")).await;
+            assert_eq!(addresses.lines().count(), 40, "{flags}: {addresses}");
+        }
+
+        // Meanwhile, other names still reach the resolver.
+        let asking = tokio::spawn(output(format!("{DB} dig +tcp +tries=1 example.com")));
+        drop(tokio::time::timeout(60 * SECOND, resolver.accept()).await.unwrap());
+        drop(resolver);
+        asking.await.unwrap();
     }
 
     async fn flushed_rules_come_back(&self) {

@@ -16,5 +16,5 @@ mod values;
 pub use matches::{Comparison, Conntrack, Packets, Protocol, Side, any_of, none_of, not, packets};
 pub use rule::{Operand, Rule, Statement};
 pub use script::Script;
-pub use table::{Chain, Family, Hook, Priority, Table, TableId};
+pub use table::{Chain, Family, Hook, Priority, RecentAddresses, Table, TableId};
 pub use values::{Addresses, Cgroup, IpVersion, Label, Mark, Name, Tag};

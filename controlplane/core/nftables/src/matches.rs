@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::{Addresses, Cgroup, IpVersion, Label, Mark, Tag};
+use crate::{Addresses, Cgroup, IpVersion, Label, Mark, RecentAddresses, Tag};
 
 /// How a field of a packet is compared. A plain value converts to [`Comparison::Is`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +76,7 @@ pub(crate) enum Match {
     Address(IpVersion, Side, Comparison<Addresses>),
     LocalAddress(Side),
     NonlocalDestination,
+    RecentDestination(RecentAddresses),
     HopLimit(IpVersion, u8),
     Protocol(Comparison<Protocol>),
     TcpPort(Side, Comparison<u16>),
@@ -162,6 +163,10 @@ impl Packets {
         self.with(Match::NonlocalDestination)
     }
 
+    pub fn recent_daddr(self, set: RecentAddresses) -> Self {
+        self.with(Match::RecentDestination(set))
+    }
+
     /// The TTL of IPv4, or the hop limit of IPv6.
     pub fn hop_limit(self, version: IpVersion, limit: u8) -> Self {
         self.with(Match::HopLimit(version, limit))
@@ -216,6 +221,11 @@ impl Packets {
     /// The packet with which a listener accepts a TCP connection.
     pub fn syn_ack(self) -> Self {
         self.with(Match::SynAck)
+    }
+
+    /// These bits are set in the byte at `offset` from the start of the transport header.
+    pub fn payload_bits(self, offset: usize, bits: u8) -> Self {
+        self.with(Match::TransportBytes { offset, mask: vec![bits], value: vec![bits] })
     }
 
     /// The packet contains `bytes` at `offset` from the start of its transport header, ignoring ASCII case.

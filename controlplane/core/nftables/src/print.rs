@@ -32,6 +32,14 @@ impl Display for Command {
 impl Display for Table {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         writeln!(f, "table {} {{", self.id)?;
+        for set in &self.recent {
+            let element = if set.version == IpVersion::V4 { "ipv4_addr" } else { "ipv6_addr" };
+            writeln!(
+                f,
+                "  set {} {{ type {element}; flags dynamic, timeout; timeout {}s; size 1024; }}",
+                set.name, set.seconds
+            )?;
+        }
         for chain in &self.chains {
             chain.fmt(f)?;
         }
@@ -69,6 +77,7 @@ impl Display for Match {
             Self::Address(ip, side, addresses) => write!(f, "{ip} {} {addresses}", address_field(*side)),
             Self::LocalAddress(side) => write!(f, "fib {} type local", address_field(*side)),
             Self::NonlocalDestination => f.write_str("fib daddr type != local"),
+            Self::RecentDestination(set) => write!(f, "{} daddr @{}", set.version, set.name),
             Self::HopLimit(version, limit) => write!(f, "{} {limit}", hop_limit_field(*version)),
 
             Self::Protocol(protocol) => write!(f, "meta l4proto {protocol}"),
@@ -156,6 +165,7 @@ impl Display for Statement {
             Self::SetHopLimit(version, limit) => write!(f, "{} set {limit}", hop_limit_field(*version)),
             Self::SetLabel(Label(bit)) => write!(f, "ct label set {bit}"),
             Self::SetTag(tag) => write!(f, "meta priority set {tag}"),
+            Self::RememberSource(set) => write!(f, "update @{} {{ {} saddr }}", set.name, set.version),
             Self::LoadMark => f.write_str("meta mark set ct mark"),
             Self::SaveMark => f.write_str("ct mark set meta mark"),
 
@@ -274,8 +284,7 @@ impl Display for Mark {
 
 impl Display for Tag {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        // The upper half is "we" in ASCII.
-        write!(f, "\"7765:{:x}\"", self.0)
+        write!(f, "\"{:x}:{:x}\"", self.priority() >> 16, self.0)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::{IpVersion, Label, Mark, Name, Packets, Side, Tag};
+use crate::{IpVersion, Label, Mark, Name, Packets, RecentAddresses, Side, Tag};
 
 /// What a rule does with a packet. Verdicts and address translations end the chain; the other statements do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,8 @@ pub enum Statement {
     SetHopLimit(IpVersion, u8),
     SetLabel(Label),
     SetTag(Tag),
+    /// Adds the source address to a set.
+    RememberSource(RecentAddresses),
     /// Gives the packet the mark of its connection.
     LoadMark,
     /// Gives the connection the mark of the packet.

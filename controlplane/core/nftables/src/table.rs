@@ -1,6 +1,6 @@
 //! Tables and their chains.
 
-use crate::{Name, Rule};
+use crate::{IpVersion, Name, Rule};
 
 /// The kind of packets that a table sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,11 +31,25 @@ impl TableId {
 pub struct Table {
     pub id: TableId,
     pub chains: Vec<Chain>,
+    pub(crate) recent: Vec<RecentAddresses>,
+}
+
+/// A set to which rules add addresses, and which forgets each one after some seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecentAddresses {
+    pub name: &'static str,
+    pub version: IpVersion,
+    pub seconds: u8,
 }
 
 impl Table {
     pub const fn new(id: TableId, chains: Vec<Chain>) -> Self {
-        Self { id, chains }
+        Self { id, chains, recent: Vec::new() }
+    }
+
+    /// Declares a set for the rules of this table.
+    pub fn declare(&mut self, set: RecentAddresses) {
+        self.recent.push(set);
     }
 }
 

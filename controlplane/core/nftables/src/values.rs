@@ -102,6 +102,13 @@ pub struct Label(pub u8);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tag(pub u16);
 
+impl Tag {
+    /// The value of `SO_PRIORITY` that tags the packets of a socket. Its upper half is "we" in ASCII.
+    pub fn priority(self) -> i32 {
+        0x7765_0000 | i32::from(self.0)
+    }
+}
+
 /// A cgroup of version 2.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cgroup {

@@ -326,10 +326,12 @@ impl Machine {
             in_mesh: &in_mesh,
             local: &self.closed_ports.local,
             public: None,
+            retries_port: None,
             awaits_proxies,
             are_proxies_stopping: self.are_proxies_stopping,
         };
 
+        let mut takes_retries = true;
         let mut owners = Owners::new(&self.state);
         let mut are_all_written = true;
         for namespace in std::iter::once(&mut self.host).chain(self.namespaces.values_mut()) {
@@ -365,17 +367,21 @@ impl Machine {
                 }
             }
 
-            let public = match rules.firewall_sees {
-                FirewallView::Sidecars => namespace.enter(listening_ports::read_public).ok(),
-                FirewallView::Applications => None,
+            // The cache forwards DNS over TCP as root, which is safe only if the firewall has judged the client.
+            let (public, retries_port) = match rules.firewall_sees {
+                FirewallView::Sidecars => (namespace.enter(listening_ports::read_public).ok(), None),
+                FirewallView::Applications => (None, namespace.serve_dns_retries(&self.dns_cache).ok()),
             };
-            let unavailable = Unavailable { public: public.as_ref(), ..unavailable };
+            takes_retries &= retries_port.is_some();
+            let unavailable = Unavailable { public: public.as_ref(), retries_port, ..unavailable };
             if let Err(error) = namespace.write_unavailable(rules.unavailable_script(&unavailable)) {
                 faults.push(format!("cannot write the rules for closed ports: {error}"));
+                takes_retries = false;
             }
 
             start_listeners(namespace, &self.dns_cache, &rules.agent, faults);
         }
+        self.dns_cache.set_retries(takes_retries, &self.state.registered.agent.dns_domains);
         self.owner_probes.serve(owners, &self.state.proxy_state_dir);
         are_all_written && !is_disabled
     }

@@ -20,7 +20,7 @@ use weft_client::failure::{Context, Failure};
 use weft_nftables::{Script, TableId};
 
 use super::generation;
-use super::names::DnsCache;
+use super::names::{DnsCache, Retries};
 use super::rules::{DNS_CACHE_PORT, TABLE, VERSION_TABLES, removal, virtual_network};
 use crate::nftables;
 
@@ -39,6 +39,7 @@ pub(super) struct Namespace {
     /// The tasks that serve each port. They stop when the namespace is dropped.
     servers: BTreeMap<u16, JoinSet<()>>,
     dns_sockets: Vec<Arc<UdpSocket>>,
+    dns_retries: Option<Retries>,
 }
 
 /// An open namespace file, and the path from which it was opened.
@@ -65,6 +66,7 @@ impl Namespace {
             unavailable: None,
             servers: BTreeMap::new(),
             dns_sockets: Vec::new(),
+            dns_retries: None,
         }
     }
 
@@ -252,6 +254,20 @@ impl Namespace {
             weft_tasks::spawn_in(self.servers.entry(DNS_CACHE_PORT).or_default(), cache.clone().serve(socket));
         }
         Ok(())
+    }
+
+    /// Starts answering DNS queries over TCP, unless it has already started. Returns the port.
+    pub(super) fn serve_dns_retries(&mut self, cache: &DnsCache) -> io::Result<u16> {
+        if let Some(retries) = &self.dns_retries {
+            return Ok(retries.port);
+        }
+
+        let handle = match &self.handle {
+            Some(handle) => Some(Handle { path: handle.path.clone(), file: handle.file.try_clone()? }),
+            None => None,
+        };
+        let retries = Retries::start(Self { handle, ..Self::host() }, cache)?;
+        Ok(self.dns_retries.insert(retries).port)
     }
 
     /// Duplicates of the sockets at which DNS queries arrive.

@@ -3,6 +3,7 @@
 
 mod answers;
 mod message;
+mod retries;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
@@ -10,8 +11,7 @@ use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
 use rustix::net::sockopt;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::UdpSocket;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -20,6 +20,7 @@ use weft_names::caller_address::HOP_LIMIT;
 use answers::Answers;
 pub(super) use answers::Change;
 use message::Message;
+pub(super) use retries::Retries;
 
 /// The number of queries from one socket that may wait for the agent. Further queries get a cached answer or none.
 const WAITING_MAX: usize = 256;
@@ -42,6 +43,9 @@ pub(super) struct DnsCache {
 #[derive(Default)]
 struct Shared {
     agent: Option<SocketAddr>,
+    domains: Vec<String>,
+    /// Whether the rules of all network namespaces redirect a retry over TCP.
+    takes_retries: bool,
     /// Whether the last query to the agent has failed.
     is_agent_failing: bool,
     answers: Answers,
@@ -54,6 +58,13 @@ impl DnsCache {
 
     pub(super) fn set_agent(&self, address: Option<SocketAddr>) {
         self.lock().agent = address;
+    }
+
+    /// Says whether clients can repeat their queries for these domains over TCP.
+    pub(super) fn set_retries(&self, takes_retries: bool, domains: &[String]) {
+        let mut shared = self.lock();
+        shared.takes_retries = takes_retries;
+        domains.clone_into(&mut shared.domains);
     }
 
     /// See [`Answers::take_unsaved`].
@@ -134,15 +145,26 @@ impl DnsCache {
     /// Asks the agent, and updates the cache with its answer. SERVFAIL counts as no answer.
     async fn refresh(&self, query: &Message) -> Option<Message> {
         let agent = self.lock().agent?;
-        let answer = match timeout(AGENT_TIMEOUT, ask_agent(agent, query)).await {
+        let mut answer = match timeout(AGENT_TIMEOUT, ask_agent(agent, query)).await {
             Ok(Some(answer)) if answer.header.response_code != ResponseCode::ServFail => Some(answer),
             _ => None,
         };
 
         let mut shared = self.lock();
         shared.is_agent_failing = answer.is_none();
-        if let Some(answer) = &answer {
+        if let Some(answer) = &mut answer {
+            // A cached answer is served while the agent is away, when a retry would get no more records.
+            let is_truncated = std::mem::take(&mut answer.header.metadata.truncation);
             shared.answers.update(answer, query.uses_edns());
+
+            answer.header.metadata.truncation = is_truncated && shared.takes_retries;
+            if is_truncated && !shared.takes_retries {
+                static WARNING: Once = Once::new();
+                let name = &query.question.name;
+                WARNING.call_once(|| {
+                    tracing::warn!("a client gets only the records of {name} that fit into its datagram")
+                });
+            }
         }
         answer
     }
@@ -177,19 +199,11 @@ async fn ask_agent(agent: SocketAddr, query: &Message) -> Option<Message> {
         return None;
     }
 
-    // After a truncated answer the client would retry over TCP, and so reach its usual resolver, which lacks the name.
-    // The cache retries in its place.
+    // The agent truncates long before a datagram is full.
     if answer.header.truncation
         && let Ok(Some(longer)) = timeout(AGENT_TIMEOUT / 2, ask_over_tcp(agent, query)).await
     {
         answer = longer;
-    }
-    if std::mem::take(&mut answer.header.metadata.truncation) {
-        static WARNING: Once = Once::new();
-        let name = &query.question.name;
-        WARNING.call_once(|| {
-            tracing::warn!("a client gets only some records of {name}: all do not fit into its datagram")
-        });
     }
 
     answer.header.metadata.recursion_available = true;
@@ -197,14 +211,7 @@ async fn ask_agent(agent: SocketAddr, query: &Message) -> Option<Message> {
 }
 
 async fn ask_over_tcp(agent: SocketAddr, query: &Message) -> Option<Message> {
-    let bytes = query.to_bytes()?;
-    let length = u16::try_from(bytes.len()).ok()?.to_be_bytes();
-    let mut stream = TcpStream::connect(agent).await.ok()?;
-    stream.write_all(&[&length[..], &bytes[..]].concat()).await.ok()?;
-
-    let mut whole = vec![0; usize::from(stream.read_u16().await.ok()?)];
-    stream.read_exact(&mut whole).await.ok()?;
-    let answer = query.fit(&whole, MESSAGE_MAX)?;
+    let answer = query.fit(&retries::ask(agent, query).await?, MESSAGE_MAX)?;
     (answer.is_answer_to(query) && answer.header.response_code == ResponseCode::NoError).then_some(answer)
 }
 

@@ -22,7 +22,7 @@ use weft_nftables::{
 use super::{ROOT, Rules};
 use crate::nftables::second_pass::{AFTER_FIREWALL, BEFORE_FIREWALL};
 
-const OUTBOUND: Label = Label(101);
+pub(super) const OUTBOUND: Label = Label(101);
 pub(super) const INBOUND: Label = Label(102);
 const INTERNAL: Label = Label(103);
 

@@ -12,6 +12,7 @@ mod firewall;
 mod guards;
 mod inbound;
 mod outbound;
+mod retries;
 #[cfg(test)]
 mod tests;
 mod unavailable;
@@ -30,6 +31,7 @@ use super::settings::{FirewallView, Settings};
 use crate::nftables::address_swap;
 use crate::nftables::features::Feature;
 pub(super) use firewall::INTERNAL_PORT;
+pub(super) use retries::OF_CACHE;
 pub(super) use unavailable::Unavailable;
 
 pub(super) const TABLE: TableId = TableId { family: Family::Inet, name: "weft_machine" };

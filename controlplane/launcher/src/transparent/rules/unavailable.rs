@@ -1,5 +1,5 @@
 //! The rules for applications and proxies that do not listen at the moment. They change often and protect nothing, so they
-//! have a small table of their own, which is not saved.
+//! have a small table of their own, which is not saved. So do those for [DNS over TCP](retries).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use weft_nftables::Statement::{Accept, Drop, Goto, RejectWithReset};
 use weft_nftables::{Chain, Conntrack, Family, Hook, IpVersion, Priority, Script, Table, TableId, any_of, packets};
 
-use super::Rules;
 use super::firewall::LAST;
+use super::{Rules, retries};
 use crate::transparent::settings::FirewallView;
 
 pub(super) const TABLE: TableId = TableId { family: Family::Inet, name: "weft_unavailable" };
@@ -23,6 +23,8 @@ pub(in crate::transparent) struct Unavailable<'a> {
     pub(in crate::transparent) local: &'a BTreeMap<String, Vec<u16>>,
     /// The ports that listen outside loopback in the network namespace; `None` if that is not known.
     pub(in crate::transparent) public: Option<&'a BTreeSet<u16>>,
+    /// The TCP port of the DNS cache in the network namespace, if it has one.
+    pub(in crate::transparent) retries_port: Option<u16>,
     /// Whether a proxy that does not listen will do so shortly.
     pub(in crate::transparent) awaits_proxies: bool,
     /// Whether the proxies are about to stop for a restart. They would accept outbound connections until they end.
@@ -41,8 +43,13 @@ impl Rules<'_> {
             FirewallView::Applications => {}
         }
 
+        let mut table = Table::new(TABLE, chains);
+        if let Some(port) = unavailable.retries_port {
+            retries::add(&mut table, port);
+        }
+
         let mut script = Script::default();
-        script.replace_table(Table::new(TABLE, chains));
+        script.replace_table(table);
         script
     }
 
