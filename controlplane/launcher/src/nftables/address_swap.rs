@@ -7,7 +7,9 @@ use std::net::Ipv4Addr;
 
 use weft_names::caller_address::{HOP_LIMIT, OF_PROXY, PROBE, REPLY_HOP_LIMIT};
 use weft_nftables::Statement::{DnatToSource, Drop, SetAddress, SetHopLimit, SnatTo, SnatToOriginalDestination};
-use weft_nftables::{Addresses, Chain, Conntrack, Hook, IpVersion, Operand, Packets, Priority, Rule, Side, packets};
+use weft_nftables::{
+    Addresses, Chain, Conntrack, Hook, IpVersion, Operand, Packets, Priority, Protocol, Rule, Side, any_of, packets,
+};
 
 /// The rule by which a proxy learns that the swap is in force: it fails to send a datagram. It belongs in a filter chain,
 /// because a `nat` chain would never see the proxy's socket again after one datagram had passed.
@@ -41,10 +43,11 @@ pub(crate) fn swap_source(chain: &mut Chain, versions: &[IpVersion]) {
 }
 
 /// Hides translated source addresses from Tailscale's filter, which drops those of its network on loopback. The kernel
-/// translates the source again after the filters of the input hook.
-pub(crate) fn tailnet_chain() -> Chain {
+/// translates the source again after the filters of the input hook. UDP matters for its resolver, 100.100.100.100.
+pub(crate) fn tailnet_chain(protocols: &[Protocol]) -> Chain {
     let tailnet = Addresses::network(Ipv4Addr::new(100, 64, 0, 0), 10);
-    let redirected = packets().arriving_on_loopback().saddr(tailnet).tcp().conntrack(Conntrack::DestinationTranslated);
+    let on_loopback = packets().arriving_on_loopback().saddr(tailnet).protocol(any_of(protocols));
+    let redirected = on_loopback.conntrack(Conntrack::DestinationTranslated);
     let hide = SetAddress(IpVersion::V4, Side::Source, Operand::Packet(Side::Destination));
 
     let mut chain = Chain::filter("tailnet", Hook::Input, Priority::Mangle);

@@ -8,8 +8,8 @@ use weft_nftables::Statement::{
     SetMark, SetTag, SnatToSource, Tproxy,
 };
 use weft_nftables::{
-    Addresses, Chain, Conntrack, Hook, IpVersion, Mark, Operand, Packets, Priority, Script, Side, Table, TableId, Tag,
-    any_of, none_of, packets,
+    Addresses, Chain, Conntrack, Hook, IpVersion, Mark, Operand, Packets, Priority, Protocol, Script, Side, Table,
+    TableId, Tag, any_of, none_of, packets,
 };
 
 use super::features::Feature;
@@ -137,7 +137,7 @@ impl Redirection {
         if version == IpVersion::V4 {
             chains.push(self.routed_chain());
             if self.may_be_machine {
-                chains.push(address_swap::tailnet_chain());
+                chains.push(address_swap::tailnet_chain(&[Protocol::Tcp, Protocol::Udp]));
             }
         }
         chains

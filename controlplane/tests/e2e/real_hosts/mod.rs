@@ -175,6 +175,10 @@ async fn a_closed_host(has_envoy: bool) {
     host.weft("transparent enable").await.unwrap();
     until_unchanged(&host, &before).await;
 
+    // Answers for the mesh's names appear to come from the resolver, which may be in a tailnet.
+    host.shell("nft insert rule inet host output udp dport 8653 accept").await.unwrap();
+    verified::until_printed(&host, "dig +short +tries=1 @100.64.0.2 db.virtual.consul", "240.").await;
+
     a_restart_refuses_no_call(&host).await;
     a_dead_application_refuses(&mut host).await;
 

@@ -23,7 +23,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use weft_nftables::Statement::Accept;
 use weft_nftables::{
-    Addresses, Cgroup, Chain, Family, Hook, IpVersion, Packets, Priority, Script, Side, Table, TableId, any_of, packets,
+    Addresses, Cgroup, Chain, Family, Hook, IpVersion, Packets, Priority, Protocol, Script, Side, Table, TableId,
+    any_of, packets,
 };
 
 use super::registered::Sidecar;
@@ -201,8 +202,11 @@ impl Rules<'_> {
         chains.extend([self.exchanged_chain(), self.inbound_chain(), self.arriving_chain()]);
         chains.extend(self.tracking_chain());
         match self.firewall_sees {
-            FirewallView::Applications => chains.extend(self.firewall_chains()),
-            FirewallView::Sidecars => chains.push(address_swap::tailnet_chain()),
+            FirewallView::Applications => {
+                chains.extend(self.firewall_chains());
+                chains.push(address_swap::tailnet_chain(&[Protocol::Udp]));
+            }
+            FirewallView::Sidecars => chains.push(address_swap::tailnet_chain(&[Protocol::Tcp, Protocol::Udp])),
         }
         chains
     }
