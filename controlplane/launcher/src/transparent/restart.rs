@@ -86,8 +86,10 @@ pub(super) fn stop_unsaved_orphans(state_dir: &Path, proxy_user: u32) {
     let cgroups = read("/proc/self/cgroup");
     let Some(cgroup) = cgroup_of_unit(&cgroups) else { return };
 
-    let members = read(&format!("/sys/fs/cgroup{cgroup}/cgroup.procs"));
-    let mut pids: Vec<i32> = members.lines().filter_map(|line| line.parse().ok()).collect();
+    // Where the hierarchy is mounted depends on whether the machine also has cgroups v1.
+    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut pids: Vec<i32> = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+    pids.retain(|pid| cgroup_of_unit(&read(&format!("/proc/{pid}/cgroup"))) == Some(cgroup));
     pids.retain(|pid| pid.unsigned_abs() != std::process::id());
     pids.retain(|pid| is_orphan_of(&read(&format!("/proc/{pid}/status")), proxy_user));
     for orphan in pids.into_iter().filter_map(Orphan::of) {

@@ -236,3 +236,47 @@ async fn a_machine_of_version_0_3_works_after_the_upgrade() {
     host.weft("transparent disable").await.unwrap();
     assert_eq!(host.shell("nft list tables").await.unwrap(), "table inet host\n");
 }
+
+/// A new cgroup below that of the test, which is removed with its processes when this is dropped.
+struct Cgroup(String);
+
+impl Cgroup {
+    async fn create(host: &Host, name: &str) -> Self {
+        let mount = "$(findmnt -nft cgroup2 -o target)$(sed -n s/^0:://p /proc/self/cgroup)";
+        let create = format!("dir=$(mktemp -dp {mount}) && mkdir $dir/{name} && printf $dir/{name}");
+        Self(host.shell(&create).await.unwrap())
+    }
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        let dir = &self.0;
+        let remove = format!(
+            "echo 1 >{dir}/cgroup.kill; for _ in $(seq 50); do rmdir {dir} $(dirname {dir}) && break; sleep 0.1; done"
+        );
+        let _ = command("sh -c").arg(remove).output();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs version 0.3"]
+async fn a_restart_stops_the_envoys_that_version_0_3_leaves_behind() {
+    if !in_own_network() {
+        return;
+    }
+    let host = Host::start(&Drawn { has_envoy: true, ..Drawn::default() }).await;
+    let Cgroup(unit) = &Cgroup::create(&host, "weft-transparent.service").await;
+    host.shell(&format!("sed -i '/runs && return/a echo 0 >{unit}/cgroup.procs' /run/host/systemctl")).await.unwrap();
+    enable_with_version_0_3(&host).await;
+    let members = || fs::read_to_string(format!("{unit}/cgroup.procs")).unwrap();
+    let previous = members();
+    assert!(previous.lines().count() > 3, "{previous}");
+
+    // Version 0.3 does not know the signal of a restart, and ends without stopping its proxies.
+    host.shell("systemctl restart weft-transparent").await.unwrap();
+    until("only new processes run", 30 * SECOND, async || {
+        members().lines().all(|pid| previous.lines().all(|old| old != pid))
+    })
+    .await;
+    until_result(&host.client, ",10.78.0.1,5000", "db sees 10.78.0.2").await;
+}
