@@ -11,9 +11,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use support::{Agent, Answered, schema};
+use support::{Agent, Answered};
 use weft_testkit::corpus::{self, Captured, unlike};
 use weft_testkit::like::{self, text_is_like};
+use weft_testkit::schema;
 
 #[tokio::test]
 async fn responses_match_the_recorded_ones() {

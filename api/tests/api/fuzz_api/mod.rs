@@ -20,8 +20,9 @@ use rand::seq::IndexedRandom as _;
 use serde_json::Value;
 
 use mutate::{Mutator, Request};
-use support::{Agent, schema};
+use support::Agent;
 use weft_state::Changes;
+use weft_testkit::schema;
 
 /// The number of mutated requests for each recorded one.
 const MUTATIONS: usize = 4;

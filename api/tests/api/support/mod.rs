@@ -3,7 +3,6 @@
 // These lints are allowed because no test file uses all helpers, and `serde_json::Value` will get no new variants.
 
 mod alone;
-pub(crate) mod schema;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -42,6 +42,7 @@ mod pair;
 mod path;
 mod process;
 mod programs;
+pub mod schema;
 mod scratch;
 mod seed;
 mod server;

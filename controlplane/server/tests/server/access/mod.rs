@@ -169,6 +169,28 @@ async fn every_operation_has_a_request() {
     agent.shutdown().await;
 }
 
+#[tokio::test]
+async fn every_answer_has_its_documented_schema() {
+    let mut faults = Vec::new();
+    // With a namespace and a partition in the request, the rows get further fields.
+    for tenancy in ["", "&ns=default&partition=default"] {
+        let (agent, client, _dir) = start().await;
+        create_objects(&client).await;
+        let document = client.get("/v1/openapi.json").await.json();
+
+        for (verb, path, body) in requests().into_iter().filter(|(verb, ..)| !verb.starts_with(['!', '~'])) {
+            let mark = if path.contains('?') { '&' } else { '?' };
+            let answer = client.call(verb, &format!("{path}{mark}token={ROOT}{tenancy}"), &body).await;
+            if answer.status == 200 && answer.headers.contains("content-type: application/json") {
+                let found = weft_testkit::schema::faults(&document, verb, &path, 200, Some(&answer.json()));
+                faults.extend(found.iter().map(|fault| format!("{verb} {path}{tenancy}: {fault}")));
+            }
+        }
+        agent.shutdown().await;
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
 /// Whether a path matches a path template.
 fn is_of(path: &str, template: &str) -> bool {
     let path: Vec<_> = path.split('/').collect();

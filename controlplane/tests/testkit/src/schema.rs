@@ -4,7 +4,8 @@
 use serde_json::Value;
 
 /// Validates a response against its documented operation. An undocumented status or content type is a fault too.
-pub(crate) fn faults(document: &Value, method: &str, path: &str, status: u16, body: Option<&Value>) -> Vec<String> {
+#[must_use]
+pub fn faults(document: &Value, method: &str, path: &str, status: u16, body: Option<&Value>) -> Vec<String> {
     let Some(operation) = operation(document, method, path) else { return Vec::new() };
     let Some(response) = operation["responses"].get(status.to_string()) else {
         return vec![format!("status {status} is not documented")];
@@ -20,7 +21,7 @@ pub(crate) fn faults(document: &Value, method: &str, path: &str, status: u16, bo
 }
 
 /// The operation that the OpenAPI document describes for this method and path.
-pub(crate) fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Option<&'a Value> {
+fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Option<&'a Value> {
     let path = path.split('?').next()?;
     let paths = document["paths"].as_object()?;
     let exact = paths.get(path);
