@@ -52,7 +52,9 @@ impl From<&Coordinate> for CoordinateRow {
 
 row_list!(pub(crate) NodeCoordinateRows of NodeCoordinate as NodeCoordinateRow);
 
-/// The coordinates of a datacenter's servers. `C` is a list of [`NodeCoordinate`], or of their rows.
+/// The coordinates of a datacenter's servers.
+///
+/// `C` is a list of [`NodeCoordinate`], or of their rows.
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerCoordinates"))]
 #[serde(rename_all = "PascalCase", default)]

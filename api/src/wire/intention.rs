@@ -12,7 +12,9 @@ use weft_model::{NEVER, ServiceName, rfc3339};
 
 use super::{OpenEnum, or_default, row_list, stable_hash};
 
-/// An intention. `P` is the list of its permissions.
+/// An intention.
+///
+/// `P` is the list of its permissions.
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(!default))]
 #[serde(rename_all = "PascalCase", default)]

@@ -11,7 +11,9 @@ use super::kv::KvRow;
 use super::node::NodeRow;
 use super::service::ServiceRow;
 
-/// The response to a transaction. `R` is the list of its results.
+/// The response to a transaction.
+///
+/// `R` is the list of its results.
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TransactionOutcome"))]
 #[serde(rename_all = "PascalCase", default)]
@@ -27,7 +29,9 @@ pub struct TxnAnswer<R> {
 /// The results of a transaction's operations.
 pub(crate) struct Results(pub(crate) Vec<TxnResult>);
 
-/// The result of one operation. The command line sends only operations on config entries.
+/// The result of one operation.
+///
+/// The command line sends only operations on config entries.
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnResult"))]
 pub enum ResultRow<'a> {

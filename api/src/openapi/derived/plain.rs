@@ -2,13 +2,16 @@
 
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 use serde_json::{Value, json};
 
 use super::{Schemas, fields, fields_mut, reference, take};
 
 /// A link of rustdoc, with its text.
 static LINK: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\[([^\]]+)\]\([^)]*\)|\[(`[^\]]+`)\]").unwrap());
+
+/// A name of several words. A single word may as well be a value.
+static SNAKE_CASE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"`([a-z]+_\w+)`").unwrap());
 
 /// The fields that use all 64 bits. Other numbers get signed formats, because many generators know no others.
 const UNSIGNED: [&str; 3] = ["Flags", "SerialNumber", "LTime"];
@@ -21,6 +24,8 @@ pub(super) fn simplify(schema: &mut Value) {
     if let Some(text) = schema["description"].as_str() {
         schema["description"] = description(text).into();
     }
+    use_json_names(schema);
+
     if is_zero(&schema["default"]) {
         take(schema, "default");
     }
@@ -55,6 +60,23 @@ fn description(comment: &str) -> String {
     let paragraph = comment.split("\n\n").next().unwrap().replace('\n', " ");
     let text = LINK.replace_all(&paragraph, "$1$2").replace(". `None`", ". No value").replace("`None`", "no value");
     text.strip_prefix("no value").map_or_else(|| text.clone(), |rest| format!("No value{rest}"))
+}
+
+/// Replaces the Rust names of an object's fields in its descriptions, and in those of its fields.
+fn use_json_names(schema: &mut Value) {
+    let keys = Vec::from_iter(fields(schema).map(|(key, _)| key.clone()));
+    let json_name = |found: &Captures<'_>| {
+        let key = keys.iter().find(|key| key.eq_ignore_ascii_case(&found[1].replace('_', "")));
+        format!("`{}`", key.map_or(&found[1], String::as_str))
+    };
+    let rename = |described: &mut Value| {
+        if let Some(Value::String(text)) = described.get_mut("description") {
+            *text = SNAKE_CASE.replace_all(text, &json_name).into_owned();
+        }
+    };
+
+    rename(schema);
+    fields_mut(schema).for_each(|(_, field)| rename(field));
 }
 
 /// Whether a default goes without saying. Generated clients would send it, or require the field.

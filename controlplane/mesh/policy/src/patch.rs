@@ -14,12 +14,13 @@ const LEVELS_MAX: usize = 16;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct Patch {
-    /// The [`digest`] that the document must have.
+    /// The digest that the document must have.
     pub if_match: Option<String>,
     /// Values for fields and elements. Missing objects on the way are created.
     pub set: Vec<(String, Value)>,
     /// New elements of lists. The position `-` is the end.
     pub insert: Vec<(String, Value)>,
+    /// The fields and elements to remove.
     pub remove: Vec<String>,
 }
 

@@ -36,8 +36,7 @@ pub struct Backend {
     /// A subset with the same instances, for mesh gateways, which know only subsets.
     #[serde(skip_serializing_if = "is_default")]
     pub service_subset: String,
-    /// The first entry of the service that applies: [`Self::ROUTER`] or [`Self::SPLITTER`]. Empty: only the resolver,
-    /// without its default subset.
+    /// The first entry of the service that applies: `router` or `splitter`. Empty: only the resolver, without its default subset.
     #[serde(skip_serializing_if = "is_default")]
     pub start_at: String,
     /// The port of the application; 0: that with `port_name`.

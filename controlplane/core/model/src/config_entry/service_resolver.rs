@@ -25,6 +25,7 @@ pub struct ServiceResolver {
     /// The subset for the calls that name none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub default_subset: String,
+    /// The subsets of the instances, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub subsets: BTreeMap<String, Subset>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -39,7 +39,7 @@ pub struct CompiledTarget {
     pub external: bool,
     #[serde(rename = "SNI", skip_serializing_if = "String::is_empty")]
     pub sni: String,
-    /// The name of the target's Envoy cluster: the SNI of [`Target::sni`], also for external services.
+    /// The name of the target's Envoy cluster: its server name in the mesh, also for external services.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// See [`Target::is_escaped`].

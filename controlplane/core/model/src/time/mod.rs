@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 pub use go_duration::{DurationError, GoDuration};
 pub use timeout::Timeout;
 
-/// Nanoseconds since the Unix epoch. Apply uses only timestamps that the proposer has put into the command.
+/// Nanoseconds since the Unix epoch.
+///
+/// Apply uses only timestamps that the proposer has put into the command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(transparent)]

@@ -64,7 +64,7 @@ pub struct ProxyRow {
     pub streams: Vec<Value>,
 }
 
-/// The record `R` that the ledger has of an xDS stream, and the worst status of the checks of its proxy and node.
+/// What a server knows of an xDS stream, and the worst status of the checks of its proxy and node.
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "XdsStream"))]
 pub struct StreamRow<R> {
@@ -74,7 +74,9 @@ pub struct StreamRow<R> {
     pub health: Option<OpenEnum<CheckStatus>>,
 }
 
-/// The resources of a proxy. Servers pass on each other's rows `R` as JSON.
+/// The resources of a proxy.
+///
+/// Servers pass on each other's rows `R` as JSON.
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!default))]
 #[serde(rename_all = "PascalCase", default)]

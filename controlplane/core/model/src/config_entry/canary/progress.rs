@@ -77,6 +77,7 @@ pub struct Status {
     /// The percentage of the calls that the canary has given to the new version.
     #[serde(serialize_with = "percent")]
     pub weight: f64,
+    /// Why the canary is in this phase.
     pub reason: String,
 }
 
