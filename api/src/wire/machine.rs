@@ -39,6 +39,7 @@ pub struct MachineRow {
 
 /// The request for further services of a joined machine or of a group.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct MachineGrantRequest {
     /// The machine. Set either this or `Group`.
@@ -53,6 +54,7 @@ pub struct MachineGrantRequest {
 
 /// The machines that a request has changed or removed.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChangedMachines {
     /// Their node names.
@@ -61,6 +63,7 @@ pub struct ChangedMachines {
 
 /// The request for the reusable join token of a group.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct GroupTokenRequest {
     /// The name of the group. Its node names begin with this name and a dash.
@@ -83,6 +86,7 @@ pub struct GroupTokenRequest {
 
 /// The JWTs that the token of a group accepts.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct GroupJwt {
     /// The auth method that verifies them.
@@ -95,6 +99,7 @@ pub struct GroupJwt {
 
 /// A new token of a group.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GroupTokenAnswer {
     /// The ID, by which the token is revoked.
@@ -106,6 +111,7 @@ pub struct GroupTokenAnswer {
 
 /// The token of a group, without its secret.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GroupTokenRow {
     /// The ID, by which the token is revoked.
