@@ -1,7 +1,8 @@
-//! The `Accept` request header. Two of Consul's endpoints choose the format of their response by it.
+//! The `Accept` request header. It chooses the form of errors, and the format of two of Consul's endpoints.
 
 use http::header::ACCEPT;
 use http::{HeaderMap, HeaderValue};
+use weft_model::Problem;
 
 /// The values of the `Accept` header; parsed only by the endpoints that need them.
 #[derive(Clone, Debug, Default)]
@@ -14,11 +15,7 @@ impl Accept {
 
     /// Each media type in the `Accept` header with its parameters, in the client's order.
     fn media(&self) -> impl Iterator<Item = (&str, &str)> {
-        let lines = self.0.iter().filter_map(|line| line.to_str().ok());
-        lines.flat_map(|line| line.split(',')).map(|media| {
-            let (kind, parameters) = media.split_once(';').unwrap_or((media, ""));
-            (kind.trim(), parameters)
-        })
+        self.0.iter().flat_map(media_types)
     }
 
     /// Whether `wanted` is the first media type in the `Accept` header: browsers and some clients also list plain text,
@@ -35,6 +32,22 @@ impl Accept {
                 || (kind.eq_ignore_ascii_case("text/plain") && has_version(parameters))
         })
     }
+}
+
+/// Whether a request names the type of problems. A wildcard does not count, because Consul's clients send one.
+pub(crate) fn takes_problems(headers: &HeaderMap) -> bool {
+    let is_refusal =
+        |parameter: &str| parameter.trim().strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0_f32));
+    headers.get_all(ACCEPT).iter().flat_map(media_types).any(|(kind, parameters)| {
+        kind.eq_ignore_ascii_case(Problem::CONTENT_TYPE) && !parameters.split(';').any(is_refusal)
+    })
+}
+
+fn media_types(line: &HeaderValue) -> impl Iterator<Item = (&str, &str)> {
+    line.to_str().unwrap_or_default().split(',').map(|media| {
+        let (kind, parameters) = media.split_once(';').unwrap_or((media, ""));
+        (kind.trim(), parameters)
+    })
 }
 
 #[cfg(test)]

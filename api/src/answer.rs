@@ -21,7 +21,7 @@ pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 const CACHE: HeaderName = HeaderName::from_static("x-cache");
-const ERROR: HeaderName = HeaderName::from_static(ErrorCode::HEADER);
+pub(crate) const ERROR: HeaderName = HeaderName::from_static(ErrorCode::HEADER);
 const NOTICE: HeaderName = HeaderName::from_static("x-weft-notice");
 
 /// The number of headers for which a response reserves space: those of a read, including the ones that every response
@@ -39,6 +39,8 @@ pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     content: Content,
+    /// The error that this response reports. It becomes an extension of the response.
+    error: Option<ApiError>,
 }
 
 enum Content {
@@ -62,7 +64,7 @@ pub(crate) enum Layout {
 
 impl Answer {
     fn of(content: Content) -> Self {
-        Self { status: StatusCode::OK, headers: HeaderMap::with_capacity(HEADERS), content }
+        Self { status: StatusCode::OK, headers: HeaderMap::with_capacity(HEADERS), content, error: None }
     }
 
     /// A response with status 200 and no body.
@@ -72,7 +74,7 @@ impl Answer {
 
     /// A response with status 404 and no body.
     pub(crate) fn missing() -> Self {
-        Self::empty().status(StatusCode::NOT_FOUND)
+        Self::empty().failing(ApiError::not_found(""))
     }
 
     /// A response with status 200 and this value as JSON.
@@ -113,6 +115,12 @@ impl Answer {
     #[must_use]
     pub(crate) fn status(self, status: StatusCode) -> Self {
         Self { status, ..self }
+    }
+
+    /// Makes this response the plain form of an error.
+    #[must_use]
+    pub(crate) fn failing(self, error: ApiError) -> Self {
+        Self { status: error.status, error: Some(error), ..self }
     }
 
     /// Adds the headers about the server's last contact with the leader.
@@ -220,7 +228,7 @@ impl Answer {
             Content::Json(value) => Some((JSON, render(&*value, layout).ok()?.into())),
             Content::Stream(..) | Content::Forwarded(_) | Content::Later(_) => return None,
         };
-        Some(EncodedAnswer { status: self.status, headers: self.headers, body })
+        Some(EncodedAnswer { status: self.status, headers: self.headers, body, error: self.error })
     }
 
     /// Encodes the body and builds the HTTP response.
@@ -245,6 +253,9 @@ impl Answer {
         if let Some(content_type) = content_type {
             response.headers_mut().insert(CONTENT_TYPE, content_type);
         }
+        if let Some(error) = self.error {
+            response.extensions_mut().insert(error);
+        }
         response
     }
 }
@@ -254,6 +265,7 @@ pub(crate) struct EncodedAnswer {
     status: StatusCode,
     headers: HeaderMap,
     body: Option<(HeaderValue, Bytes)>,
+    error: Option<ApiError>,
 }
 
 impl EncodedAnswer {
@@ -268,14 +280,13 @@ impl EncodedAnswer {
             Some((content_type, bytes)) => Content::Ready(content_type.clone(), bytes.clone()),
             None => Content::Empty,
         };
-        Answer { status: self.status, headers: self.headers.clone(), content }
+        Answer { status: self.status, headers: self.headers.clone(), content, error: self.error.clone() }
     }
 }
 
 impl From<ApiError> for Answer {
     fn from(refusal: ApiError) -> Self {
-        let code = refusal.code();
-        Self::text(shortened(refusal.text)).status(refusal.status).code(code)
+        Self::text(shortened(refusal.text.clone())).code(refusal.code()).failing(refusal)
     }
 }
 

@@ -63,7 +63,8 @@ pub(crate) fn state(call: &ApiCall, current: &State, parameter: &str) -> Result<
     let text = call.query.text(parameter);
     let floor = floor(call, current)?;
 
-    let invalid = |expected: &str| ApiError::bad_request(format!("{parameter} {text:?} is invalid: {expected}"));
+    let invalid =
+        |expected: &str| ApiError::bad_request(format!("{parameter} {text:?} is invalid: {expected}")).field(parameter);
     let time = || text.parse::<jiff::Timestamp>().ok().and_then(|time| i64::try_from(time.as_nanosecond()).ok());
     let index = match (text.parse::<u64>(), time()) {
         (Ok(index), _) if index > current.index() => {

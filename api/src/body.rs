@@ -58,13 +58,15 @@ fn too_large(length: &str, limit: Limit) -> ApiError {
 
 /// Decodes the body of an agent, catalog or intention endpoint. Error texts begin with `prefix`.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], prefix: &str) -> Result<T, ApiError> {
-    let refused = |error: DecodeError| ApiError::bad_request(format!("{prefix}: {error}{}", place(&error, bytes)));
+    let refused = |error: DecodeError| {
+        ApiError::bad_request(format!("{prefix}: {error}{}", place(&error, bytes))).faults(&error.faults())
+    };
     typed(value(bytes, prefix)?).map_err(refused)
 }
 
 /// Decodes a JSON value that is already parsed. Error texts begin with `prefix`.
 pub(crate) fn decode_value<T: DeserializeOwned>(document: Value, prefix: &str) -> Result<T, ApiError> {
-    typed(document).map_err(|error| ApiError::bad_request(format!("{prefix}: {error}")))
+    typed(document).map_err(|error| ApiError::bad_request(format!("{prefix}: {error}")).faults(&error.faults()))
 }
 
 fn typed<T: DeserializeOwned>(document: Value) -> Result<T, DecodeError> {

@@ -90,9 +90,14 @@ impl ApiCall {
     /// The only path parameter. If it is empty, the request is refused with the text `missing`.
     pub(crate) fn path_name(&self, missing: &str) -> Result<&str, ApiError> {
         if self.rest.is_empty() {
-            return Err(ApiError::bad_request(missing));
+            return Err(ApiError::bad_request(missing).field(self.path_field()));
         }
         Ok(&self.rest)
+    }
+
+    /// The name of the first path parameter.
+    pub(crate) fn path_field(&self) -> &'static str {
+        self.path.split(['{', '}']).nth(1).unwrap_or_default()
     }
 
     /// The two path parameters, separated by a slash; the second may be empty.
@@ -131,8 +136,9 @@ impl ApiCall {
         if text.is_empty() {
             return Ok(None);
         }
-        check_filter_size("filter", text).map_err(ApiError::oversized)?;
-        let invalid = |reason| ApiError::failed(format!("Failed to create boolean expression evaluator: {reason}"));
+        check_filter_size("filter", text).map_err(ApiError::bad_document)?;
+        let invalid =
+            |reason| ApiError::invalid("filter", format!("Failed to create boolean expression evaluator: {reason}"));
         Ok(Some(RowFilter(Filter::parse(text, schema).map_err(invalid)?, self.conversion())))
     }
 
@@ -150,12 +156,13 @@ impl ApiCall {
         let error = ApiError::no_path_to_datacenter();
         Err(if self.status_of_mistake().is_client_error() {
             ApiError::bad_request(format!("{error} {wanted:?}: `weft catalog datacenters` lists the known ones"))
+                .field("dc")
         } else {
             error
         })
     }
 
-    /// The status for a request that the cluster refuses. Consul's endpoints answer 500, as Consul does.
+    /// The plain status for a request that the cluster refuses. Consul's endpoints answer 500, as Consul does.
     pub(crate) fn status_of_mistake(&self) -> http::StatusCode {
         if self.path.starts_with("/v1/weft/") {
             http::StatusCode::BAD_REQUEST

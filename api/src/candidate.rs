@@ -117,7 +117,7 @@ pub(crate) fn of_body(call: &ApiCall) -> Result<Result<Vec<TxnOp>, Vec<TxnError>
     let requests = items.into_iter().map(request).collect::<Result<Vec<_>, _>>()?;
 
     let target = Target::of(call);
-    let ops = parse_all(requests, |request| request.parse(&target));
+    let ops = parse_all(requests, |request| request.parse(&target).map_err(|error| error.text));
     let ops = match ops {
         Ok(ops) => ops,
         Err(errors) => {

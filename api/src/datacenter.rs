@@ -11,7 +11,7 @@ use http::request::Parts;
 use weft_host::Host;
 use weft_host::forwarded::{FOR_PRIMARY, FromDatacenter};
 use weft_model::acl::{AclOp, TokenForm};
-use weft_model::{Command, Datacenter};
+use weft_model::{Command, Datacenter, ErrorCode};
 use weft_state::StateView;
 
 use crate::answer::{Answer, ApiResult, Layout};
@@ -102,7 +102,7 @@ pub(crate) fn remove_parameter(head: &mut Parts, name: &str) {
 pub(crate) async fn forward_to_primary(host: &Host, primary: &str, mut head: Parts, body: Bytes) -> ApiResult {
     // During a promotion, two datacenters can name each other for a moment.
     if head.headers.insert(FOR_PRIMARY, HeaderValue::from_static("true")).is_some() {
-        return Err(ApiError::failed(format!("The primary datacenter is {primary} now: try again")));
+        return Err(ApiError::unavailable(format!("The primary datacenter is {primary} now: try again")));
     }
     Ok(forward_again(host, primary, head, body).await)
 }
@@ -110,7 +110,11 @@ pub(crate) async fn forward_to_primary(host: &Host, primary: &str, mut head: Par
 /// Refuses requests of other datacenters that are about this agent.
 pub(crate) fn check_caller(route: &Route, extensions: &Extensions) -> Result<(), ApiError> {
     let is_refused = extensions.get::<FromDatacenter>().is_some() && !applies(route) && !BY_BODY.contains(&route.path);
-    if is_refused { Err(ApiError::failed("Other datacenters cannot use this endpoint")) } else { Ok(()) }
+    if is_refused {
+        Err(ApiError::of(ErrorCode::Unsupported, "Other datacenters cannot use this endpoint").field("dc"))
+    } else {
+        Ok(())
+    }
 }
 
 #[cfg(test)]

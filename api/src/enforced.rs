@@ -59,7 +59,7 @@ impl PolicyWrite {
         let Some(written) = call.policy.clone() else { return Ok(None) };
         let cuts = call.flag(CUT)?;
         if cuts && (call.query.has("dry-run") || call.query.has("trial")) {
-            return Err(ApiError::bad_request(format!("Invalid ?{CUT}: a dry run closes no connections")));
+            return Err(ApiError::bad_request(format!("Invalid ?{CUT}: a dry run closes no connections")).field(CUT));
         }
         if cuts && call.host.store.current().level() < REVISIONS {
             return Err(call.too_early("a cut of connections", REVISIONS));

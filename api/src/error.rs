@@ -1,12 +1,20 @@
-//! Errors of the REST API: an HTTP status and a plain text. Only this module and the handlers choose HTTP statuses.
+//! Errors of the REST API. Each has Consul's status and text, and the code and details from which `problem` builds the form
+//! of RFC 9457.
 
 use std::fmt;
 
 use http::StatusCode;
 use weft_host::documents::catalog::Invalid;
-use weft_host::{AuthorityError, ClusterError, HeartbeatError};
+use weft_host::{AuthorityError, ClusterError, EstablishError, HeartbeatError, ReloadError};
+use weft_model::acl::Permission;
+use weft_model::problem::{MissingPermission, ProblemCause};
 use weft_model::{ApplyError, Datacenter, ErrorCode, Faults};
 use weft_state::ProposeError;
+
+use crate::problem::{messages, statuses};
+
+/// The largest number of faults of a document that an error lists.
+const FAULTS_MAX: usize = 100;
 
 /// The size limit of the text of an error, which may quote the request.
 const TEXT_BYTES_MAX: usize = 32 * 1024;
@@ -14,15 +22,111 @@ const TEXT_BYTES_MAX: usize = 32 * 1024;
 /// The error response to a refused or failed API request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ApiError {
+    /// The status of the plain response. That of a problem follows from `kind`.
     pub(crate) status: StatusCode,
     pub(crate) text: String,
+    pub(crate) kind: ErrorCode,
+    pub(crate) details: Box<Details>,
+}
+
+/// What only a problem tells about an error.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Details {
+    pub(crate) field: Option<String>,
+    pub(crate) permission: Option<MissingPermission>,
+    pub(crate) causes: Vec<ProblemCause>,
 }
 
 impl ApiError {
+    /// An error that has the same status in both forms.
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self { status, text: text.into() }
+        Self::of(statuses::general_code(status), text).plain_status(status)
     }
 
+    /// An error whose plain status is 500, which Consul uses for everything that its servers refuse.
+    pub(crate) fn of(code: ErrorCode, text: impl Into<String>) -> Self {
+        let text = text.into();
+        let kind = statuses::refined(code, &text);
+        Self { status: StatusCode::INTERNAL_SERVER_ERROR, text, kind, details: Box::default() }
+    }
+
+    /// Like [`Self::of`], for a wrong value of a field or parameter.
+    pub(crate) fn invalid(field: &str, text: impl Into<String>) -> Self {
+        Self::of(ErrorCode::Invalid, text).field(field)
+    }
+
+    /// Like [`Self::of`], for the faults of a document.
+    pub(crate) fn invalid_document(faults: Faults) -> Self {
+        Self::of(ErrorCode::Invalid, faults.to_string()).faults(&faults)
+    }
+
+    /// Like [`Self::of`], for a validation that reports only Consul's message.
+    pub(crate) fn rejected(text: impl Into<String>) -> Self {
+        messages::error(text.into(), ErrorCode::Invalid)
+    }
+
+    /// Like [`Self::of`], for the reply of the log to a refused command or operation.
+    pub(crate) fn refused(text: impl Into<String>) -> Self {
+        messages::error(text.into(), ErrorCode::Conflict)
+    }
+
+    /// Like [`Self::of`], for a request that may succeed later.
+    pub(crate) fn unavailable(text: impl Into<String>) -> Self {
+        Self::of(ErrorCode::Unavailable, text)
+    }
+
+    #[must_use]
+    pub(crate) fn plain_status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn with_code(self, kind: ErrorCode) -> Self {
+        Self { kind, ..self }
+    }
+
+    /// Names the field, parameter or header that is wrong.
+    #[must_use]
+    pub(crate) fn field(mut self, field: &str) -> Self {
+        self.details.field = known_field(field);
+        self
+    }
+
+    /// Lists the faults of a document, and names the first wrong field.
+    #[must_use]
+    pub(crate) fn faults(mut self, faults: &Faults) -> Self {
+        let causes = faults.0.iter().take(FAULTS_MAX).map(|fault| ProblemCause {
+            detail: shortened(fault.to_string()),
+            code: self.kind.name().to_owned(),
+            field: known_field(fault.place()),
+            operation: None,
+        });
+        self.details.causes = causes.collect();
+        self.details.field = self.details.causes.iter().find_map(|cause| cause.field.clone());
+        self
+    }
+
+    #[must_use]
+    pub(crate) fn lacking(mut self, permission: &Permission) -> Self {
+        self.details.permission = Some(permission.into());
+        self
+    }
+
+    /// The error of a transaction: that of its first failed operation, with a list of all.
+    pub(crate) fn of_operations(failed: &[(usize, Self)]) -> Self {
+        let causes = failed.iter().map(|(position, error)| ProblemCause {
+            detail: shortened(error.text.clone()),
+            code: error.kind.name().to_owned(),
+            field: error.details.field.clone(),
+            operation: Some(*position),
+        });
+
+        let mut first = failed.first().map_or_else(|| Self::refused(""), |(_, error)| error.clone());
+        first.details.causes = causes.collect();
+        first.plain_status(StatusCode::CONFLICT)
+    }
+
+    /// The code in the header of the plain response.
     pub(crate) fn code(&self) -> Option<ErrorCode> {
         ErrorCode::of(&self.text).or((self.status == StatusCode::NOT_FOUND).then_some(ErrorCode::NotFound))
     }
@@ -32,9 +136,9 @@ impl ApiError {
         Self::new(StatusCode::BAD_REQUEST, text)
     }
 
-    /// 400: a part of the request exceeds a limit of size.
-    pub(crate) fn oversized(faults: Faults) -> Self {
-        Self::bad_request(faults.to_string())
+    /// 400: a document has faults, or exceeds a limit of size.
+    pub(crate) fn bad_document(faults: Faults) -> Self {
+        Self::invalid_document(faults).plain_status(StatusCode::BAD_REQUEST)
     }
 
     /// 404: the named object does not exist.
@@ -42,8 +146,7 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, text)
     }
 
-    /// 500: the request is well-formed but failed, for example in validation. Consul uses this status for everything
-    /// that its servers refuse.
+    /// 500: a fault of this agent, never a mistake of the caller.
     pub(crate) fn failed(text: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, text)
     }
@@ -60,6 +163,12 @@ impl ApiError {
             "{what}: every server must support {} {level}. Upgrade {servers} first, then try again",
             ErrorCode::TooEarly
         ))
+        .with_code(ErrorCode::TooEarly)
+    }
+
+    /// An ACL object does not exist. Consul answers as if the caller's own token were unknown.
+    pub(crate) fn no_acl_object() -> Self {
+        Self::forbidden(ErrorCode::AclNotFound).with_code(ErrorCode::NotFound)
     }
 
     pub(crate) fn acl_disabled() -> Self {
@@ -67,7 +176,7 @@ impl ApiError {
     }
 
     pub(crate) fn no_leader() -> Self {
-        Self::failed(ErrorCode::NoLeader)
+        Self::unavailable(ErrorCode::NoLeader)
     }
 
     /// The request must be answered by this other datacenter. The router forwards it, so clients never see this error.
@@ -81,8 +190,12 @@ impl ApiError {
     }
 
     pub(crate) fn no_path_to_datacenter() -> Self {
-        Self::failed("No path to datacenter")
+        Self::invalid("dc", ErrorCode::UnknownDatacenter)
     }
+}
+
+fn known_field(field: &str) -> Option<String> {
+    (!field.is_empty()).then(|| shortened(field.to_owned()))
 }
 
 /// Omits the middle of an error's text that is too long. The reason often follows the quoted value.
@@ -108,10 +221,13 @@ impl From<ProposeError> for ApiError {
             ProposeError::NoLeader => Self::no_leader(),
             ProposeError::Refused(ApplyError::NotFound(text)) => Self::not_found(text),
             ProposeError::TooEarly { feature, level } => Self::too_early(feature, level, &[]),
-            ProposeError::Refused(ApplyError::Refused(_) | ApplyError::Stale | ApplyError::Unproven)
-            | ProposeError::Unavailable(_)
-            | ProposeError::TimedOut
-            | ProposeError::ShuttingDown => Self::failed(error.to_string()),
+            ProposeError::Refused(ApplyError::Refused(text)) => Self::refused(text),
+            ProposeError::Refused(ApplyError::Stale | ApplyError::Unproven) => {
+                Self::of(ErrorCode::StaleIndex, error.to_string())
+            }
+            ProposeError::Unavailable(_) | ProposeError::TimedOut | ProposeError::ShuttingDown => {
+                Self::unavailable(error.to_string())
+            }
         }
     }
 }
@@ -120,14 +236,40 @@ impl From<HeartbeatError> for ApiError {
     fn from(error: HeartbeatError) -> Self {
         match &error {
             HeartbeatError::Unknown(_) => Self::not_found(error.to_string()),
-            HeartbeatError::NotTtl(_) | HeartbeatError::Unavailable(_) => Self::failed(error.to_string()),
+            HeartbeatError::NotTtl(_) => Self::of(ErrorCode::Conflict, error.to_string()),
+            HeartbeatError::Unavailable(_) => Self::unavailable(error.to_string()),
         }
     }
 }
 
 impl From<AuthorityError> for ApiError {
     fn from(error: AuthorityError) -> Self {
-        Self::failed(error.to_string())
+        match error {
+            AuthorityError::Invalid(text) => Self::rejected(text),
+            AuthorityError::Unavailable(text) => Self::unavailable(text),
+        }
+    }
+}
+
+impl From<ReloadError> for ApiError {
+    fn from(error: ReloadError) -> Self {
+        let code = match error {
+            ReloadError::Rejected(_) | ReloadError::NeedsRestart { .. } => ErrorCode::InvalidConfiguration,
+            ReloadError::ShuttingDown => ErrorCode::Unavailable,
+        };
+        Self::of(code, error.to_string())
+    }
+}
+
+impl From<EstablishError> for ApiError {
+    fn from(error: EstablishError) -> Self {
+        match error {
+            EstablishError::InvalidToken(text) => Self::invalid("PeeringToken", text),
+            EstablishError::Refused(text) => Self::of(ErrorCode::Conflict, text),
+            EstablishError::TimedOut(_) | EstablishError::Dial(_) | EstablishError::Exchange(_) => {
+                Self::of(ErrorCode::JoinFailed, error.to_string())
+            }
+        }
     }
 }
 
@@ -136,9 +278,9 @@ impl From<ClusterError> for ApiError {
     fn from(error: ClusterError) -> Self {
         match error {
             ClusterError::NoLeader => Self::no_leader(),
-            ClusterError::Refused(text) | ClusterError::NotFound(text) | ClusterError::Unavailable(text) => {
-                Self::failed(text)
-            }
+            ClusterError::Refused(text) => Self::of(ErrorCode::Conflict, text),
+            ClusterError::NotFound(text) => Self::of(ErrorCode::NotFound, text),
+            ClusterError::Unavailable(text) => Self::unavailable(text),
         }
     }
 }
@@ -146,8 +288,8 @@ impl From<ClusterError> for ApiError {
 impl From<Invalid> for ApiError {
     fn from(error: Invalid) -> Self {
         match error {
-            Invalid::Field(text) => Self::failed(text),
-            Invalid::Oversized(faults) => Self::oversized(faults),
+            Invalid::Field(text) => Self::rejected(text),
+            Invalid::Oversized(faults) => Self::bad_document(faults),
         }
     }
 }

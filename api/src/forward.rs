@@ -10,16 +10,29 @@ use weft_http::Router;
 use weft_model::GoDuration;
 
 use crate::clean_path::normalized;
+use crate::problem::{self, ErrorForm};
 use crate::router::router;
 use crate::source_address::with_source;
 
 /// The REST API of a client agent.
 pub fn client_router(host: Host, servers: Arc<dyn Forward>) -> Router {
     let max_stale = host.agent.limits.discovery_max_stale;
+    let metrics = Arc::clone(&host.metrics);
     let local = router(host);
     Router::new(move |request| {
         let request = with_max_stale(normalized(request), max_stale);
-        if is_local(request.uri().path()) { local.answer(request) } else { servers.pass_on(with_source(request)) }
+        if is_local(request.uri().path()) {
+            return local.answer(request);
+        }
+
+        let form = ErrorForm::of(request.headers());
+        let metrics = Arc::clone(&metrics);
+        let forwarded = servers.pass_on(with_source(request));
+        Box::pin(async move {
+            let response = forwarded.await;
+            problem::count(&metrics, &response);
+            form.apply(response).await
+        })
     })
 }
 

@@ -27,7 +27,8 @@ pub(crate) fn with_end(call: &ApiCall, mut document: Value) -> Result<Value, Api
     let Some(text) = call.query.get("for") else { return Ok(document) };
     let Some(fields) = document.as_object_mut() else { return Ok(document) };
 
-    let invalid = |expected| ApiError::bad_request(format!("for {text:?} is invalid: expected {expected}"));
+    let invalid =
+        |expected| ApiError::bad_request(format!("for {text:?} is invalid: expected {expected}")).field("for");
     let field = |name| fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value);
     if field("kind").is_none_or(|kind| kind != Kind::Grant.as_str()) || field("until").is_some() {
         return Err(invalid("an entry of the kind grant without Until"));

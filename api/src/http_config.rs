@@ -13,9 +13,11 @@ use weft_host::Host;
 use weft_host::forwarded::Caller;
 use weft_host::http_settings::HttpConfig;
 use weft_http::Router;
+use weft_model::ErrorCode;
 
 use crate::audit;
 use crate::error::ApiError;
+use crate::problem::{self, ErrorForm};
 use crate::query::{Plus, unescape};
 
 /// Applies the restrictions and response headers of `http_config` to all requests of a router.
@@ -27,7 +29,10 @@ pub fn with_http_config(config: HttpConfig, host: Host, router: Router) -> Route
     Router::new(move |request| {
         let refusal = refusal(&front, &request).inspect(|text| audit::record_blocked(&host, &request, text));
         let answer = match refusal {
-            Some(text) => std::future::ready(ApiError::forbidden(text).into()).boxed(),
+            Some(text) => {
+                let error = ApiError::forbidden(text).with_code(ErrorCode::Blocked);
+                ErrorForm::of(request.headers()).apply(error.into()).boxed()
+            }
             None => router.answer(request),
         };
         let front = Arc::clone(&front);
@@ -55,8 +60,8 @@ fn refusal(config: &HttpConfig, request: &Request) -> Option<&'static str> {
 }
 
 fn mark(config: &HttpConfig, mut answer: Response) -> Response {
-    // The configured headers must not change the content type of a successful response.
-    let says_type = answer.status().is_success();
+    // The configured headers must not change the content type of a successful response or of a problem.
+    let says_type = answer.status().is_success() || problem::is_problem(answer.headers());
     let headers = answer.headers_mut();
     for (name, value) in config.headers.iter().filter(|(name, _)| !says_type || *name != CONTENT_TYPE) {
         headers.insert(name, value.clone());

@@ -39,12 +39,14 @@ pub(crate) fn check_overrides(state: &State, names: &[&str]) -> Result<(), ApiEr
             || state.revisions().any(|revision| revision.subjects().any(|known| *known == subject))
     };
     if let Some(name) = names.iter().find(|name| !is_known(name)) {
-        return Err(ApiError::bad_request(format!("Invalid ?override: no invariant has the name {name:?}")));
+        return Err(
+            ApiError::bad_request(format!("Invalid ?override: no invariant has the name {name:?}")).field("override")
+        );
     }
 
     if names.join(", ").len() > OVERRIDES_BYTES_MAX {
         let text = format!("Invalid ?override: expected names of at most {OVERRIDES_BYTES_MAX} bytes together");
-        return Err(ApiError::bad_request(text));
+        return Err(ApiError::bad_request(text).field("override"));
     }
     Ok(())
 }

@@ -39,6 +39,7 @@ mod notice;
 pub mod offline;
 mod openapi;
 mod options;
+mod problem;
 mod propose;
 mod query;
 mod response_cache;

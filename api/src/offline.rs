@@ -151,7 +151,7 @@ impl Offline {
             if let Some(certificate) = entry.as_ref().and_then(policy_document::with_hidden_key) {
                 return self.keep_key(certificate);
             }
-            let op = request.parse(&target)?;
+            let op = request.parse(&target).map_err(|error| error.text)?;
             // A key that the base hides is no change if the files have it.
             let certificate = entry.as_ref().and_then(ConfigEntry::document);
             Ok(certificate.and_then(|certificate| self.keep_key(certificate).ok()).unwrap_or(op))

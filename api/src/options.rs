@@ -65,7 +65,8 @@ impl QueryOptions {
         let (consistency, max_stale) = consistency(query)?;
         let cached = query.has("cached");
         if cached && consistency == Consistency::Consistent {
-            return Err(ApiError::bad_request("Cannot specify ?cached with ?consistent, conflicting semantics."));
+            return Err(ApiError::bad_request("Cannot specify ?cached with ?consistent, conflicting semantics.")
+                .field("cached"));
         }
         Ok(Self { index, wait, consistency, max_stale, cached })
     }
@@ -86,8 +87,10 @@ pub(crate) fn index(query: &Query) -> Result<u64, ApiError> {
     match query.text("index") {
         "" => Ok(0),
         // `str::parse` accepts a plus sign, Go's parser does not.
-        text if !text.bytes().all(|byte| byte.is_ascii_digit()) => Err(ApiError::bad_request("Invalid index")),
-        text => text.parse().map_err(|_| ApiError::bad_request("Invalid index")),
+        text if !text.bytes().all(|byte| byte.is_ascii_digit()) => {
+            Err(ApiError::bad_request("Invalid index").field("index"))
+        }
+        text => text.parse().map_err(|_| ApiError::bad_request("Invalid index").field("index")),
     }
 }
 
@@ -98,7 +101,7 @@ pub(crate) fn wait(query: &Query, limits: &RequestLimits) -> Result<Duration, Ap
     if text.is_empty() {
         return Ok(limits.wait_default.min(limits.wait_max));
     }
-    let wait = GoDuration::parse(magnitude).map_err(|_| ApiError::bad_request("Invalid wait time"))?.0;
+    let wait = GoDuration::parse(magnitude).map_err(|_| ApiError::bad_request("Invalid wait time").field("wait"))?.0;
     Ok(if negative || wait.is_zero() { limits.wait_default } else { wait }.min(limits.wait_max))
 }
 
@@ -113,14 +116,16 @@ fn consistency(query: &Query) -> Result<(Consistency, Option<Duration>), ApiErro
     let max_stale = match query.text("max_stale") {
         "" => None,
         text => {
-            let invalid = |_| ApiError::bad_request(format!("Invalid max_stale value {text:?}"));
+            let invalid = |_| ApiError::bad_request(format!("Invalid max_stale value {text:?}")).field("max_stale");
             Some(GoDuration::parse(text).map_err(invalid)?.0)
         }
     };
     let stale = query.has("stale") || max_stale.is_some();
     let consistency = match (stale, query.has("consistent")) {
         (true, true) => {
-            return Err(ApiError::bad_request("Cannot specify ?stale with ?consistent, conflicting semantics."));
+            return Err(
+                ApiError::bad_request("Cannot specify ?stale with ?consistent, conflicting semantics.").field("stale")
+            );
         }
         (true, false) => Consistency::Stale,
         (false, true) => Consistency::Consistent,
@@ -132,7 +137,7 @@ fn consistency(query: &Query) -> Result<(Consistency, Option<Duration>), ApiErro
 /// Checks the syntax of `Cache-Control`. The directives need no further handling, because reads come from memory and
 /// are never cached.
 fn check_cache_control(headers: &HeaderMap) -> Result<(), ApiError> {
-    let invalid = || ApiError::bad_request("Invalid Cache-Control header.");
+    let invalid = || ApiError::bad_request("Invalid Cache-Control header.").field("Cache-Control");
     for value in headers.get_all(CACHE_CONTROL) {
         for directive in value.to_str().map_err(|_| invalid())?.split(',') {
             let (name, seconds) = directive.trim().split_once('=').unwrap_or((directive.trim(), "0"));

@@ -34,9 +34,8 @@ impl Query {
         match self.get(name) {
             None => Ok(false),
             Some("") => Ok(true),
-            Some(text) => {
-                go_text::boolean(text).ok_or_else(|| ApiError::bad_request(format!("Invalid value for ?{name}")))
-            }
+            Some(text) => go_text::boolean(text)
+                .ok_or_else(|| ApiError::bad_request(format!("Invalid value for ?{name}")).field(name)),
         }
     }
 

@@ -39,6 +39,7 @@ use crate::enforced::PolicyWrite;
 use crate::error::ApiError;
 use crate::namespace::Scope;
 use crate::options::{self, QueryOptions};
+use crate::problem::{self, ErrorForm};
 use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
@@ -75,6 +76,7 @@ pub fn router(host: Host) -> Router {
 /// Normalizes the path, redirects paths with `.` or `..`, and adds the headers that every response has.
 async fn serve_request(paths: Arc<Paths>, host: Arc<Host>, request: Request) -> Response {
     let request = normalized(request);
+    let form = ErrorForm::of(request.headers());
     let path = request.uri().path();
     let query = request.uri().query();
     let without_dots = if has_dots(path) { clean(path) } else { None };
@@ -92,7 +94,9 @@ async fn serve_request(paths: Arc<Paths>, host: Arc<Host>, request: Request) -> 
     if host.agent.translates_addresses {
         headers.insert(TRANSLATES, HeaderValue::from_static("true"));
     }
-    response
+
+    problem::count(&host.metrics, &response);
+    form.apply(response).await
 }
 
 /// The default intention policy, which Consul's UI shows beside the intentions.
@@ -263,7 +267,7 @@ impl Pattern {
         let answer = match method.clone() {
             Method::OPTIONS => Answer::empty(),
             Method::HEAD => Answer::text("").status(StatusCode::METHOD_NOT_ALLOWED),
-            _ => Answer::text(format!("method {method} not allowed")).status(StatusCode::METHOD_NOT_ALLOWED),
+            _ => ApiError::new(StatusCode::METHOD_NOT_ALLOWED, format!("method {method} not allowed")).into(),
         };
         answer.header(ALLOW, &allowed.join(","))
     }
@@ -273,7 +277,9 @@ impl Pattern {
 fn request_id(headers: &HeaderMap) -> Result<Option<Uuid>, ApiError> {
     let Some(named) = headers.get(REQUEST_ID) else { return Ok(None) };
     let id = named.to_str().ok().and_then(|text| text.parse().ok());
-    id.map(Some).ok_or_else(|| ApiError::bad_request("Invalid X-Weft-Request-Id header: expected a UUID"))
+    id.map(Some).ok_or_else(|| {
+        ApiError::bad_request("Invalid X-Weft-Request-Id header: expected a UUID").field("X-Weft-Request-Id")
+    })
 }
 
 /// Takes a request through all steps around its handler: parsing, reading the body, ACLs, forwarding to the primary

@@ -25,7 +25,7 @@ pub(crate) async fn response(response: Response, layout: Layout) -> Response {
     let (mut head, body) = response.into_parts();
     let bytes = match to_bytes(body, BYTES_MAX).await {
         Ok(bytes) => bytes,
-        Err(error) => return ApiError::failed(format!("rpc error making call: {error}")).into(),
+        Err(error) => return ApiError::unavailable(format!("rpc error making call: {error}")).into(),
     };
     let Ok(mut value) = serde_json::from_slice::<Value>(&bytes) else {
         return Response::from_parts(head, Body::from(bytes));

@@ -42,7 +42,7 @@ impl WrittenPolicy {
         written.topics = topics(command);
         if written.cuts && written.guarded_services().is_empty() {
             let expected = "a write of the default policy, or of intentions by the name of their destination";
-            return Err(ApiError::bad_request(format!("Invalid ?{CUT}: expected {expected}")));
+            return Err(ApiError::bad_request(format!("Invalid ?{CUT}: expected {expected}")).field(CUT));
         }
         Ok(())
     }

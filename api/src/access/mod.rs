@@ -39,7 +39,9 @@ pub(crate) async fn await_current_state(route: &Route, call: &ApiCall) -> Result
         return Ok(());
     }
     call.host.access.prepare(&call.token).await.map_err(|NoServer| {
-        ApiError::failed("No known Consul servers: this agent cannot check the ACL token until it reaches a server")
+        ApiError::unavailable(
+            "No known Consul servers: this agent cannot check the ACL token until it reaches a server",
+        )
     })?;
 
     let waits_later = matches!(route.run, Run::Read(_))
@@ -182,6 +184,6 @@ impl ApiCall {
             caller = self.caller.map(tracing::field::display),
             "permission denied"
         );
-        ApiError::forbidden(text)
+        ApiError::forbidden(text).lacking(need)
     }
 }

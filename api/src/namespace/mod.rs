@@ -136,7 +136,7 @@ impl Scope {
     /// Refuses a write with the namespace `*`, unless it is one of the entry for all services.
     pub(crate) fn check_written(&self, name: &str) -> Result<(), ApiError> {
         if self.given == WILDCARD && name != namespace::ALL {
-            Err(ApiError::bad_request("Invalid namespace: only the config entry \"*\" can be in \"*\""))
+            Err(ApiError::bad_request("Invalid namespace: only the config entry \"*\" can be in \"*\"").field("ns"))
         } else {
             Ok(())
         }
@@ -144,7 +144,8 @@ impl Scope {
 
     /// The namespace in a field of the body, or else that of the request.
     pub(crate) fn or_field(&self, field: &str) -> Result<String, ApiError> {
-        namespace::check(field).map_err(|why| ApiError::bad_request(format!("Invalid Namespace: {why}")))?;
+        namespace::check(field)
+            .map_err(|why| ApiError::bad_request(format!("Invalid Namespace: {why}")).field("Namespace"))?;
         Ok(if field.is_empty() { self.name() } else { field }.to_owned())
     }
 
@@ -264,7 +265,7 @@ fn read_name(
         if !namespace::is_default(name)
             && let Some(why) = objection(name)
         {
-            return Err(ApiError::bad_request(format!("Invalid {place}: {key:?} - {why}")));
+            return Err(ApiError::bad_request(format!("Invalid {place}: {key:?} - {why}")).field(key));
         }
     }
     Ok(if in_query.is_empty() { in_header.into_owned() } else { in_query.to_owned() })

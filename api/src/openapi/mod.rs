@@ -10,7 +10,7 @@ mod walk;
 use serde_json::{Map, Value, json};
 
 use crate::as_of;
-use crate::route::{Access, Options, Payload, Route, Run, Shape};
+use crate::route::{Access, Options, Payload, Route, Run, Shape, Verb};
 
 pub use policy_files::policy_schema;
 
@@ -125,9 +125,36 @@ fn responses(route: &Route) -> Value {
         responses.insert("413".into(), text("The request body is too large; the response body gives the limit."));
     }
     responses.insert("500".into(), text("The request was refused or failed; the response body gives the reason."));
+    add_problems(route, &mut responses);
 
     responses.sort_keys();
     Value::Object(responses)
+}
+
+/// Adds the statuses that all routes share, and gives every error its form as a problem.
+fn add_problems(route: &Route, responses: &mut Map<String, Value>) {
+    let mut shared = vec![
+        ("403", "The token is unknown or lacks a permission, or the agent blocks the request."),
+        ("404", "The requested object does not exist."),
+        ("409", "The request conflicts with stored data."),
+        ("429", "The request exceeds a rate limit; `Retry-After` says how long to wait."),
+        ("503", "The request cannot be served at the moment."),
+    ];
+    if route.verb != Verb::Get {
+        shared.push(("507", "The state has reached its quota."));
+    }
+    if matches!(route.path, "/v1/agent/join/{address}" | "/v1/peering/establish") {
+        shared.push(("424", "The agent or cluster to join refuses or does not answer."));
+    }
+    for (status, description) in shared {
+        responses.entry(status).or_insert_with(|| text(description));
+    }
+
+    for (status, response) in responses {
+        if status.as_str() >= "400" {
+            response["content"][weft_model::Problem::CONTENT_TYPE] = json!({"schema": reference("Problem")});
+        }
+    }
 }
 
 fn text(description: &str) -> Value {

@@ -212,7 +212,8 @@ fn name(call: &ApiCall, parameter: &str) -> Option<ServiceName> {
 }
 
 fn tap_query(call: &ApiCall) -> Result<TapQuery, ApiError> {
-    let missing = || ApiError::bad_request("service is missing: expected the service whose proxies are tapped");
+    let missing =
+        || ApiError::bad_request("service is missing: expected the service whose proxies are tapped").field("service");
     let method = |text: &str| Method::from_bytes(text.as_bytes()).is_ok().then(|| text.to_ascii_uppercase());
     let path = |text: &str| (text.starts_with('/') && !text.contains('?')).then(|| text.to_owned());
     let rate = |text: &str| text.parse().ok().filter(|rate| (1..=RATE_MAX).contains(rate));
@@ -236,7 +237,7 @@ fn parsed<T>(
     parse: impl Fn(&str) -> Option<T>,
 ) -> Result<Option<T>, ApiError> {
     let text = Some(call.query.text(name)).filter(|text| !text.is_empty());
-    let invalid = |text| ApiError::bad_request(format!("{name} {text:?} is invalid: expected {expected}"));
+    let invalid = |text| ApiError::bad_request(format!("{name} {text:?} is invalid: expected {expected}")).field(name);
     text.map(|text| parse(text).ok_or_else(|| invalid(text))).transpose()
 }
 

@@ -27,7 +27,9 @@ pub(crate) async fn report(call: ApiCall) -> ApiResult {
     let BackupReport { error, max_age } = call.decode()?;
     for (field, length, most) in [("job name", job.len(), NAME_BYTES_MAX), ("Error", error.len(), ERROR_BYTES_MAX)] {
         if length > most {
-            return Err(ApiError::bad_request(format!("{field}: expected at most {most} bytes, found {length}")));
+            return Err(
+                ApiError::bad_request(format!("{field}: expected at most {most} bytes, found {length}")).field(field)
+            );
         }
     }
     if call.caught_up().await?.level() < BACKUPS {

@@ -80,8 +80,9 @@ pub(crate) async fn start(call: ApiCall) -> ApiResult {
         );
     }
     let entry = super::config_entry::decode(&call, document, |error| body::place(error, &call.body));
-    let entry = entry
-        .map_err(|error| if error.status.is_server_error() { ApiError::bad_request(error.text) } else { error })?;
+    let entry = entry.map_err(|error| {
+        if error.status.is_server_error() { error.plain_status(StatusCode::BAD_REQUEST) } else { error }
+    })?;
     let wanted = entry.document::<Canary>().cloned().unwrap_or_default();
     call.require_now(&access::service(&wanted.name, AccessLevel::Write))?;
 

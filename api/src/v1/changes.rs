@@ -36,6 +36,7 @@ impl Wait {
     pub(crate) fn of(call: &ApiCall, parameter: &str) -> Result<Self, ApiError> {
         let invalid = |text: &str| {
             ApiError::bad_request(format!("Invalid ?{parameter}: expected a duration such as 10s, found {text:?}"))
+                .field(parameter)
         };
         let duration = match call.query.text(parameter) {
             "" => WAIT_DEFAULT,
@@ -109,6 +110,7 @@ impl ChangeReport {
 pub(crate) async fn get(call: ApiCall) -> ApiResult {
     let index = call.rest.parse::<u64>().ok().filter(|index| *index > 0).ok_or_else(|| {
         ApiError::bad_request(format!("Invalid change {:?}: expected the index in X-Weft-Change", call.rest))
+            .field("index")
     })?;
 
     let is_allowed = {
@@ -122,6 +124,7 @@ pub(crate) async fn get(call: ApiCall) -> ApiResult {
     let since = call.query.get("since").map_or(Some(index), |text| text.parse().ok());
     let since = since.filter(|since| (1..=index).contains(since)).ok_or_else(|| {
         ApiError::bad_request(format!("Invalid ?since: expected the index in X-Weft-Change-Since, from 1 to {index}"))
+            .field("since")
     })?;
     // A request without a wait asks all servers too, and so counts for the limit.
     let wait = Wait::of(&call, "wait")?;

@@ -16,7 +16,8 @@ pub(super) fn of(call: &ApiCall, ops: &[TxnOp]) -> Result<Vec<TxnOp>, ApiError> 
     let mut conditions = Vec::new();
     for (name, is_about_mark) in [("mark-index", true), ("policy-index", false)] {
         let Some(text) = call.query.get(name) else { continue };
-        let invalid = |expected: &str| ApiError::bad_request(format!("Invalid ?{name}: expected {expected}"));
+        let invalid =
+            |expected: &str| ApiError::bad_request(format!("Invalid ?{name}: expected {expected}")).field(name);
         let since = go_uint(text).map_err(|_| invalid(&format!("the Index of a plan, found {text:?}")))?;
         if ops.is_empty() || !ops.iter().all(TxnOp::is_config) {
             return Err(invalid("a transaction of Config operations"));

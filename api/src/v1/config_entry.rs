@@ -7,7 +7,6 @@ use serde_json::Value;
 use weft_host::documents::certificates;
 use weft_mesh::gateway::BOUND;
 use weft_mesh::restrictions;
-use weft_model::Command;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{
@@ -17,6 +16,7 @@ use weft_model::config_entry::{
 use weft_model::decode::DecodeError;
 use weft_model::feature::SPELLINGS;
 use weft_model::names::namespace;
+use weft_model::{Command, ErrorCode};
 use weft_policy::policy_document::HIDDEN_KEY;
 use weft_state::StateView;
 
@@ -57,7 +57,8 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
         call.require_now(&need)?;
     }
     if let Some(certificate) = entry.document::<InlineCertificate>() {
-        certificates::check_certificate(certificate).map_err(|error| ApiError::failed(error.to_string()))?;
+        certificates::check_certificate(certificate)
+            .map_err(|error| ApiError::invalid("Certificate", error.to_string()))?;
     }
 
     let reply = call.propose(Command::ConfigUpsert { entry: Box::new(entry), cas }).await?;
@@ -89,7 +90,8 @@ pub(super) fn decode_for(
     let sources = document["Sources"].as_array().into_iter().flatten();
     let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect();
     namespaces::set_default(&mut document, target.namespace);
-    let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
+    let entry = ConfigEntry::decode(document)
+        .map_err(|error| refuse(format!("{error}{}", place(&error))).faults(&error.faults()))?;
     refuse_legacy(&entry).map_err(refuse)?;
 
     let mut entry = completed(target, entry, &legacy_ids);
@@ -97,16 +99,16 @@ pub(super) fn decode_for(
         entry = Spelling::keep(with_unread_fields(entry, &stored.value), &stored.value);
     }
     if entry.document::<InlineCertificate>().is_some_and(|sent| sent.private_key.reveal() == HIDDEN_KEY) {
-        return Err(ApiError::failed(NO_STORED_KEY));
+        return Err(ApiError::invalid("PrivateKey", NO_STORED_KEY));
     }
     // An earlier version may have stored what is refused today. An export must still apply, and the notices name the faults.
     if is_stored(&target.state, &entry) {
         return Ok(entry);
     }
 
-    restrictions::check_size(&entry).map_err(ApiError::oversized)?;
+    restrictions::check_size(&entry).map_err(ApiError::bad_document)?;
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
-    checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
+    checked.map_err(ApiError::invalid_document)?;
     if let Some(document) = entry.document() {
         certificates::check_authorities(document).map_err(|error| ApiError::bad_request(error.to_string()))?;
     }
@@ -204,7 +206,7 @@ fn refuse_unwritable(fields: &serde_json::Map<String, Value>) -> Result<(), ApiE
         return Err(computed());
     }
     match ENTERPRISE_KINDS.iter().find(|(name, _)| Some(*name) == kind) {
-        Some((_, text)) => Err(ApiError::failed(*text)),
+        Some((_, text)) => Err(ApiError::of(ErrorCode::Unsupported, *text).field("Kind")),
         None => Ok(()),
     }
 }
@@ -213,6 +215,7 @@ fn computed() -> ApiError {
     ApiError::bad_request(format!(
         "{BOUND} is computed from the api-gateway and its routes: change these entries instead"
     ))
+    .field("Kind")
 }
 
 /// Whether only Consul Enterprise has entries of this kind.
@@ -258,7 +261,7 @@ pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 
 /// The kind of the stored entries that a read needs.
 fn read_kind(name: &str) -> Result<Kind, ApiError> {
-    if name == BOUND { Ok(Kind::ApiGateway) } else { kind(name).map_err(ApiError::failed) }
+    if name == BOUND { Ok(Kind::ApiGateway) } else { kind(name).map_err(|why| ApiError::invalid("kind", why)) }
 }
 
 /// An entry as reads return it: with its computed status, and with its private key if the token may see that.
@@ -329,13 +332,13 @@ fn ask(call: &ApiCall, view: &StateView<'_>, kind: Kind, name: &str, wanted: Acc
 }
 
 pub(super) fn kind(name: &str) -> Result<Kind, String> {
-    Kind::parse(name).ok_or_else(|| format!("{}: {name}", weft_model::ErrorCode::UnknownKind))
+    Kind::parse(name).ok_or_else(|| format!("{}: {name}", ErrorCode::UnknownKind))
 }
 
 fn cas(call: &ApiCall) -> Result<Option<u64>, ApiError> {
     match call.query.text("cas") {
         "" => Ok(None),
-        text => go_uint(text).map(Some).map_err(ApiError::failed),
+        text => go_uint(text).map(Some).map_err(|why| ApiError::invalid("cas", why)),
     }
 }
 

@@ -71,7 +71,7 @@ fn in_segment(call: &ApiCall, place: &NodeCoordinate) -> bool {
 pub(crate) async fn update(call: ApiCall) -> ApiResult {
     let place: NodeCoordinate = call.decode()?;
     if !place.coord.is_valid() {
-        return Err(ApiError::failed("incompatible coordinate"));
+        return Err(ApiError::invalid("Coord", "incompatible coordinate"));
     }
     let command = Command::CoordinatesUpdate(vec![place]);
     super::catalog::authorize::write(&call, &command)?;

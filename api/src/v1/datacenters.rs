@@ -49,8 +49,8 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
     require_acl_write(&call)?;
     call.require_primary()?;
     let JoinTokenRequest { datacenter, ttl } = call.decode()?;
-    let secondary =
-        Datacenter::parse(&datacenter).map_err(|fault| ApiError::bad_request(format!("Datacenter: {fault}")))?;
+    let secondary = Datacenter::parse(&datacenter)
+        .map_err(|fault| ApiError::bad_request(format!("Datacenter: {fault}")).field("Datacenter"))?;
     let valid = token_ttl(&ttl, TOKEN_TTL)?;
     call.trail.names(Change::new("create", "datacenter-token", secondary.as_str()));
     let token = call.host.server()?.datacenters.join_token(secondary, valid).await.map_err(refused)?;
@@ -100,7 +100,9 @@ pub(crate) async fn drop_set_aside(call: ApiCall) -> ApiResult {
 pub(super) fn token_ttl(ttl: &str, default: GoDuration) -> Result<Duration, ApiError> {
     let parsed = if ttl.is_empty() { Some(default) } else { GoDuration::parse(ttl).ok() };
     let valid = parsed.filter(|valid| !valid.is_zero() && *valid <= TOKEN_TTL).map(|valid| valid.0);
-    valid.ok_or_else(|| ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")))
+    valid.ok_or_else(|| {
+        ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")).field("TTL")
+    })
 }
 
 fn require_acl_write(call: &ApiCall) -> Result<(), ApiError> {

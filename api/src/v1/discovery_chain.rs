@@ -3,11 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use serde::{Deserialize, Serialize};
-use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::MeshGateway;
 use weft_model::discovery_chain::{CompiledChain, Overrides};
 use weft_model::time::GoDuration;
+use weft_model::{ErrorCode, ServiceName};
 use weft_state::StateView;
 
 use crate::access;
@@ -77,7 +77,8 @@ fn compiled(call: &ApiCall, view: &StateView<'_>, overrides: Overrides) -> ApiRe
     let local = &call.host.agent.node.datacenter;
     let caller_datacenter = (*local != datacenter).then(|| local.clone());
     let overrides = Overrides { caller_datacenter, ..overrides };
-    let chain = weft_mesh::chain::compiled(view, &service, &datacenter, overrides).map_err(ApiError::failed)?;
+    let chain = weft_mesh::chain::compiled(view, &service, &datacenter, overrides)
+        .map_err(|why| ApiError::of(ErrorCode::Conflict, why))?;
 
     let automatic = Vec::from_iter(view.virtual_ip(&service));
     let chain = ChainRow { compiled: chain, automatic, chosen: view.chosen_ips(&service).to_vec() };
@@ -94,7 +95,9 @@ fn overrides(call: &ApiCall) -> Result<Overrides, ApiError> {
     let wanted: Customization = crate::body::decode_value(document, DECODE_FAILED)?;
     let mode = wanted.override_mesh_gateway.mode;
     if mode.is_unknown() {
-        return Err(ApiError::bad_request("Invalid OverrideMeshGateway.Mode parameter"));
+        return Err(
+            ApiError::bad_request("Invalid OverrideMeshGateway.Mode parameter").field("OverrideMeshGateway.Mode")
+        );
     }
     Ok(Overrides {
         caller_datacenter: None,

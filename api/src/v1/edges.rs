@@ -119,7 +119,7 @@ pub(crate) async fn history(call: ApiCall) -> ApiResult {
 pub(crate) async fn outgoing(call: ApiCall) -> ApiResult {
     let query = of_subset(&call, query(&call, WINDOW_USUAL)?)?;
     let to = Datacenter::parse(call.query.text("to-dc"));
-    let to = to.map_err(|fault| ApiError::bad_request(format!("to-dc is invalid: {fault}")))?;
+    let to = to.map_err(|fault| ApiError::bad_request(format!("to-dc is invalid: {fault}")).field("to-dc"))?;
     Ok(Answer::json(call.host.server()?.edges.outgoing(query, to).await))
 }
 
@@ -207,6 +207,7 @@ fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
     let window = GoDuration::parse(text).ok().map(|window| window.0);
     window.filter(|window| (WINDOW_MIN..=WINDOW_MAX).contains(window)).ok_or_else(|| {
         ApiError::bad_request(format!("window {text:?} is invalid: expected a duration from 10s to 1h, such as 5m"))
+            .field("window")
     })
 }
 

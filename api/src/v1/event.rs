@@ -29,7 +29,7 @@ pub(crate) async fn fire(call: ApiCall) -> ApiResult {
         tag_filter: call.query.text("tag").to_owned(),
         time: 0,
     };
-    validate(&event).map_err(ApiError::failed)?;
+    validate(&event).map_err(ApiError::rejected)?;
     let row =
         weft_codec::json::to_value(&EventRow::from(&event)).map_err(|error| ApiError::failed(error.to_string()))?;
     call.propose(Command::EventFire(Box::new(event))).await?;

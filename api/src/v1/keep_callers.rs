@@ -19,7 +19,8 @@ pub(crate) async fn check(call: &ApiCall, command: &Command) -> Result<(), ApiEr
         Some("all") => false,
         Some("idle") => true,
         Some(text) => {
-            return Err(ApiError::bad_request(format!("keep-callers {text:?} is invalid: expected all or idle")));
+            return Err(ApiError::bad_request(format!("keep-callers {text:?} is invalid: expected all or idle"))
+                .field("keep-callers"));
         }
     };
 
@@ -31,7 +32,8 @@ pub(crate) async fn check(call: &ApiCall, command: &Command) -> Result<(), ApiEr
     if before.edge_retention().is_zero() {
         return Err(ApiError::bad_request(
             "keep-callers needs remembered edges, but edge_retention_days is 0, or a server runs an older version",
-        ));
+        )
+        .field("keep-callers"));
     }
 
     // Readers can fill the queue of proofs, and must not hold up a deny.

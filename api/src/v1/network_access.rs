@@ -18,8 +18,8 @@ pub(crate) fn explain(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     call.require(view.state(), &intentions(&to))?;
     call.require(view.state(), &access::service(&to, AccessLevel::Read))?;
 
-    let network =
-        source_network(call.query.text("from")).map_err(|error| ApiError::bad_request(format!("from {error}")))?;
+    let network = source_network(call.query.text("from"))
+        .map_err(|error| ApiError::bad_request(format!("from {error}")).field("from"))?;
     let connections = NetworkRule { network, port: port(call.query.text("port"))? };
     Ok(Answer::json(network_access::explain(view, &to, connections)))
 }

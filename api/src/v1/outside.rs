@@ -26,8 +26,9 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (answers, servers) = call.host.server()?.all.ask(OUTSIDE_CALLS, &query, ANSWER_MAX).await.split();
     if let Some(host) = call.query.get("host") {
-        let from =
-            query.from.ok_or_else(|| ApiError::bad_request("from is missing: host needs the calling service"))?;
+        let from = query
+            .from
+            .ok_or_else(|| ApiError::bad_request("from is missing: host needs the calling service").field("from"))?;
         return about_host(&call, from, host, &answers);
     }
 
@@ -57,6 +58,7 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
 fn about_host(call: &ApiCall, from: ServiceName, host: &str, answers: &[OutsideCalls]) -> ApiResult {
     let asked = asked(from, host).ok_or_else(|| {
         ApiError::bad_request(format!("host {host:?} is invalid: expected a name or an IP address, and a port"))
+            .field("host")
     })?;
     call.require_now(&access::service(&asked.from, AccessLevel::Read))?;
 

@@ -8,7 +8,7 @@ use weft_model::catalog::Meta;
 use weft_model::feature::DATACENTERS;
 use weft_model::peering::{self, PeeringOp};
 use weft_model::secret::Secret;
-use weft_model::{Faults, config_entry};
+use weft_model::{ErrorCode, Faults, config_entry};
 use weft_state::{StateView, secret_hash};
 
 use crate::answer::{Answer, ApiResult};
@@ -22,7 +22,8 @@ const NO_NAME: &str = "Must specify a name to fetch.";
 pub(crate) async fn token(call: ApiCall) -> ApiResult {
     let PeeringTokenRequest { peer_name: name, partition, meta, server_external_addresses: addresses } = decode(&call)?;
     if name.is_empty() {
-        return Err(ApiError::bad_request("PeerName is required in the payload when generating a new peering token."));
+        return Err(ApiError::bad_request("PeerName is required in the payload when generating a new peering token.")
+            .field("PeerName"));
     }
     validate(&name, &partition, &meta)?;
 
@@ -44,7 +45,8 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
 
     // A peering that already existed has kept its ID.
     let stored = StateView::new(&call.host.store.current()).peering(&name);
-    let stored = stored.ok_or_else(|| ApiError::failed(format!("The peering {name:?} was deleted meanwhile")))?;
+    let stored = stored
+        .ok_or_else(|| ApiError::of(ErrorCode::Conflict, format!("The peering {name:?} was deleted meanwhile")))?;
     Ok(Answer::json(PeeringTokenAnswer { peering_token: encode_token(stored.value.id)? }))
 }
 
@@ -62,13 +64,7 @@ pub(crate) async fn establish(call: ApiCall) -> ApiResult {
     if call.caught_up().await?.level() < DATACENTERS {
         return Err(call.too_early("cluster peering", DATACENTERS));
     }
-    let op = call
-        .host
-        .server()?
-        .peerings
-        .exchange(PeeringRequest { name, meta, token })
-        .await
-        .map_err(|error| ApiError::failed(error.to_string()))?;
+    let op = call.host.server()?.peerings.exchange(PeeringRequest { name, meta, token }).await?;
     call.propose(op.into()).await?;
     Ok(Answer::json(json!({})))
 }
@@ -135,5 +131,5 @@ fn validate(name: &str, partition: &str, meta: &Meta) -> Result<(), ApiError> {
         faults.say(format!("Partition: {partition:?} is not known here, only \"default\""));
     }
     config_entry::validate_meta(meta, &mut faults);
-    faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))
+    faults.into_result().map_err(ApiError::bad_document)
 }

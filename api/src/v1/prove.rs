@@ -162,7 +162,7 @@ fn assertion(query: &Query) -> Result<(AssertionMode, Calls), ApiError> {
     let assertion = Assertion { mode, calls: &calls, except_grants: false };
     let mut faults = Faults::default();
     assertion.validate("Assertion", &mut faults);
-    faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))?;
+    faults.into_result().map_err(ApiError::bad_document)?;
     Ok((mode, calls))
 }
 
@@ -171,8 +171,10 @@ fn mode(query: &Query) -> Result<AssertionMode, ApiError> {
         ("" | "never", false) => Ok(AssertionMode::Never),
         ("" | "never", true) => Ok(AssertionMode::NeverThrough),
         ("always", false) => Ok(AssertionMode::Always),
-        ("always", true) => Err(ApiError::bad_request("through is only for the assertion \"never\"")),
-        (other, _) => Err(ApiError::bad_request(format!("assert {other:?} is invalid: expected never or always"))),
+        ("always", true) => Err(ApiError::bad_request("through is only for the assertion \"never\"").field("through")),
+        (other, _) => {
+            Err(ApiError::bad_request(format!("assert {other:?} is invalid: expected never or always")).field("assert"))
+        }
     }
 }
 
@@ -199,7 +201,8 @@ fn header(text: &str) -> Result<HeaderPermission, ApiError> {
         None => (condition, "", true),
         Some((name, value)) if !value.trim().is_empty() => (name, value.trim(), false),
         Some(_) => {
-            return Err(ApiError::bad_request(format!("header {text:?} is invalid: expected name or name:value")));
+            return Err(ApiError::bad_request(format!("header {text:?} is invalid: expected name or name:value"))
+                .field("header"));
         }
     };
     Ok(HeaderPermission { name: name.to_owned(), exact: exact.to_owned(), present, invert, ..Default::default() })

@@ -21,13 +21,13 @@ pub(super) fn intentions(service: &ServiceName) -> Permission {
 }
 
 pub(super) fn invalid(parameter: &str, text: &str, reason: &str) -> ApiError {
-    ApiError::bad_request(format!("{parameter} {text:?} is invalid: {reason}"))
+    ApiError::bad_request(format!("{parameter} {text:?} is invalid: {reason}")).field(parameter)
 }
 
 /// The service in a required query parameter.
 pub(super) fn named(call: &ApiCall, parameter: &str) -> Result<ServiceName, ApiError> {
     let name = required(call, parameter).and_then(|text| service(call, parameter, text));
-    let name = name.map_err(|error| ApiError::bad_request(error.text))?;
+    let name = name.map_err(|error| ApiError::bad_request(error.text).field(parameter))?;
     if name.is_wildcard() {
         return Err(invalid(parameter, name.as_str(), "expected the name of one service"));
     }

@@ -97,7 +97,7 @@ fn index(parameter: &str, text: &str) -> Result<u64, ApiError> {
 }
 
 fn invalid(parameter: &str, text: &str, expected: &str) -> ApiError {
-    ApiError::bad_request(format!("{parameter} {text:?} is invalid: expected {expected}"))
+    ApiError::bad_request(format!("{parameter} {text:?} is invalid: expected {expected}")).field(parameter)
 }
 
 /// The permission to read the revisions of a subject, or to roll them back.

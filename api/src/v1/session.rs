@@ -6,7 +6,7 @@ use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::health::SERF_HEALTH;
 use weft_model::session::{Behavior, ServiceCheck};
-use weft_model::{Command, GoDuration, NodeName, Session, SessionId};
+use weft_model::{Command, ErrorCode, GoDuration, NodeName, Session, SessionId};
 use weft_state::StateView;
 
 use crate::access;
@@ -48,8 +48,9 @@ impl CreateRequest {
         Ok(Session {
             id: SessionId(Uuid::new_v4()),
             lock_delay: lock_delay(&self.lock_delay)?,
-            behavior: Behavior::parse(&self.behavior).map_err(ApiError::failed)?,
-            ttl: Session::parse_ttl(&self.ttl, call.host.agent.limits.session_ttl_min).map_err(ApiError::failed)?,
+            behavior: Behavior::parse(&self.behavior).map_err(|why| ApiError::invalid("Behavior", why))?,
+            ttl: Session::parse_ttl(&self.ttl, call.host.agent.limits.session_ttl_min)
+                .map_err(|why| ApiError::invalid("TTL", why))?,
             name: self.name,
             node: if self.node.as_str().is_empty() { call.own_node().clone() } else { self.node },
             ttl_text: self.ttl,
@@ -62,7 +63,7 @@ impl CreateRequest {
 /// Parses a lock delay: a Go duration, or a number (below 1000 in seconds, otherwise in nanoseconds).
 fn lock_delay(value: &Value) -> Result<GoDuration, ApiError> {
     const SECONDS_BELOW: u64 = 1000;
-    let refused = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
+    let refused = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}")).field("LockDelay");
     match value {
         Value::Null => Ok(GoDuration(Session::LOCK_DELAY_DEFAULT)),
         Value::String(text) => GoDuration::parse(text).map_err(|error| refused(error.to_string())),
@@ -134,5 +135,6 @@ fn authorize_write(call: &ApiCall, id: SessionId) -> Result<(), ApiError> {
 }
 
 fn id(call: &ApiCall) -> Result<SessionId, ApiError> {
-    SessionId::parse(call.path_name("Missing session")?).map_err(ApiError::failed)
+    SessionId::parse(call.path_name("Missing session")?)
+        .map_err(|why| ApiError::of(ErrorCode::InvalidUuid, why).field(call.path_field()))
 }

@@ -26,9 +26,9 @@ use uuid::Uuid;
 use weft_host::pool::Queue;
 use weft_host::{RaftConfiguration, SealKey};
 use weft_mesh::Notice;
-use weft_model::Command;
 use weft_model::feature::{LEVEL, RECOVERY, REVISIONS};
 use weft_model::intention::DefaultPolicy;
+use weft_model::{Command, ErrorCode};
 use weft_snapshot::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES};
 use weft_snapshot::consul::report::{Report, Treatment};
 use weft_snapshot::consul::{self, Target};
@@ -211,7 +211,7 @@ async fn prepare(call: &ApiCall, upload: Body) -> Result<Prepared, ApiError> {
     let status = call.status_of_mistake();
     let (meta, mut state, is_consul) = Queue::Snapshots
         .run(move || {
-            let (meta, mut state) = check(spool, &keys).map_err(|damage| ApiError::new(status, damage.to_string()))?;
+            let (meta, mut state) = check(spool, &keys).map_err(|damage| damaged(&damage).plain_status(status))?;
             let is_consul = consul::is_consul(&read(&mut state, 1)?);
             Ok::<_, ApiError>((meta, state, is_consul))
         })
@@ -337,6 +337,11 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
 
     file.flush().await.map_err(spool_error)?;
     Ok(file.into_std().await)
+}
+
+fn damaged(damage: &Damage) -> ApiError {
+    let code = if matches!(damage, Damage::Spool(_)) { ErrorCode::Internal } else { ErrorCode::Invalid };
+    ApiError::of(code, damage.to_string())
 }
 
 /// Verifies an uploaded snapshot archive. Returns its metadata and a file with the decrypted state.

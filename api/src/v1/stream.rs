@@ -114,7 +114,9 @@ fn wanted(call: &ApiCall) -> Result<Vec<StreamTopic>, ApiError> {
     let mut topics = topics();
     if let Some(unknown) = names.iter().find(|name| topics.iter().all(|topic| topic.name != **name)) {
         let known = topics.iter().map(|topic| topic.name).collect::<Vec<_>>().join(", ");
-        return Err(ApiError::bad_request(format!("topics {unknown:?} is invalid: expected some of {known}")));
+        return Err(
+            ApiError::bad_request(format!("topics {unknown:?} is invalid: expected some of {known}")).field("topics")
+        );
     }
 
     topics.retain(|topic| names.is_empty() || names.contains(&topic.name));

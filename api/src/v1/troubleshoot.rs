@@ -142,7 +142,9 @@ fn wait(call: &ApiCall) -> Result<Duration, ApiError> {
         return Ok(WAIT_USUAL + Duration::from_millis(chosen.unwrap_or(0)));
     };
     let wait = GoDuration::parse(text).ok().map(|wait| wait.0).filter(|wait| *wait <= WAIT_MAX);
-    wait.ok_or_else(|| ApiError::bad_request(format!("wait {text:?} is invalid: expected a duration of at most 2m")))
+    wait.ok_or_else(|| {
+        ApiError::bad_request(format!("wait {text:?} is invalid: expected a duration of at most 2m")).field("wait")
+    })
 }
 
 fn is_among(row: &ProxyRow, query: &OutcomesQuery) -> bool {
@@ -152,8 +154,10 @@ fn is_among(row: &ProxyRow, query: &OutcomesQuery) -> bool {
 /// The proxy in the parameter `proxy`, which must belong to the caller.
 fn chosen_proxy(call: &ApiCall, view: &StateView<'_>, asked: &Asked) -> Result<Option<ProxyId>, ApiError> {
     let Some(text) = call.query.get("proxy") else { return Ok(None) };
-    let invalid =
-        || ApiError::bad_request(format!("proxy {text:?} is invalid: expected node/id of a proxy of the caller"));
+    let invalid = || {
+        ApiError::bad_request(format!("proxy {text:?} is invalid: expected node/id of a proxy of the caller"))
+            .field("proxy")
+    };
     let (node, id) = text.split_once('/').ok_or_else(invalid)?;
     let proxy = ProxyId { node: node.into(), id: id.into() };
 

@@ -55,12 +55,12 @@ pub(crate) async fn assign(call: ApiCall) -> ApiResult {
     let wanted: Assignment = call.decode()?;
     if wanted.manual_vips.len() > MOST {
         let text = format!("cannot associate more than {MOST} manual virtual IPs with the same service");
-        return Err(ApiError::failed(text));
+        return Err(ApiError::invalid("ManualVIPs", text));
     }
     let mut addresses = Vec::new();
     for text in &wanted.manual_vips {
         let address: IpAddr =
-            text.parse().map_err(|_| ApiError::failed(format!("{text:?} is not a valid IP address")))?;
+            text.parse().map_err(|_| ApiError::invalid("ManualVIPs", format!("{text:?} is not a valid IP address")))?;
         let address = address.to_canonical();
         if !addresses.contains(&address) {
             addresses.push(address);

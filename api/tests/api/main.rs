@@ -18,6 +18,7 @@ mod names;
 mod notices;
 mod operator;
 mod pool;
+mod problems;
 mod read_modes;
 mod requests;
 mod serve;

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use weft_host::access::AuthMethodError;
 use weft_model::GoDuration;
 use weft_model::acl::{AclOp, AuthMethod};
 use weft_model::decode::DefaultPartition;
@@ -51,7 +52,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
     if body.namespace_rules.as_array().is_some_and(|rules| !rules.is_empty()) {
         return Err(ApiError::bad_request(
             "Bad request: NamespaceRules cannot be enforced, because tokens have no namespaces: use NAMESPACE/NAME as a BindName",
-        ));
+        ).field("Name"));
     }
 
     let mut method = AuthMethod {
@@ -72,7 +73,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
             method.kind.clone_from(&former.value.kind);
         }
         if method.kind != former.value.kind {
-            return Err(ApiError::failed("the Type field of an Auth Method is immutable"));
+            return Err(ApiError::invalid("Type", "the Type field of an Auth Method is immutable"));
         }
         keep_hidden(&mut method.config, &former.value.config);
     }
@@ -80,14 +81,24 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
     if method.is_oidc() && state.level() < SINGLE_SIGN_ON {
         return Err(call.too_early("single sign-on", SINGLE_SIGN_ON));
     }
-    method.validate(call.host.store.current().level()).map_err(ApiError::failed)?;
-    let fault = |text: String| ApiError::failed(format!("Invalid Auth Method: {text}"));
-    let method = call.host.access.check_method(method, &state).map_err(|error| fault(error.to_string()))?;
+    method.validate(call.host.store.current().level()).map_err(ApiError::rejected)?;
+    let method = call.host.access.check_method(method, &state).map_err(|error| unusable(&error))?;
 
     let name = method.name.clone();
     propose(&call, AclOp::MethodSet(Box::new(method))).await?;
     let state = call.host.store.current();
     Ok(shown(&call, &StateView::new(&state), &name))
+}
+
+fn unusable(error: &AuthMethodError) -> ApiError {
+    let text = format!("Invalid Auth Method: {error}");
+    match error {
+        AuthMethodError::ForeignSecret { key } => ApiError::invalid(&format!("Config.{key}"), text),
+        AuthMethodError::InvalidConfig(_) => ApiError::invalid("Config", text),
+        AuthMethodError::AclDisabled | AuthMethodError::NoSealingKey { .. } | AuthMethodError::Seal(_) => {
+            ApiError::failed(text)
+        }
+    }
 }
 
 /// Restores secrets from the stored configuration: clients may send back a configuration in which responses have

@@ -72,9 +72,9 @@ fn check(call: &ApiCall, rule: &mut BindingRule) -> Result<(), ApiError> {
         rule.auth_method.clone_from(&former.value.auth_method);
     }
     let Some(method) = view.auth_method(&rule.auth_method) else { return Ok(()) };
-    rule.validate().map_err(ApiError::failed)?;
+    rule.validate().map_err(ApiError::rejected)?;
     binding::check(rule, &call.host.access.variables(&method.value))
-        .map_err(|error| ApiError::failed(error.to_string()))
+        .map_err(|error| ApiError::rejected(error.to_string()))
 }
 
 fn shown(rule: Option<Indexed<BindingRule>>) -> Answer {

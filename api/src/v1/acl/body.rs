@@ -14,7 +14,7 @@ pub(super) fn links(noun: &str, bodies: Vec<LinkBody>) -> Result<Vec<Link>, ApiE
         // An ID that is not a valid UUID gets the same error as the ID of a missing object.
         id => match parse_uuid(id) {
             Ok(id) if id != Uuid::nil() => Ok(Link::to(id)),
-            Ok(_) | Err(_) => Err(ApiError::failed(format!("No such ACL {noun} with ID {id:?}"))),
+            Ok(_) | Err(_) => Err(ApiError::rejected(format!("No such ACL {noun} with ID {id:?}"))),
         },
     };
     bodies.into_iter().map(link).collect()

@@ -22,7 +22,11 @@ pub(crate) async fn bootstrap(call: ApiCall) -> ApiResult {
         "" => Uuid::new_v4().to_string(),
         given => match Uuid::try_parse(given) {
             Ok(id) if !is_reserved(id) => given.to_owned(),
-            Ok(_) | Err(_) => return Err(ApiError::bad_request("Bad request: BootstrapSecret must be a UUID")),
+            Ok(_) | Err(_) => {
+                return Err(
+                    ApiError::bad_request("Bad request: BootstrapSecret must be a UUID").field("BootstrapSecret")
+                );
+            }
         },
     };
 

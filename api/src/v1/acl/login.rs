@@ -26,9 +26,10 @@ const META_MAX: usize = 64;
 pub(crate) async fn login(call: ApiCall) -> ApiResult {
     let request: LoginRequest = call.decode_as(DECODE_FAILED)?;
     if request.meta.len() > META_MAX {
-        return Err(ApiError::failed(format!(
-            "Bad request: Node metadata cannot contain more than {META_MAX} key pairs"
-        )));
+        return Err(ApiError::invalid(
+            "Meta",
+            format!("Bad request: Node metadata cannot contain more than {META_MAX} key pairs"),
+        ));
     }
 
     let method = method(&call, &request.auth_method).await?;
@@ -99,7 +100,7 @@ pub(super) fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiErr
     );
     match error {
         LoginError::Denied(text) => ApiError::forbidden(format!("{}: {text}", ErrorCode::Denied)),
-        LoginError::Failed(text) => ApiError::failed(text),
+        LoginError::Failed(text) => ApiError::of(ErrorCode::LoginRefused, text),
     }
 }
 

@@ -26,7 +26,7 @@ use crate::error::ApiError;
 /// Parses the ID of an ACL object in the path, with the error texts of Consul's lookups.
 fn id(call: &ApiCall, noun: &str, missing: &str) -> Result<Uuid, ApiError> {
     let text = call.path_name("").map_err(|_| ApiError::bad_request(format!("Bad request: Missing {missing}")))?;
-    parse_uuid(text).map_err(|error| ApiError::failed(format!("failed acl {noun} lookup: {error}")))
+    parse_uuid(text).map_err(|error| ApiError::invalid(call.path_field(), format!("failed acl {noun} lookup: {error}")))
 }
 
 /// Refuses a request whose body names another object than its path.
@@ -34,14 +34,16 @@ fn check_same(call: &ApiCall, field: &str, in_body: &str) -> Result<(), ApiError
     if in_body.is_empty() || in_body == call.rest {
         return Ok(());
     }
-    Err(ApiError::bad_request(format!("Bad request: {field} in URL and payload do not match")))
+    Err(ApiError::bad_request(format!("Bad request: {field} in URL and payload do not match")).field(field))
 }
 
 /// The ID of the object that a request writes: the one in the path, or else a new one.
 fn written_id(call: &ApiCall, noun: &str) -> Result<Uuid, ApiError> {
     match call.rest.as_str() {
         "" => Ok(Uuid::new_v4()),
-        text => parse_uuid(text).map_err(|_| ApiError::failed(format!("{noun} ID invalid UUID"))),
+        text => parse_uuid(text).map_err(|_| {
+            ApiError::of(ErrorCode::InvalidUuid, format!("{noun} ID invalid UUID")).field(call.path_field())
+        }),
     }
 }
 

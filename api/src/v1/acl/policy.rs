@@ -1,7 +1,6 @@
 //! Policies.
 
 use weft_host::documents::acl::PolicyBody;
-use weft_model::ErrorCode;
 use weft_model::acl::{AclOp, Policy};
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
@@ -19,7 +18,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let body: PolicyBody = call.decode_as(DECODE_FAILED)?;
     let create = call.rest.is_empty();
     if create && !body.id.is_empty() {
-        return Err(ApiError::bad_request("Bad request: Cannot specify the ID when creating a new policy"));
+        return Err(ApiError::bad_request("Bad request: Cannot specify the ID when creating a new policy").field("ID"));
     }
     check_same(&call, "Policy ID", &body.id)?;
     let id = written_id(&call, "Policy")?;
@@ -27,7 +26,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let policy = Policy { id, name, description, rules, datacenters };
     // An attempt to change a built-in policy is refused later, with a more specific error.
     if Policy::builtin_by_id(id).is_none() {
-        policy.validate().map_err(ApiError::failed)?;
+        policy.validate().map_err(ApiError::rejected)?;
     }
     propose(&call, AclOp::PolicySet { policy: Box::new(policy), create }).await?;
     let state = call.host.store.current();
@@ -40,7 +39,7 @@ fn shown(call: &ApiCall, policy: Option<Indexed<Policy>>) -> ApiResult {
         None if call.host.agent.is_consul => {
             Ok(ApiError::not_found("Requested policy does not exist: ACL not found").into())
         }
-        None => Ok(ApiError::forbidden(ErrorCode::AclNotFound).into()),
+        None => Ok(ApiError::no_acl_object().into()),
     }
 }
 

@@ -45,7 +45,8 @@ fn expires(body: &TokenBody, created: Timestamp) -> Result<Option<Timestamp>, Ap
             let magnitude = text.strip_prefix('-');
             (
                 magnitude.is_some(),
-                GoDuration::parse(magnitude.unwrap_or(text)).map_err(|error| refused(error.to_string()))?,
+                GoDuration::parse(magnitude.unwrap_or(text))
+                    .map_err(|error| refused(error.to_string()).field("ExpirationTTL"))?,
             )
         }
         Value::Number(nanos) => {
@@ -67,12 +68,14 @@ fn expires(body: &TokenBody, created: Timestamp) -> Result<Option<Timestamp>, Ap
     };
 
     if is_negative {
-        return Err(ApiError::failed(format!("Token Expiration TTL '-{ttl}' should be > 0")));
+        return Err(ApiError::invalid("ExpirationTTL", format!("Token Expiration TTL '-{ttl}' should be > 0")));
     }
     match (ttl.is_zero(), time) {
         (true, time) => Ok(time),
         (false, None) => Ok(Some(created.plus(ttl.0))),
-        (false, Some(_)) => Err(ApiError::failed("Token Expiration TTL and Expiration Time cannot both be set")),
+        (false, Some(_)) => {
+            Err(ApiError::invalid("ExpirationTTL", "Token Expiration TTL and Expiration Time cannot both be set"))
+        }
     }
 }
 
@@ -92,7 +95,7 @@ async fn create(call: &ApiCall) -> ApiResult {
         given => checked_secret(given)?.to_owned(),
     };
     if !body.auth_method.is_empty() {
-        return Err(ApiError::failed("AuthMethod field is disallowed outside of Login"));
+        return Err(ApiError::invalid("AuthMethod", "AuthMethod field is disallowed outside of Login"));
     }
     let mut token = token_of(body, accessor, now())?;
     secret::set(call, &mut token, &secret)?;
@@ -102,17 +105,24 @@ async fn create(call: &ApiCall) -> ApiResult {
 
 fn accessor(text: &str) -> Result<Uuid, ApiError> {
     parse_uuid(text).map_err(|error| {
-        ApiError::failed(format!("Failed acl token lookup by accessor: failed acl token lookup: {error}"))
+        ApiError::of(
+            ErrorCode::InvalidUuid,
+            format!("Failed acl token lookup by accessor: failed acl token lookup: {error}"),
+        )
+        .field("AccessorID")
     })
 }
 
 fn checked_secret(text: &str) -> Result<&str, ApiError> {
     match parse_uuid(text) {
-        Ok(id) if is_reserved(id) => Err(ApiError::failed(
+        Ok(id) if is_reserved(id) => Err(ApiError::invalid(
+            "SecretID",
             "Invalid Token: UUIDs with the prefix \"00000000-0000-0000-0000-0000000000\" are reserved",
         )),
         Ok(_) => Ok(text),
-        Err(_) => Err(ApiError::failed("Invalid Token: SecretID is not a valid UUID")),
+        Err(_) => {
+            Err(ApiError::of(ErrorCode::InvalidUuid, "Invalid Token: SecretID is not a valid UUID").field("SecretID"))
+        }
     }
 }
 
@@ -132,7 +142,7 @@ async fn update(call: &ApiCall) -> ApiResult {
 
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
+    let stored = view.token(accessor).ok_or_else(ApiError::no_acl_object)?;
     let secret = given.unwrap_or_else(|| secret::shown(call, &view, &stored.value));
     Ok(Answer::json(TokenRow::new(&view, &stored, Some(secret))))
 }
@@ -141,7 +151,7 @@ async fn update(call: &ApiCall) -> ApiResult {
 pub(super) fn written(call: &ApiCall, accessor: Uuid, secret: String) -> ApiResult {
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
+    let stored = view.token(accessor).ok_or_else(ApiError::no_acl_object)?;
     Ok(Answer::json(TokenRow::new(&view, &stored, Some(secret))))
 }
 
@@ -151,12 +161,12 @@ pub(crate) async fn clone(call: ApiCall) -> ApiResult {
     let accessor = accessor(&call.rest)?;
     let state = call.host.store.current();
     let former = StateView::new(&state).token(accessor).filter(|token| !token.value.is_expired(now()));
-    let former = former.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?.value;
+    let former = former.ok_or_else(ApiError::no_acl_object)?.value;
     if former.accessor == Token::ANONYMOUS {
-        return Err(ApiError::failed("Cannot clone the anonymous token"));
+        return Err(ApiError::of(ErrorCode::Conflict, "Cannot clone the anonymous token"));
     }
     if !former.auth_method.is_empty() {
-        return Err(ApiError::failed("Cannot clone a token created from an auth method"));
+        return Err(ApiError::of(ErrorCode::Conflict, "Cannot clone a token created from an auth method"));
     }
 
     let secret = Uuid::new_v4().to_string();
@@ -184,7 +194,7 @@ pub(crate) async fn clone(call: ApiCall) -> ApiResult {
 pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let token = view.token(id(call, "token", "token ID")?).filter(|token| !token.value.is_expired(now()));
     // A missing token is an `Ok` response with status 403, so that the response carries the index.
-    let Some(token) = token else { return Ok(ApiError::forbidden(ErrorCode::AclNotFound).into()) };
+    let Some(token) = token else { return Ok(ApiError::no_acl_object().into()) };
     let mut row = TokenRow::new(view, &token, Some(secret::shown(call, view, &token.value)));
     if call.flag("expanded")? {
         row.expanded = Some(expanded(call, view, &token.value));
@@ -226,7 +236,10 @@ pub(crate) fn itself(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let filters = ["policy", "role", "servicename", "authmethod"].map(|name| call.query.text(name));
     if call.host.agent.is_consul && filters.iter().filter(|value| !value.is_empty()).count() > 1 {
-        return Err(ApiError::failed("can only filter by one of policy, role, serviceName, or methodName at a time"));
+        return Err(ApiError::of(
+            ErrorCode::Invalid,
+            "can only filter by one of policy, role, serviceName, or methodName at a time",
+        ));
     }
 
     let mut tokens = view.tokens();
@@ -253,12 +266,17 @@ fn is_asked_for(call: &ApiCall, token: &Token) -> bool {
 /// Deletes an ACL token. Succeeds if it does not exist.
 pub(crate) async fn delete(call: ApiCall) -> ApiResult {
     let text = call.path_name("Bad request: Missing token ID")?;
-    let accessor = parse_uuid(text).map_err(|_| ApiError::failed("Accessor ID is missing or an invalid UUID"))?;
+    let accessor = parse_uuid(text).map_err(|_| {
+        ApiError::of(ErrorCode::InvalidUuid, "Accessor ID is missing or an invalid UUID").field(call.path_field())
+    })?;
 
     let state = call.host.store.current();
     let request_token = StateView::new(&state).token_by_secret(&secret_hash(&call.token));
     if request_token.is_some_and(|token| token.value.accessor == accessor) {
-        return Err(ApiError::failed("Deletion of the request's authorization token is not permitted"));
+        return Err(ApiError::of(
+            ErrorCode::Conflict,
+            "Deletion of the request's authorization token is not permitted",
+        ));
     }
 
     revocation::delete(&call, Deletion::Token(accessor), revocation::wanted(&call, &state)?).await?;

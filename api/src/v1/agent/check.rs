@@ -6,7 +6,7 @@ use weft_model::command::Target;
 use weft_model::health::CheckStatus;
 use weft_model::names::namespace;
 use weft_model::registration::{CheckBody, Registration};
-use weft_model::{CheckId, Command, ServiceId};
+use weft_model::{CheckId, Command, ErrorCode, ServiceId};
 use weft_state::StateView;
 
 use super::local;
@@ -32,7 +32,7 @@ pub(crate) fn checks(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 pub(crate) async fn register_check(call: ApiCall) -> ApiResult {
     let body: CheckBody = call.decode()?;
     if body.name.is_empty() {
-        return Err(ApiError::bad_request("Missing check name"));
+        return Err(ApiError::bad_request("Missing check name").field("Name"));
     }
     body.validate().map_err(ApiError::bad_request)?;
     refuse_script(&call, &body)?;
@@ -41,7 +41,8 @@ pub(crate) async fn register_check(call: ApiCall) -> ApiResult {
     if !body.service_id.is_empty() {
         let id = ServiceId::from(namespace::join(&check_namespace, &body.service_id));
         if local::find_service(&call, &id).await?.is_none() {
-            return Err(ApiError::failed(format!("ServiceID {:?} does not exist", id.as_str())));
+            return Err(ApiError::of(ErrorCode::MissingService, format!("ServiceID {:?} does not exist", id.as_str()))
+                .field("ServiceID"));
         }
     }
 
@@ -115,7 +116,7 @@ pub(crate) struct CheckUpdate {
 pub(crate) async fn update(call: ApiCall) -> ApiResult {
     let update: CheckUpdate = call.decode()?;
     let status = CheckStatus::parse(&update.status)
-        .ok_or_else(|| ApiError::bad_request(format!("Invalid check status: '{}'", update.status)))?;
+        .ok_or_else(|| ApiError::bad_request(format!("Invalid check status: '{}'", update.status)).field("Status"))?;
     heartbeat(&call, status, update.output).await
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn roots(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 /// certificate.
 pub(crate) async fn leaf(call: ApiCall) -> ApiResult {
     if call.rest.is_empty() {
-        return Err(ApiError::failed("URI must be either service or agent"));
+        return Err(ApiError::invalid("service", "URI must be either service or agent"));
     }
 
     let service = ServiceName::from(&call.rest);

@@ -40,10 +40,9 @@ struct Subject {
 
 fn enable(call: &ApiCall) -> Result<bool, ApiError> {
     match call.query.text("enable") {
-        "" => Err(ApiError::bad_request("Missing value for enable")),
-        text => {
-            go_text::boolean(text).ok_or_else(|| ApiError::bad_request(format!("Invalid value for enable: {text:?}")))
-        }
+        "" => Err(ApiError::bad_request("Missing value for enable").field("enable")),
+        text => go_text::boolean(text)
+            .ok_or_else(|| ApiError::bad_request(format!("Invalid value for enable: {text:?}")).field("enable")),
     }
 }
 

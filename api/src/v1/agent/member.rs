@@ -6,7 +6,7 @@ use weft_host::{DatacenterLink, MemberStatus};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Node;
 use weft_model::datacenter::FederationOp;
-use weft_model::{Datacenter, NodeName};
+use weft_model::{Datacenter, ErrorCode, NodeName};
 use weft_state::StateView;
 
 use super::describe::current_node;
@@ -21,7 +21,11 @@ use crate::wire::agent::Member;
 /// Lists all members of the cluster. `wan` lists the servers of all datacenters, as `node.datacenter`.
 pub(crate) fn members(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     if !matches!(call.query.text("segment"), "" | "_all") {
-        return Err(ApiError::failed("Network segments are not supported in this version of Consul"));
+        return Err(ApiError::of(
+            ErrorCode::Unsupported,
+            "Network segments are not supported in this version of Consul",
+        )
+        .field("segment"));
     }
     let filter = call.filter(&MEMBER)?;
 
@@ -130,11 +134,17 @@ fn describe(call: &ApiCall) -> Member {
 pub(crate) async fn join(call: ApiCall) -> ApiResult {
     let address = call.path_name("Missing address")?.to_owned();
     if call.flag("wan")? {
-        let failed = |why| ApiError::failed(format!("1 error occurred:\n\t* Failed to join {address}: {why}\n\n"));
+        let failed = |why| {
+            ApiError::of(ErrorCode::JoinFailed, format!("1 error occurred:\n\t* Failed to join {address}: {why}\n\n"))
+        };
         let server = call.host.server().map_err(|_| failed("Must be a server to join WAN cluster".to_owned()))?;
         server.datacenters.join(address.clone()).await.map_err(|error| failed(error.to_string()))?;
     } else {
-        call.host.cluster.join(address).await?;
+        call.host
+            .cluster
+            .join(address)
+            .await
+            .map_err(|error| ApiError::of(ErrorCode::JoinFailed, error.to_string()))?;
     }
     Ok(Answer::empty())
 }
@@ -161,7 +171,7 @@ pub(crate) async fn force_leave(call: ApiCall) -> ApiResult {
 
 /// Removes a server of a datacenter that does not answer, and with its last server the datacenter.
 async fn force_leave_wan(call: &ApiCall) -> ApiResult {
-    let unknown = || ApiError::failed(format!("agent: No node found with name '{}'", call.rest));
+    let unknown = || ApiError::of(ErrorCode::NotFound, format!("agent: No node found with name '{}'", call.rest));
     let (node, datacenter) = call.rest.rsplit_once('.').ok_or_else(unknown)?;
     let mut other =
         StateView::new(&call.host.store.current()).datacenters().get(datacenter).cloned().ok_or_else(unknown)?;
@@ -173,13 +183,19 @@ async fn force_leave_wan(call: &ApiCall) -> ApiResult {
     }
 
     if call.host.server()?.datacenters.links().get(datacenter).is_some_and(|link| link.is_reachable) {
-        return Err(ApiError::failed(format!("Datacenter {datacenter} lists its servers itself: remove {node} there")));
+        return Err(ApiError::of(
+            ErrorCode::Conflict,
+            format!("Datacenter {datacenter} lists its servers itself: remove {node} there"),
+        ));
     }
     if other.servers.is_empty()
         && call.host.store.current().is_for_primary(&FederationOp::Forget(other.name.clone()).into())
         && call.require_primary().is_err()
     {
-        return Err(ApiError::failed(format!("{node} is the last server: run `weft datacenter forget {datacenter}`")));
+        return Err(ApiError::of(
+            ErrorCode::Conflict,
+            format!("{node} is the last server: run `weft datacenter forget {datacenter}`"),
+        ));
     }
 
     let op = if other.servers.is_empty() { FederationOp::Forget(other.name) } else { FederationOp::Update(other) };

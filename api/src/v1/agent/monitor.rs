@@ -15,8 +15,8 @@ use crate::error::ApiError;
 pub(crate) async fn monitor(call: ApiCall) -> ApiResult {
     let json = call.flag("logjson")?;
     let wanted = call.query.text("loglevel");
-    let level =
-        level(wanted).ok_or_else(|| ApiError::bad_request(format!("Bad request: Unknown log level: {wanted}")))?;
+    let level = level(wanted)
+        .ok_or_else(|| ApiError::bad_request(format!("Bad request: Unknown log level: {wanted}")).field("loglevel"))?;
     let lines = call.host.logs.follow(level, json);
     let lines = lines.map_err(|many| ApiError::new(StatusCode::TOO_MANY_REQUESTS, many.to_string()))?;
     let store = Arc::clone(&call.host.store);

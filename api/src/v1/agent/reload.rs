@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
-use crate::error::ApiError;
 
 /// Reloads the configuration files. Responds when the changes are in effect, or with all faults of the files.
 pub(crate) async fn reload(call: ApiCall) -> ApiResult {
     let files = Arc::clone(&call.host.reload);
-    files.reload().await.map_err(|error| ApiError::failed(error.to_string()))?;
+    files.reload().await?;
     Ok(Answer::empty())
 }

@@ -7,7 +7,7 @@ use weft_model::acl::AccessLevel;
 use weft_model::catalog::Service;
 use weft_model::command::Target;
 use weft_model::registration::{CheckBody, ServiceDefinition};
-use weft_model::{Command, Faults, NodeName, ServiceId};
+use weft_model::{Command, ErrorCode, NodeName, ServiceId};
 use weft_policy::patch::Patch;
 use weft_state::StateView;
 
@@ -78,7 +78,7 @@ pub(crate) async fn service(call: ApiCall) -> ApiResult {
 }
 
 fn unknown(id: &ServiceId) -> ApiError {
-    ApiError::not_found(format!("{}: {id}", weft_model::ErrorCode::UnknownService))
+    ApiError::not_found(format!("{}: {id}", ErrorCode::UnknownService))
 }
 
 /// Registers or replaces a service instance with its checks and, if requested, its sidecar.
@@ -130,7 +130,7 @@ async fn register(
 
     let agent = &call.host.agent;
     let token = if definition.token.is_empty() { call.token.clone() } else { definition.token.clone() };
-    let refuse = |faults: Faults| ApiError::bad_request(faults.to_string());
+    let refuse = ApiError::bad_document;
     let mut registration =
         definition.into_registration(&agent.node, agent.sidecar_ports, replace_checks).map_err(refuse)?;
     restrictions::check_registration_size(&StateView::new(&call.host.store.current()), &registration)
@@ -171,9 +171,11 @@ pub(super) fn refuse_script(call: &ApiCall, check: &CheckBody) -> Result<(), Api
     if call.host.agent.remote_scripts || check.command().is_empty() {
         return Ok(());
     }
-    Err(ApiError::failed(
+    Err(ApiError::of(
+        ErrorCode::Unsupported,
         "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true",
-    ))
+    )
+    .field("Args"))
 }
 
 /// Deregisters a service instance, its checks, and the sidecar registered with it.

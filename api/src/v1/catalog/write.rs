@@ -52,7 +52,7 @@ pub(crate) async fn register(call: ApiCall) -> ApiResult {
     let outcome = call.propose(command).await;
     outcome.map_err(|refusal| {
         if refusal.code() == Some(ErrorCode::MissingService) {
-            ApiError::failed(format!("failed inserting check: {refusal}"))
+            ApiError::of(ErrorCode::MissingService, format!("failed inserting check: {refusal}")).field("ServiceID")
         } else {
             refusal
         }
@@ -67,7 +67,7 @@ fn refuse_reserved(call: &ApiCall, registration: &Registration) -> Result<(), Ap
         return Ok(());
     }
     match node_name::reserved(&view, &registration.node) {
-        Some(text) => Err(ApiError::failed(format!("failed inserting node: {text}"))),
+        Some(text) => Err(ApiError::of(ErrorCode::Conflict, format!("failed inserting node: {text}")).field("Node")),
         None => Ok(()),
     }
 }
@@ -77,7 +77,7 @@ pub(crate) async fn deregister(call: ApiCall) -> ApiResult {
     let request: DeregisterRequest = call.decode()?;
     call.check_datacenter(&request.datacenter)?;
     if request.node.is_empty() {
-        return Err(ApiError::failed("Must provide node"));
+        return Err(ApiError::invalid("Node", "Must provide node"));
     }
     let own = call.scope.or_field(&request.namespace)?;
     let target = match (request.service_id.as_str(), request.check_id.as_str()) {

@@ -35,7 +35,7 @@ pub(crate) fn roots(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 /// Returns the CA's configuration. It has no secrets, except those for Vault with `acl.reveal_secrets`; the route needs
 /// `operator:write`.
 pub(crate) fn configuration(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
-    let ca = view.ca().ok_or_else(|| ApiError::failed("CA is uninitialized"))?;
+    let ca = view.ca().ok_or_else(|| ApiError::unavailable("CA is uninitialized"))?;
     let agent = &call.host.agent;
     if agent.reveals_secrets
         && ca.value.config.is_vault()

@@ -36,7 +36,7 @@ pub(crate) fn matching(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let by_source = match required(call, "by")? {
         "source" => true,
         "destination" => false,
-        _ => return Err(ApiError::failed("'by' parameter must be one of 'source' or 'destination'")),
+        _ => return Err(ApiError::invalid("by", "'by' parameter must be one of 'source' or 'destination'")),
     };
     required(call, "name")?;
     let mut matches: Vec<(String, IntentionRows)> = Vec::new();
@@ -61,7 +61,7 @@ pub(crate) fn check(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let destination = required(call, "destination")?;
     let source_type = call.query.text("source-type");
     if !matches!(source_type, "" | "consul") {
-        return Err(ApiError::failed(format!("unsupported SourceType: {source_type:?}")));
+        return Err(ApiError::invalid("source-type", format!("unsupported SourceType: {source_type:?}")));
     }
     let source = service(call, "source", source)?;
     let destination = service(call, "destination", destination)?;

@@ -3,11 +3,11 @@
 use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
-use weft_model::Command;
 use weft_model::catalog::Meta;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::intention::{Action, Intention};
 use weft_model::names::{WILDCARD, namespace};
+use weft_model::{Command, Faults};
 use weft_state::StateView;
 
 use super::authorize;
@@ -60,9 +60,9 @@ pub(crate) struct IntentionRequest {
 pub(crate) async fn create(call: ApiCall) -> ApiResult {
     // Consul responds with 500, not 400, if it cannot decode this request body.
     let request = body::decode::<IntentionRequest>(&call.body, "Failed to decode request body")
-        .map_err(|refusal| ApiError::failed(refusal.text))?;
+        .map_err(|refusal| refusal.plain_status(http::StatusCode::INTERNAL_SERVER_ERROR))?;
     if !matches!(&request.id, Value::Null) && request.id != "" {
-        return Err(ApiError::failed("ID must be empty when creating a new intention"));
+        return Err(ApiError::invalid("ID", "ID must be empty when creating a new intention"));
     }
 
     let id = Uuid::new_v4().to_string();
@@ -128,7 +128,7 @@ fn id(call: &ApiCall) -> Result<&str, &'static str> {
 }
 
 fn lookup_failed(text: &str) -> ApiError {
-    ApiError::failed(format!("Intention lookup failed: {text}"))
+    ApiError::invalid("intention_id", format!("Intention lookup failed: {text}"))
 }
 
 impl IntentionRequest {
@@ -149,12 +149,7 @@ impl IntentionRequest {
             "deny" => Some(Action::Deny),
             _ => None,
         };
-        let faults = self.faults(action);
-        if !faults.is_empty() {
-            let noun = if faults.len() == 1 { "error" } else { "errors" };
-            let lines: String = faults.iter().map(|fault| format!("\n\t* {fault}")).collect();
-            return Err(ApiError::failed(format!("{} {noun} occurred:{lines}\n\n", faults.len())));
-        }
+        self.faults(action).into_result().map_err(ApiError::invalid_document)?;
 
         Ok(IntentionWrite {
             source: self.source_name.into(),
@@ -167,39 +162,39 @@ impl IntentionRequest {
     }
 
     /// Everything that is invalid in the request, in Consul's words.
-    fn faults(&self, action: Option<Action>) -> Vec<String> {
-        let mut faults = Vec::new();
+    fn faults(&self, action: Option<Action>) -> Faults {
+        let mut faults = Faults::default();
         for (field, name) in [("SourceName", &self.source_name), ("DestinationName", &self.destination_name)] {
             if name.is_empty() {
-                faults.push(format!("{field} must be set"));
+                faults.list_at(field, format!("{field} must be set"));
             } else if !namespace::is_wildcard(name) && name.contains('*') {
-                faults.push(format!("{field}: wildcard character '*' cannot be used with partial values"));
+                faults.list_at(field, format!("{field}: wildcard character '*' cannot be used with partial values"));
             }
         }
         for (field, namespace) in [("SourceNS", &self.source_ns), ("DestinationNS", &self.destination_ns)] {
             if namespace != WILDCARD
                 && let Err(why) = namespace::check(namespace)
             {
-                faults.push(format!("{field}: {why}"));
+                faults.list_at(field, format!("{field}: {why}"));
             }
         }
 
         if action.is_none() {
-            faults.push("Action must be set to 'allow' or 'deny'".into());
+            faults.list_at("Action", "Action must be set to 'allow' or 'deny'");
         }
         if !matches!(self.source_type.as_str(), "" | "consul") {
-            faults.push("SourceType must be set to 'consul'".into());
+            faults.list_at("SourceType", "SourceType must be set to 'consul'");
         }
 
         if self.meta.len() > 64 {
-            faults.push("Meta exceeds maximum element count 64".into());
+            faults.list_at("Meta", "Meta exceeds maximum element count 64");
         }
         for (key, value) in &self.meta {
             if key.len() > 128 {
-                faults.push(format!("Meta key {key:?} exceeds maximum length 128"));
+                faults.list_at("Meta", format!("Meta key {key:?} exceeds maximum length 128"));
             }
             if value.len() > 512 {
-                faults.push(format!("Meta value for key {key:?} exceeds maximum length 512"));
+                faults.list_at("Meta", format!("Meta value for key {key:?} exceeds maximum length 512"));
             }
         }
         faults

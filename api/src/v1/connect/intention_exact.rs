@@ -7,7 +7,7 @@ use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions, Source};
 use weft_model::decode::DefaultPartition;
 use weft_model::intention::{Action, Permission};
-use weft_model::{Command, Faults, ServiceName};
+use weft_model::{Command, ErrorCode, Faults, ServiceName};
 use weft_state::StateView;
 
 use super::authorize;
@@ -92,7 +92,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
     if !request.meta.is_empty() {
         faults.add("Meta", "must not be specified: it belongs to the service-intentions config entry");
     }
-    faults.into_result().map_err(|faults| ApiError::failed(faults.to_string()))?;
+    faults.into_result().map_err(ApiError::invalid_document)?;
     check_audit(&call, &write, request.audit)?;
     call.propose(Command::IntentionUpsert(Box::new(write))).await?;
     Ok(Answer::json(true))
@@ -119,7 +119,7 @@ pub(super) fn check_size(call: &ApiCall, write: &IntentionWrite) -> Result<(), A
         permissions: write.permissions.clone(),
         ..Source::default()
     });
-    weft_mesh::restrictions::check_size(&entry.into()).map_err(ApiError::oversized)
+    weft_mesh::restrictions::check_size(&entry.into()).map_err(ApiError::bad_document)
 }
 
 /// Refuses a write that would begin or end the audit mode of an intention: only writes of the config entry do so. A
@@ -133,10 +133,14 @@ pub(super) fn check_audit(call: &ApiCall, write: &IntentionWrite, audit: bool) -
     let is = if audit { "is not" } else { "is" };
     let source = &write.source;
     let destination = &write.destination;
-    Err(ApiError::failed(format!(
-        "the intention {source} => {destination} {is} in audit mode: change Audit in the service-intentions config \
+    Err(ApiError::of(
+        ErrorCode::Conflict,
+        format!(
+            "the intention {source} => {destination} {is} in audit mode: change Audit in the service-intentions config \
          entry {destination}"
-    )))
+        ),
+    )
+    .field("Audit"))
 }
 
 /// Deletes an intention. Succeeds if it does not exist.

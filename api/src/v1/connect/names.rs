@@ -12,13 +12,13 @@ use crate::error::ApiError;
 pub(crate) fn required<'a>(call: &'a ApiCall, name: &str) -> Result<&'a str, ApiError> {
     match call.query.get(name) {
         Some(value) if !value.is_empty() => Ok(value),
-        Some(_) | None => Err(ApiError::failed(format!("required query parameter '{name}' not set"))),
+        Some(_) | None => Err(ApiError::invalid(name, format!("required query parameter '{name}' not set"))),
     }
 }
 
 /// Parses `name`, `namespace/name` or `partition/namespace/name`. The only partition is `default`.
 pub(crate) fn service(call: &ApiCall, parameter: &str, text: &str) -> Result<ServiceName, ApiError> {
-    let refuse = |reason: &str| ApiError::failed(format!("{parameter} {text:?} is invalid: {reason}"));
+    let refuse = |reason: &str| ApiError::invalid(parameter, format!("{parameter} {text:?} is invalid: {reason}"));
     if text.starts_with("peer:") {
         return Err(refuse("cannot specify a peer here"));
     }

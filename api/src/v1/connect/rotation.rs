@@ -78,14 +78,14 @@ async fn change(call: &ApiCall, change: RootChange) -> ApiResult {
 fn refused(error: AuthorityError) -> ApiError {
     match error {
         AuthorityError::Invalid(why) => ApiError::bad_request(why),
-        AuthorityError::Unavailable(why) => ApiError::failed(why),
+        AuthorityError::Unavailable(why) => ApiError::unavailable(why),
     }
 }
 
 /// Answers with the phase of the CA rotation, the role of each root, and who still lacks the staged one.
 fn describe(call: &ApiCall, distribution: Option<RootDistribution>) -> ApiResult {
     let ca = StateView::new(&call.host.store.current()).ca();
-    let ca = ca.ok_or_else(|| ApiError::failed("CA is uninitialized"))?.value;
+    let ca = ca.ok_or_else(|| ApiError::unavailable("CA is uninitialized"))?.value;
     let retention = rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
 
     let row = |root: &CaRoot| RootRow {

@@ -30,9 +30,9 @@ pub(crate) const KINDS: &[&str] = &["", "ingress-gateway"];
 /// Returns the upstreams and downstreams of a service or an ingress gateway.
 pub(crate) fn topology(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let name = call.path_name("Missing service name")?;
-    let kind = call.query.get("kind").ok_or_else(|| ApiError::bad_request("Missing service kind"))?;
+    let kind = call.query.get("kind").ok_or_else(|| ApiError::bad_request("Missing service kind").field("kind"))?;
     if !KINDS.contains(&kind) {
-        return Err(ApiError::bad_request(format!("Unsupported service kind {kind:?}")));
+        return Err(ApiError::bad_request(format!("Unsupported service kind {kind:?}")).field("kind"));
     }
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
 

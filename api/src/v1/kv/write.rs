@@ -1,7 +1,7 @@
 //! Writes and deletes keys.
 
 use bytes::Bytes;
-use weft_model::{Command, KvOp, KvVerb, SessionId};
+use weft_model::{Command, ErrorCode, KvOp, KvVerb, SessionId};
 
 use super::refuse_conflicts;
 use crate::answer::{Answer, ApiResult};
@@ -19,7 +19,7 @@ pub(crate) async fn put(call: ApiCall) -> ApiResult {
     let verb = match (number(&call, "cas")?, call.query.get("acquire"), call.query.get("release")) {
         (Some(index), ..) => KvVerb::Cas { index },
         (None, Some(session), _) => KvVerb::Lock { session: locker(session)? },
-        (None, None, Some("")) => return Err(ApiError::failed("missing session")),
+        (None, None, Some("")) => return Err(ApiError::invalid("release", "missing session")),
         (None, None, Some(session)) => match SessionId::parse(session) {
             Ok(session) => KvVerb::Unlock { session },
             // An invalid session ID holds no lock, so there is none to release.
@@ -50,12 +50,12 @@ async fn write(call: &ApiCall, op: KvOp) -> ApiResult {
 }
 
 fn number(call: &ApiCall, name: &str) -> Result<Option<u64>, ApiError> {
-    call.query.get(name).map(|text| go_uint(text).map_err(ApiError::failed)).transpose()
+    call.query.get(name).map(|text| go_uint(text).map_err(|why| ApiError::invalid(name, why))).transpose()
 }
 
 fn locker(session: &str) -> Result<SessionId, ApiError> {
     if session.is_empty() {
-        return Err(ApiError::failed("missing session"));
+        return Err(ApiError::invalid("acquire", "missing session"));
     }
-    SessionId::parse(session).map_err(ApiError::failed)
+    SessionId::parse(session).map_err(|why| ApiError::of(ErrorCode::InvalidUuid, why).field("acquire"))
 }

@@ -22,7 +22,8 @@ pub(crate) fn configuration(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
 
 /// Replaces the autopilot configuration. Omitted fields get their defaults.
 pub(crate) async fn configure(call: ApiCall) -> ApiResult {
-    let invalid = |why: String| ApiError::bad_request(format!("Bad request: Error parsing cas value: {why}"));
+    let invalid =
+        |why: String| ApiError::bad_request(format!("Bad request: Error parsing cas value: {why}")).field("cas");
     let cas = call.query.get("cas").map(go_uint).transpose().map_err(invalid)?;
     let mut document = call.json(PARSE_FAILED)?;
     if let Some(fields) = document.as_object_mut() {

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use weft_model::ServiceName;
 use weft_model::names::parse_uuid;
 use weft_model::prepared_query::PreparedQuery;
-use weft_model::{Command, SessionId};
+use weft_model::{Command, ErrorCode, SessionId};
 use weft_state::StateView;
 
 use super::authorize;
@@ -41,10 +41,10 @@ pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 pub(crate) async fn create(call: ApiCall) -> ApiResult {
     let (named, mut query) = request(&call)?;
     if !named.is_empty() {
-        return Err(ApiError::failed("ID must be empty when creating a new prepared query"));
+        return Err(ApiError::invalid("ID", "ID must be empty when creating a new prepared query"));
     }
     query.id = Uuid::new_v4();
-    query.validate().map_err(ApiError::failed)?;
+    query.validate().map_err(ApiError::rejected)?;
     authorize::write(&call, &query)?;
     let id = query.id.to_string();
     call.propose(Command::QueryCreate(Box::new(query))).await?;
@@ -55,7 +55,7 @@ pub(crate) async fn create(call: ApiCall) -> ApiResult {
 pub(crate) async fn update(call: ApiCall) -> ApiResult {
     let (_, mut query) = request(&call)?;
     query.id = id(&call, "Prepared Query lookup failed: ")?;
-    query.validate().map_err(ApiError::failed)?;
+    query.validate().map_err(ApiError::rejected)?;
     authorize::write(&call, &query)?;
     authorize::write_former(&call, query.id)?;
     call.propose(Command::QueryUpdate(Box::new(query))).await?;
@@ -71,7 +71,10 @@ pub(crate) async fn delete(call: ApiCall) -> ApiResult {
 }
 
 fn id(call: &ApiCall, prefix: &str) -> Result<Uuid, ApiError> {
-    parse_uuid(&call.rest).map_err(|error| ApiError::failed(format!("{prefix}failed prepared query lookup: {error}")))
+    parse_uuid(&call.rest).map_err(|error| {
+        ApiError::of(ErrorCode::InvalidUuid, format!("{prefix}failed prepared query lookup: {error}"))
+            .field(call.path_field())
+    })
 }
 
 /// Parses the request body. Returns its `ID` field and the prepared query.
@@ -96,7 +99,9 @@ fn request(call: &ApiCall) -> Result<(String, PreparedQuery), ApiError> {
     let mut query: PreparedQuery = body::decode_value(document, DECODE_FAILED)?;
     query.service.service = ServiceName::new(&call.scope.or_field(&namespace)?, query.service.service.as_str());
     if !session.is_empty() {
-        let session = parse_uuid(&session).map_err(|error| ApiError::failed(format!("invalid session: {error}")))?;
+        let session = parse_uuid(&session).map_err(|error| {
+            ApiError::of(ErrorCode::InvalidUuid, format!("invalid session: {error}")).field("Session")
+        })?;
         query.session = Some(SessionId(session));
     }
     Ok((id, query))

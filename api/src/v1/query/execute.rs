@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use rand::seq::SliceRandom as _;
+use weft_model::ErrorCode;
 use weft_model::catalog::Indexed;
 use weft_model::go_text;
 use weft_model::prepared_query::{PreparedQuery, ServiceQuery};
@@ -88,14 +89,14 @@ pub(crate) fn explain(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 }
 
 fn resolve(call: &ApiCall, view: &StateView<'_>) -> Result<Option<Indexed<PreparedQuery>>, ApiError> {
-    view.resolve_query(&call.rest, SEGMENT).map_err(ApiError::failed)
+    view.resolve_query(&call.rest, SEGMENT).map_err(|why| ApiError::of(ErrorCode::Invalid, why))
 }
 
 fn limit(call: &ApiCall) -> Result<Option<usize>, ApiError> {
     match call.query.text("limit") {
         "" => Ok(None),
         text => {
-            let limit = go_int(text).map_err(|error| ApiError::failed(format!("Bad limit: {error}")))?;
+            let limit = go_int(text).map_err(|error| ApiError::invalid("limit", format!("Bad limit: {error}")))?;
             Ok(usize::try_from(limit).ok().filter(|limit| *limit > 0))
         }
     }
@@ -106,7 +107,7 @@ fn connect(call: &ApiCall) -> Result<bool, ApiError> {
         "" => Ok(false),
         text => go_text::boolean(text).ok_or_else(|| {
             let parsing = format!("strconv.ParseBool: parsing {text:?}: invalid syntax");
-            ApiError::failed(format!("Error parsing 'connect' value: {parsing}"))
+            ApiError::invalid("connect", format!("Error parsing 'connect' value: {parsing}"))
         }),
     }
 }

@@ -88,8 +88,9 @@ fn hide_unreadable(remembered: &mut Remembered, filter: &AclFilter<'_>) {
 pub(crate) async fn forget(call: ApiCall) -> ApiResult {
     let text = call.query.get("kind").unwrap_or(EdgeKind::Service.as_str());
     let kind = EdgeKind::ALL.into_iter().find(|kind| kind.as_str() == text);
-    let kind = kind
-        .ok_or_else(|| ApiError::bad_request(format!("kind {text:?} is invalid: expected service, host or plain")))?;
+    let kind = kind.ok_or_else(|| {
+        ApiError::bad_request(format!("kind {text:?} is invalid: expected service, host or plain")).field("kind")
+    })?;
 
     if call.query.has("address") || call.flag("joined")? {
         if kind != EdgeKind::Plain || name(&call, "from").is_some() {
@@ -102,10 +103,14 @@ pub(crate) async fn forget(call: ApiCall) -> ApiResult {
         (EdgeKind::Service, Some(from), to) => (from, to),
         (EdgeKind::Host, Some(service), None) | (EdgeKind::Plain, None, Some(service)) => (service, None),
         (EdgeKind::Service | EdgeKind::Host, None, _) => {
-            return Err(ApiError::bad_request("from is missing: expected the service whose calls are forgotten"));
+            return Err(
+                ApiError::bad_request("from is missing: expected the service whose calls are forgotten").field("from")
+            );
         }
         (EdgeKind::Host, Some(_), Some(_)) => {
-            return Err(ApiError::bad_request("to is invalid: all hosts of a service are forgotten together"));
+            return Err(
+                ApiError::bad_request("to is invalid: all hosts of a service are forgotten together").field("to")
+            );
         }
         (EdgeKind::Plain, ..) => {
             return Err(ApiError::bad_request(
@@ -124,7 +129,9 @@ pub(crate) async fn forget(call: ApiCall) -> ApiResult {
 
 /// Forgets the calls without TLS from one address, or from those that have a sidecar now.
 async fn forget_callers(call: &ApiCall) -> ApiResult {
-    let invalid = |text: &str| ApiError::bad_request(format!("address {text:?} is invalid: expected an IP address"));
+    let invalid = |text: &str| {
+        ApiError::bad_request(format!("address {text:?} is invalid: expected an IP address")).field("address")
+    };
     let wanted = call.query.get("address").map(|text| text.parse::<IpAddr>().map_err(|_| invalid(text))).transpose()?;
     let only_joined = call.flag("joined")?;
     let to = name(call, "to");
@@ -177,8 +184,10 @@ pub(crate) fn window(call: &ApiCall) -> Result<Option<Duration>, ApiError> {
     if text.is_empty() {
         return Ok(None);
     }
-    let invalid =
-        || ApiError::bad_request(format!("window {text:?} is invalid: expected a duration such as 12h or 30d"));
+    let invalid = || {
+        ApiError::bad_request(format!("window {text:?} is invalid: expected a duration such as 12h or 30d"))
+            .field("window")
+    };
     parse_window(text).map(Some).ok_or_else(invalid)
 }
 

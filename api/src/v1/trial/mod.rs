@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde_json::Value;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::trial::Trial;
-use weft_model::{Command, GoDuration, ServiceName};
+use weft_model::{Command, ErrorCode, GoDuration, ServiceName};
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, ApiResult};
@@ -93,7 +93,8 @@ pub(super) async fn start(call: &ApiCall, before: Arc<State>, after: State) -> A
     // The ID of a trial is the index at which it was stored.
     let state = call.host.store.current();
     let started = StateView::new(&state).trials().find(|started| *started.value == trial);
-    let id = started.ok_or_else(|| ApiError::failed("another client has ended the trial"))?.create_index;
+    let id =
+        started.ok_or_else(|| ApiError::of(ErrorCode::Conflict, "another client has ended the trial"))?.create_index;
     Ok(Answer::json(report::report(call, &state, id, &trial, &budget).await?))
 }
 
@@ -140,6 +141,8 @@ fn require(call: &ApiCall, trial: &Trial, wanted: AccessLevel) -> Result<(), Api
 
 fn duration(text: &str) -> Result<Duration, ApiError> {
     let duration = GoDuration::parse(text).ok().map(|duration| duration.0);
-    let invalid = || ApiError::bad_request(format!("trial {text:?} is invalid: expected a duration from 1s to 24h"));
+    let invalid = || {
+        ApiError::bad_request(format!("trial {text:?} is invalid: expected a duration from 1s to 24h")).field("trial")
+    };
     duration.filter(|duration| (Duration::from_secs(1)..=DURATION_MAX).contains(duration)).ok_or_else(invalid)
 }

@@ -107,7 +107,7 @@ fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &A
 /// Parses the parameters `max-refused`, `per-pair`, `min-requests` and `primary-only`.
 pub(super) fn budget(call: &ApiCall) -> Result<Budget, ApiError> {
     let invalid = |name: &str, expected: &str| {
-        ApiError::bad_request(format!("{name} {:?} is invalid: expected {expected}", call.query.text(name)))
+        ApiError::bad_request(format!("{name} {:?} is invalid: expected {expected}", call.query.text(name))).field(name)
     };
     let refused_max = call.query.get("max-refused").map_or(Some(Limit::Count(0)), Limit::parse);
     let requests_min = call.query.get("min-requests").map_or(Ok(Budget::REQUESTS_USUAL), go_uint);

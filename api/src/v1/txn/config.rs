@@ -10,6 +10,7 @@ use weft_policy::policy_document;
 use super::request::Op;
 use crate::call::ApiCall;
 use crate::candidate::Target;
+use crate::error::ApiError;
 use crate::v1::config_entry;
 use crate::wire::txn::ConfigRequest;
 
@@ -17,34 +18,38 @@ impl ConfigRequest {
     pub(super) fn into_op(self, call: &ApiCall) -> Op {
         let op = self.parse(&Target::of(call)).and_then(|op| {
             if let ConfigOp::Set { entry, .. } = &op {
-                config_entry::check_destination(call, entry).map_err(|error| error.text)?;
+                config_entry::check_destination(call, entry)?;
             }
             Ok(op)
         });
-        op.map_or_else(|what| Op::unfit(what, true), |op| Op::good(TxnOp::Config(op)))
+        op.map_or_else(|error| Op::refused(error, true), |op| Op::good(TxnOp::Config(op)))
     }
 
     /// Decodes and validates the operation. Permissions are not checked.
-    pub(crate) fn parse(self, target: &Target<'_>) -> Result<ConfigOp, String> {
+    pub(crate) fn parse(self, target: &Target<'_>) -> Result<ConfigOp, ApiError> {
         match self.verb.as_str() {
             "set" => set(target, self.entry, None),
             "cas" => set(target, self.entry, Some(self.index)),
-            "delete" => delete(target, &self.entry, None),
-            "delete-cas" => delete(target, &self.entry, Some(self.index)),
-            verb => Err(format!("unknown Config verb {verb:?}: expected set, cas, delete or delete-cas")),
+            "delete" => delete(target, &self.entry, None).map_err(ApiError::rejected),
+            "delete-cas" => delete(target, &self.entry, Some(self.index)).map_err(ApiError::rejected),
+            verb => Err(ApiError::invalid(
+                "Verb",
+                format!("unknown Config verb {verb:?}: expected set, cas, delete or delete-cas"),
+            )),
         }
     }
 }
 
-fn set(target: &Target<'_>, document: Value, cas: Option<u64>) -> Result<ConfigOp, String> {
+fn set(target: &Target<'_>, document: Value, cas: Option<u64>) -> Result<ConfigOp, ApiError> {
     if let Some(policy) = policy_document::default_policy(&document) {
-        return Ok(ConfigOp::DefaultPolicy { policy: policy.map_err(|faults| faults.to_string())?, cas });
+        return Ok(ConfigOp::DefaultPolicy { policy: policy.map_err(ApiError::invalid_document)?, cas });
     }
-    let entry = config_entry::decode_for(target, document, |_| String::new()).map_err(|error| error.text)?;
+    let entry = config_entry::decode_for(target, document, |_| String::new())?;
     if let Some(certificate) = entry.document::<InlineCertificate>()
         && !config_entry::is_stored(&target.state, &entry)
     {
-        certificates::check_certificate(certificate).map_err(|error| error.to_string())?;
+        certificates::check_certificate(certificate)
+            .map_err(|error| ApiError::invalid("Certificate", error.to_string()))?;
     }
     Ok(ConfigOp::Set { entry: Box::new(entry), cas })
 }

@@ -6,7 +6,6 @@ mod config;
 mod kv;
 pub(crate) mod request;
 
-use http::StatusCode;
 use weft_host::pool::{self, Queue};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::feature::CONDITIONS;
@@ -63,11 +62,11 @@ pub(crate) async fn run(call: ApiCall) -> ApiResult {
 /// Checks a transaction with writes, and proposes it or makes its dry run. Failed operations give 409 with their errors.
 async fn write(call: &ApiCall, ops: Vec<request::Op>) -> ApiResult {
     // As in Consul, errors that make the transaction fail before it runs are returned first, without any other errors.
-    let unfit = ops.iter().enumerate().filter_map(|(op, parsed)| Some(TxnError { op, what: parsed.unfit.clone()? }));
+    let unfit = ops.iter().enumerate().filter_map(|(op, parsed)| Some((op, parsed.unfit.clone()?)));
     let unfit: Vec<_> = unfit.collect();
     if !unfit.is_empty() {
         call.mark_authorized();
-        return Ok(answer(Err(unfit), None));
+        return Ok(failure(unfit, None));
     }
 
     let mut ops: Vec<TxnOp> = ops.into_iter().map(|op| op.op).collect();
@@ -121,7 +120,8 @@ fn is_dry_run(call: &ApiCall) -> Result<bool, ApiError> {
 /// Answers with the plan of a transaction or starts its trial, or answers with the errors that it would have.
 async fn dry_run(call: &ApiCall, ops: &[TxnOp]) -> ApiResult {
     if !ops.iter().all(TxnOp::is_config) {
-        return Err(ApiError::bad_request("dry-run is invalid: expected a transaction of Config operations only"));
+        return Err(ApiError::bad_request("dry-run is invalid: expected a transaction of Config operations only")
+            .field("dry-run"));
     }
     if ops.is_empty() {
         // No operation has needed a permission.
@@ -157,11 +157,14 @@ pub(super) fn answer(outcome: TxnOutcome, read: Option<QueryMeta>) -> Answer {
     match outcome {
         Ok(results) => Answer::json(TxnAnswer { results: Some(Results(results)), errors: None, read }),
         Err(errors) => {
-            let code = errors.first().and_then(|first| weft_model::ErrorCode::of(&first.what));
-            let errors = errors.into_iter().map(Into::into).collect();
-            Answer::json(TxnAnswer::<Results> { results: None, errors: Some(errors), read })
-                .status(StatusCode::CONFLICT)
-                .code(code)
+            failure(errors.into_iter().map(|error| (error.op, ApiError::refused(error.what))).collect(), read)
         }
     }
+}
+
+/// The answer to a transaction whose operations at these positions have failed.
+fn failure(failed: Vec<(usize, ApiError)>, read: Option<QueryMeta>) -> Answer {
+    let error = ApiError::of_operations(&failed);
+    let rows = failed.into_iter().map(|(op, error)| TxnError { op, what: error.text }.into()).collect();
+    Answer::json(TxnAnswer::<Results> { results: None, errors: Some(rows), read }).code(error.code()).failing(error)
 }

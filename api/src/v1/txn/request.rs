@@ -40,7 +40,7 @@ pub(super) struct Op {
     /// Whether an invalid operation was meant as a write: a transaction with a write goes through the Raft log.
     pub(super) writes: bool,
     /// The error of an operation that makes the transaction fail before it runs; `None` if there is none.
-    pub(super) unfit: Option<String>,
+    pub(super) unfit: Option<ApiError>,
 }
 
 impl Op {
@@ -56,8 +56,12 @@ impl Op {
 
     /// An operation that makes the transaction fail before it runs.
     pub(super) fn unfit(what: impl Into<String>, writes: bool) -> Self {
-        let what = what.into();
-        Self { op: TxnOp::Invalid(what.clone()), writes, unfit: Some(what) }
+        Self::refused(ApiError::rejected(what), writes)
+    }
+
+    /// Like [`Self::unfit`], for an error that knows its field.
+    pub(super) fn refused(error: ApiError, writes: bool) -> Self {
+        Self { op: TxnOp::Invalid(error.text.clone()), writes, unfit: Some(error) }
     }
 }
 

@@ -4,18 +4,17 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::response::IntoResponse as _;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HOST, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE};
 use http::request::Parts;
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
+use http::{HeaderMap, Method, Request, Response, Uri, Version};
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use weft_access::Acl;
-use weft_host::forwarded::{Forward, Origin};
+use weft_host::forwarded::{Forward, Origin, Undelivered};
 
 use crate::connection::{RequestError, SendError, Servers};
 use crate::message::{NODE, TOKEN};
@@ -87,7 +86,7 @@ impl Forwarder {
             Ok(response) => response,
             // gRPC clients retry after `UNAVAILABLE`.
             Err(why) if is_grpc => Status::unavailable(why).into_http(),
-            Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, Body::from(why)).into_response(),
+            Err(why) => Undelivered::response(why),
         }
     }
 

@@ -2,11 +2,12 @@
 
 use std::net::IpAddr;
 
-use weft_model::NodeName;
 use weft_model::catalog::Node;
+use weft_model::{ErrorCode, NodeName};
 
 use futures::future::BoxFuture;
-use http::{Extensions, HeaderMap, HeaderName, HeaderValue};
+use http::header::CONTENT_TYPE;
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde::Serialize;
 use weft_http::Body;
 
@@ -96,6 +97,26 @@ impl Origin {
         let (datacenter, rest) = text.split_once(' ')?;
         let (address, agent) = rest.split_once(' ')?;
         Some(Self { datacenter: crate::cut(datacenter), agent: crate::cut(agent), address: address.parse().ok() })
+    }
+}
+
+/// Response extension: this agent could not forward the request, or has lost the answer.
+#[derive(Clone, Copy, Debug)]
+pub struct Undelivered;
+
+impl Undelivered {
+    /// The error response, with Consul's status.
+    #[must_use]
+    pub fn response(why: String) -> http::Response<Body> {
+        let code = ErrorCode::of(&why).filter(|code| matches!(code, ErrorCode::NoLeader | ErrorCode::TimedOut));
+        let code = code.unwrap_or(ErrorCode::Unavailable);
+
+        let mut response = http::Response::new(Body::from(why));
+        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+        response.headers_mut().insert(ErrorCode::HEADER, HeaderValue::from_static(code.name()));
+        response.extensions_mut().insert(Self);
+        response
     }
 }
 

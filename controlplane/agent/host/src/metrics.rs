@@ -1,10 +1,10 @@
 //! The metrics of API requests and writes.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use weft_metrics::{Counter, Metrics, Timer};
-use weft_model::{Command, Timestamp};
+use weft_model::{Command, ErrorCode, Timestamp};
 
 use crate::limits::UsageCache;
 use crate::spans::Spans;
@@ -34,6 +34,15 @@ pub struct ApiMetrics {
     writes: [Timer; WRITES.len()],
     applied: Counter,
     commits: Timer,
+    /// As [`ErrorCode::ALL`].
+    errors: [OnceLock<Counter>; ErrorCode::ALL.len()],
+}
+
+/// Who has caused an error.
+#[derive(Clone, Copy, Debug)]
+pub enum Fault {
+    Caller,
+    Server,
 }
 
 impl ApiMetrics {
@@ -44,6 +53,7 @@ impl ApiMetrics {
             writes: WRITES.map(|name| all.timer(name, vec![])),
             applied: all.counter("raft.apply", vec![]),
             commits: all.timer("raft.commitTime", vec![]),
+            errors: std::array::from_fn(|_| OnceLock::new()),
             spans: Spans::default(),
             started: crate::now(),
             state_usage: UsageCache::default(),
@@ -54,6 +64,17 @@ impl ApiMetrics {
     /// Registers the timer for requests with a method to the route with this pattern.
     pub fn requests(&self, method: &str, pattern: &str) -> Timer {
         self.all.timer("api.http", vec![("method", method.to_owned()), ("path", path(pattern))])
+    }
+
+    /// Counts an error response. All errors with one code have the same `fault`.
+    pub fn error(&self, code: ErrorCode, fault: Fault) {
+        let fault = match fault {
+            Fault::Caller => "caller",
+            Fault::Server => "server",
+        };
+        let register =
+            || self.all.counter("api.errors", vec![("code", code.name().to_owned()), ("fault", fault.to_owned())]);
+        self.errors[code as usize].get_or_init(register).increment();
     }
 
     /// Records the duration of a write, no matter if it was applied, refused or not answered. `area` is the result of

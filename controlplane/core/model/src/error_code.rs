@@ -1,51 +1,154 @@
-//! The codes of the errors on which programs act. The API sends them in the header `X-Weft-Error`.
+//! The codes of the errors on which programs act. The API sends them in a [`Problem`](crate::Problem), and those with a
+//! phrase also in the header `X-Weft-Error` of a plain error.
 //!
-//! Replies of the log, results of transactions and older agents have only a text. So each code has a phrase, which messages
-//! contain by formatting the code, and [`ErrorCode::of`] is the one function that reads it back. Consul's clients and released
-//! versions match the phrases too, so they must keep their bytes.
+//! Replies of the log, results of transactions and older agents have only a text. So a code can have a phrase, which messages
+//! contain by formatting the code, and [`ErrorCode::of`] reads it back. Consul's clients and released versions match the
+//! phrases too, so they must keep their bytes.
 
 use std::fmt;
 
+struct Row {
+    name: &'static str,
+    /// Empty if the messages have no words in common.
+    phrase: &'static str,
+    title: &'static str,
+    fix: &'static str,
+}
+
 macro_rules! codes {
-    ($($code:ident $name:literal $phrase:literal,)*) => {
+    ($($code:ident $name:literal $phrase:literal $title:literal $fix:literal,)*) => {
         /// Why a request has failed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum ErrorCode { $($code,)* }
 
-        /// The name and the phrase of each code, in the order of the variants.
-        const CODES: &[(ErrorCode, &str, &str)] = &[$((ErrorCode::$code, $name, $phrase),)*];
+        impl ErrorCode {
+            /// The codes in the order of the variants.
+            pub const ALL: &[Self] = &[$(Self::$code,)*];
+        }
+
+        const ROWS: &[Row] = &[$(Row { name: $name, phrase: $phrase, title: $title, fix: $fix },)*];
     };
 }
 
+// Sorted by HTTP status. The first code of each status is its general one.
 codes! {
-    NoLeader "no-leader" "No cluster leader",
-    TimedOut "timed-out" "timed out",
-    DiskFull "disk-full" "the disk of this agent is full",
-    TooEarly "feature-level" "feature level",
-    Unsupported "unsupported" "does not support",
-    AclDisabled "acl-disabled" "ACL support disabled",
-    AclNotFound "acl-not-found" "ACL not found",
-    Denied "permission-denied" "Permission denied",
-    Bootstrapped "acl-bootstrapped" "Permission denied: ACL bootstrap no longer allowed",
-    UnknownTemplate "unknown-templated-policy" "no such ACL templated policy",
-    UnknownPath "unknown-path" "Invalid URL path",
-    UnknownKind "unknown-kind" "invalid config entry kind",
-    UnknownService "unknown-service" "unknown service ID",
-    MissingService "missing-service" "Missing service registration",
-    NotFound "not-found" "not found",
-    InvalidUuid "invalid-uuid" "UUID must be 36 characters",
-    DuplicateIntention "duplicate-intention" "duplicate intention found",
-    StaleIndex "stale-index" "index is stale",
-    ChangedAgain "changed-again" "was changed again in revision",
+    Invalid "invalid-request" "" "The request is invalid"
+        "Correct what the detail names, and send the request again.",
+    InvalidUuid "invalid-uuid" "UUID must be 36 characters" "An ID is not a UUID"
+        "Give the full ID, as the list of these objects shows it.",
+    UnknownKind "unknown-kind" "invalid config entry kind" "The kind of config entry is unknown"
+        "Check the spelling of the kind, and the version of the servers.",
+    UnknownTemplate "unknown-templated-policy" "no such ACL templated policy" "The templated policy is unknown"
+        "Choose one of `weft acl templated-policy list`.",
+    UnknownDatacenter "unknown-datacenter" "No path to datacenter" "The datacenter is unknown"
+        "Choose one of `weft catalog datacenters`.",
+    Unsupported "unsupported" "does not support" "The feature is unsupported or turned off"
+        "Leave it out, or turn it on in the agent's configuration.",
+    TooEarly "feature-level" "feature level" "Some servers are too old for the request"
+        "Upgrade all servers.",
+    AclDisabled "acl-disabled" "ACL support disabled" "ACLs are disabled"
+        "Set `acl.enabled` in the configuration of the agents.",
+    Denied "permission-denied" "Permission denied" "The request is not permitted"
+        "Use a token with the permission, or add it to a policy of this token.",
+    AclNotFound "acl-not-found" "ACL not found" "The token is unknown or has expired"
+        "Log in again, or use another token.",
+    Bootstrapped "acl-bootstrapped" "Permission denied: ACL bootstrap no longer allowed" "ACLs are bootstrapped already"
+        "Use the management token, or reset the bootstrap.",
+    LoginRefused "login-refused" "" "The auth method refuses the credential"
+        "Get a new credential, and compare its claims with the auth method.",
+    Blocked "blocked" "" "The agent does not serve this client or path"
+        "Use another agent, or change its `http_config`.",
+    NotFound "not-found" "not found" "The object does not exist"
+        "Check its name, namespace and datacenter.",
+    UnknownPath "unknown-path" "Invalid URL path" "The endpoint does not exist"
+        "Check the path, and the version of the agent.",
+    UnknownService "unknown-service" "unknown service ID" "This agent has no such service"
+        "Ask the agent with which the service is registered.",
+    WrongMethod "method-not-allowed" "" "The endpoint does not take this method"
+        "Use a method of the header `Allow`.",
+    SlowBody "body-timeout" "" "The body did not arrive in time"
+        "Send the request again.",
+    Conflict "conflict" "" "The request conflicts with stored data"
+        "Change the request, or first change the object that the detail names.",
+    AlreadyExists "already-exists" "" "The name or ID is taken"
+        "Update the existing object, or choose another name.",
+    DuplicateIntention "duplicate-intention" "duplicate intention found" "The intention exists already"
+        "Replace it with `PUT /v1/connect/intentions/exact`.",
+    MissingReference "missing-reference" "" "The request refers to an object that does not exist"
+        "Create that object first, or correct its name.",
+    MissingService "missing-service" "Missing service registration" "The service of a check is not registered"
+        "Register the service first.",
+    StaleIndex "stale-index" "index is stale" "The object has changed since it was read"
+        "Read it again, and repeat the change.",
+    ChangedAgain "changed-again" "was changed again in revision" "A later revision has changed the same object"
+        "Roll back that revision first, or overwrite it.",
+    BrokenInvariant "broken-invariant" "" "The write would break an invariant"
+        "Change the write, or name the invariant in `override`.",
+    InvalidConfiguration "invalid-configuration" "" "The agent cannot apply its configuration files"
+        "Correct the files, or restart the agent if the detail says so.",
+    HistoryEnded "history-ended" "" "The history does not reach back that far"
+        "Choose a later index or time.",
+    LocksOutCallers "locks-out-callers" "" "The write may lock out remembered callers"
+        "Allow the callers that the notices name, or leave out `keep-callers`.",
+    TooLarge "too-large" "" "The request is too large"
+        "Split it, or raise the agent's `limits`.",
+    UnsupportedFormat "unsupported-format" "" "The format is turned off"
+        "Ask for another format, or turn this one on.",
+    JoinFailed "join-failed" "" "The agent or cluster to join refuses or does not answer"
+        "Check the address or token, and the network in between.",
+    Busy "busy" "" "Too many such requests are open"
+        "Close some, or try again later.",
+    RateLimited "rate-limited" "rate limit exceeded" "The request exceeds a rate limit"
+        "Wait as `Retry-After` says, or raise `limits.request_limits`.",
+    Internal "internal" "" "The agent has failed"
+        "Read the agent's log.",
+    Unavailable "unavailable" "" "The request cannot be served at the moment"
+        "Try again. A write may have been applied.",
+    NoLeader "no-leader" "No cluster leader" "The servers have no leader"
+        "Try again, or read with `stale`. `weft status` shows the servers.",
+    TimedOut "timed-out" "timed out" "The servers did not answer in time"
+        "Try again. A write may have been applied.",
+    DiskFull "disk-full" "the disk of this agent is full" "The agent's disk is full"
+        "Free space in its data directory.",
+    QuotaExceeded "quota-exceeded" "state quota exceeded" "The state has reached its quota"
+        "Delete data, or raise `limits.state_max_bytes` on the servers.",
 }
 
 impl ErrorCode {
     pub const HEADER: &str = "x-weft-error";
 
-    /// The value of the header.
+    /// The code as responses have it.
     #[must_use]
     pub fn name(self) -> &'static str {
-        CODES[self as usize].1
+        self.row().name
+    }
+
+    /// What all errors with this code have in common.
+    #[must_use]
+    pub fn title(self) -> &'static str {
+        self.row().title
+    }
+
+    /// What to do about an error with this code.
+    #[must_use]
+    pub fn fix(self) -> &'static str {
+        self.row().fix
+    }
+
+    /// The words by which [`Self::of`] knows the code.
+    #[must_use]
+    pub fn phrase(self) -> Option<&'static str> {
+        Some(self.row().phrase).filter(|phrase| !phrase.is_empty())
+    }
+
+    /// `None` for a code of a later version.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|code| code.name() == name)
+    }
+
+    fn row(self) -> &'static Row {
+        &ROWS[self as usize]
     }
 
     /// The code whose phrase comes first in a message, in any case. Quoted values are users' text, and do not count;
@@ -58,7 +161,8 @@ impl ErrorCode {
         let mut unquoted_parts = text.split('"').step_by(2);
         unquoted_parts.find_map(|part| {
             // Of the phrases that start at the same position, the longest wins.
-            let matches = CODES.iter().filter_map(|(code, _, phrase)| {
+            let matches = Self::ALL.iter().filter_map(|code| {
+                let phrase = code.phrase()?;
                 let start = part.find(&phrase.to_ascii_lowercase())?;
                 let rank = (start, std::cmp::Reverse(phrase.len()));
                 Some((rank, *code))
@@ -71,14 +175,14 @@ impl ErrorCode {
     #[must_use]
     pub fn of_response(header: Option<&[u8]>, text: &str) -> Option<Self> {
         let Some(header) = header else { return Self::of(text) };
-        CODES.iter().find(|(_, name, _)| name.as_bytes() == header).map(|(code, ..)| *code)
+        Self::named(str::from_utf8(header).ok()?)
     }
 }
 
-/// Writes the phrase.
+/// Writes the phrase, or else the title.
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(CODES[*self as usize].2)
+        f.write_str(self.phrase().unwrap_or(self.title()))
     }
 }
 
@@ -93,12 +197,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_code_is_read_from_its_message_and_its_header_and_is_in_the_manual() {
-        let manual = include_str!("../../../../docs/book/reference/consul-programs.md");
-        for (code, name, phrase) in CODES {
-            assert_eq!(ErrorCode::of(&format!("rpc error: {code}: x")), Some(*code));
-            assert_eq!(ErrorCode::of_response(Some(name.as_bytes()), "another text"), Some(*code));
-            assert!(manual.contains(&format!("| `{name}` | {phrase} |")), "{name}");
+    fn each_code_is_read_from_its_phrase_and_its_header() {
+        for code in ErrorCode::ALL {
+            if code.phrase().is_some() {
+                assert_eq!(ErrorCode::of(&format!("rpc error: {code}: x")), Some(*code));
+            }
+            assert_eq!(ErrorCode::of_response(Some(code.name().as_bytes()), "another text"), Some(*code));
         }
         assert_eq!(ErrorCode::of_response(Some(b"of-a-later-version"), "ACL not found"), None);
     }

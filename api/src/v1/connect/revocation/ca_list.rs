@@ -48,7 +48,7 @@ pub(super) async fn revoke(
         None => write(call, requests).await.map_err(|error| error.text),
     };
     written.map_err(|why| {
-        ApiError::failed(format!(
+        ApiError::unavailable(format!(
             "{subject} is deleted, but its certificates are not revoked: {why}. Try again with a global token:{again}"
         ))
     })
@@ -89,7 +89,7 @@ pub(super) async fn put(call: &ApiCall, state: &State, mut requests: Vec<Revocat
 
 /// Adds revocations to the CA and removes the expired ones. The write is a check-and-set, which is retried if it fails.
 async fn write(call: &ApiCall, requests: Vec<RevocationRequest>) -> Result<(), ApiError> {
-    let mut failure = ApiError::failed("CA is uninitialized");
+    let mut failure = ApiError::unavailable("CA is uninitialized");
     for _ in 0..ATTEMPTS_MAX {
         let Some(stored) = StateView::new(&*call.caught_up().await?).ca() else { break };
         let mut ca = weft_model::ca::CaState::clone(&stored.value);

@@ -41,9 +41,9 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
     let wait = Wait::of(&call, "wait")?;
     let duration = if call.query.has("wait") { wait.duration } else { Duration::ZERO };
     let limit = match call.query.get("limit") {
-        Some(text) => text
-            .parse::<usize>()
-            .map_err(|_| ApiError::bad_request(format!("limit {text:?} is invalid: expected a number")))?,
+        Some(text) => text.parse::<usize>().map_err(|_| {
+            ApiError::bad_request(format!("limit {text:?} is invalid: expected a number")).field("limit")
+        })?,
         None => usize::MAX,
     };
 
@@ -252,8 +252,9 @@ pub(crate) async fn in_all_datacenters(call: &ApiCall) -> Result<LocalCertificat
 
 pub(crate) async fn local(call: ApiCall) -> ApiResult {
     let Some(text) = call.query.get("accessor") else { return here(&call).await.map(Answer::json) };
-    let accessor =
-        text.parse().map_err(|_| ApiError::bad_request(format!("accessor {text:?} is invalid: expected a UUID")))?;
+    let accessor = text.parse().map_err(|_| {
+        ApiError::bad_request(format!("accessor {text:?} is invalid: expected a UUID")).field("accessor")
+    })?;
     Ok(Answer::json(held(&*call.caught_up().await?, accessor)))
 }
 

@@ -12,6 +12,7 @@ use weft_agent_link::message::TOKEN;
 use weft_calls::Message;
 use weft_dns::Handler;
 use weft_host::audit::Change;
+use weft_host::forwarded::Undelivered;
 use weft_http::Router;
 use weft_model::Datacenter;
 use weft_model::ErrorCode::Unsupported;
@@ -65,7 +66,7 @@ impl Datacenters {
             async { INTRODUCTION.answer(&bytes(request, INTRODUCTION_MAX).await?, introduce).await.map(Body::from) }
                 .await
         } else if !self.registry().others().contains_key(caller) {
-            return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
+            return Undelivered::response("No path to datacenter".to_owned());
         } else if path.starts_with(MESSAGES) {
             // A forgotten datacenter may still be connected when a new one with other CAs has got its name. Lookups depend
             // on their tokens alone.

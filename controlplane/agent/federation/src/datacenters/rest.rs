@@ -11,7 +11,7 @@ use hyper::body::Body as _;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 use weft_agent_link::forward::{KEPT_MAX, add_default_token, remove_default_token};
-use weft_host::forwarded::{FOR_PRIMARY, Forward as _, FromDatacenter, REPLICATED};
+use weft_host::forwarded::{FOR_PRIMARY, Forward as _, FromDatacenter, REPLICATED, Undelivered};
 use weft_http::Router;
 use weft_model::Datacenter;
 
@@ -31,7 +31,7 @@ impl Datacenters {
     /// Forwards an HTTP request to the datacenter `name`, within the concurrency limit for its kind of request.
     pub(super) async fn forward(self, name: Datacenter, request: Request<Body>) -> Response<Body> {
         let Some(link) = self.link(&name) else {
-            return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
+            return Undelivered::response("No path to datacenter".to_owned());
         };
 
         let is_blocking_parameter =
