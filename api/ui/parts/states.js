@@ -27,7 +27,7 @@ export function shown(answer, view) {
  * @param {import('../api.js').ApiError} error
  * @param {import('../api.js').Request} request
  */
-export function problem({ status, message, code }, request) {
+export function problem({ status, message, code, fix, permission }, request) {
   const endpoint = request.url.split('?')[0];
   if (status === 404 && /^\/v1\/weft\/[a-z/]+$/.test(endpoint)) return olderServer(endpoint);
   if (status === 403 && code === 'acl-not-found') {
@@ -36,9 +36,12 @@ export function problem({ status, message, code }, request) {
       html`<p>The agent does not know this token. It may have expired.</p><button @click=${logOut}>Log out</button>`,
     );
   }
-  const [, Resource, Access, name] = /lacks permission '(\w+):(\w+)'(?: on "((?:[^"\\]|\\.)*)")?/.exec(message) ?? [];
-  if (status === 403 && Resource) return notAllowed({ Resource, Access, Segment: name?.replace(/\\(["\\])/g, '$1') });
-  return note('failing', html`<p class="lines">${message}</p>`);
+  if (status === 403 && permission) {
+    return notAllowed({ Resource: permission.resource, Access: permission.access, Segment: permission.name });
+  }
+  // The fix has names of fields and commands between backticks.
+  const advice = fix?.split('`').map((part, position) => (position % 2 ? html`<code>${part}</code>` : part));
+  return note('failing', html`<p class="lines">${message}</p>${advice && html`<p>${advice}</p>`}`);
 }
 
 /** @param {string} endpoint */

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use http::StatusCode;
-use weft_model::ErrorCode;
+use weft_model::{ErrorCode, Problem};
 
 use crate::connect_error::ConnectError;
 
@@ -17,12 +17,15 @@ pub enum ClientError {
     /// The agent answered with an error status and the message `text`. `index` is the header `X-Consul-Index`, or 0
     /// without one. On a terminal, `sentence` replaces Consul's form of the error, for which scripts search.
     Status {
+        /// The status of the plain error, which is the same with agents of every version.
         status: StatusCode,
         text: String,
         code: Option<ErrorCode>,
         index: u64,
         hint: String,
         sentence: Option<String>,
+        /// `None` from an older agent.
+        problem: Option<Box<Problem>>,
     },
     /// The agent's response could not be written to the output file or to standard output.
     WriteFailed(String),

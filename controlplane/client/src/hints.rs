@@ -1,7 +1,7 @@
 //! Advice for an agent's error responses whose text, which is Consul's, does not say how to fix the problem.
 
 use http::StatusCode;
-use weft_model::ErrorCode;
+use weft_model::{ErrorCode, Problem};
 
 use crate::TokenSource;
 
@@ -25,7 +25,31 @@ pub(super) fn of(target: &str, status: StatusCode, code: Option<ErrorCode>, toke
     }
 }
 
-/// The error of a response and its fix, for a person. `hint` is the result of [`of`].
+/// A problem and its fix, for a person. `hint` is the result of [`of`].
+pub(super) fn sentence_of_problem(problem: &Problem, hint: &str, sent: &TokenSource) -> String {
+    if let Some(permission) = &problem.permission {
+        return denial(&permission.description, sent);
+    }
+
+    let code = ErrorCode::named(&problem.code);
+    if matches!(code, Some(ErrorCode::AclNotFound | ErrorCode::NotFound)) && !hint.is_empty() {
+        return hint.to_owned();
+    }
+
+    // The messages of other errors say what to do, or their fix is about the API instead of the command.
+    let needs_fix = matches!(
+        code,
+        Some(
+            ErrorCode::UnknownDatacenter
+                | ErrorCode::MissingReference
+                | ErrorCode::AlreadyExists
+                | ErrorCode::LoginRefused
+        )
+    );
+    with_advice(&problem.detail, if needs_fix { &problem.fix } else { hint })
+}
+
+/// Like [`sentence_of_problem`], for the plain error of an older agent.
 pub(super) fn sentence(
     status: StatusCode,
     code: Option<ErrorCode>,
@@ -36,20 +60,28 @@ pub(super) fn sentence(
     if code == Some(ErrorCode::Denied)
         && let Some(need) = missing_permission(text)
     {
-        if sent.token.is_none() {
-            return format!("this needs a token with the permission {need}: give one {ANOTHER_TOKEN}.");
-        }
-        return format!(
-            "the token from {} lacks the permission {need}: use another token, or add that to a policy of this one.",
-            sent.source
-        );
+        return denial(need, sent);
     }
     if code == Some(ErrorCode::AclNotFound) && !hint.is_empty() {
         return hint.to_owned();
     }
 
     let text = if text.is_empty() { status.canonical_reason().unwrap_or_default() } else { text };
-    if hint.is_empty() { text.to_owned() } else { format!("{}. {hint}", text.trim_end_matches('.')) }
+    with_advice(text, hint)
+}
+
+fn with_advice(text: &str, advice: &str) -> String {
+    if advice.is_empty() { text.to_owned() } else { format!("{}. {advice}", text.trim_end_matches('.')) }
+}
+
+fn denial(need: &str, sent: &TokenSource) -> String {
+    if sent.token.is_none() {
+        return format!("this needs a token with the permission {need}: give one {ANOTHER_TOKEN}.");
+    }
+    format!(
+        "the token from {} lacks the permission {need}: use another token, or add that to a policy of this one.",
+        sent.source
+    )
 }
 
 /// The permission in Consul's text for a denial, which also has the token's accessor ID or a paragraph on the anonymous token.
@@ -62,6 +94,9 @@ fn forbidden(target: &str, code: Option<ErrorCode>, token_source: &TokenSource) 
     // Consul returns "ACL not found" for all missing ACL objects, not only for tokens.
     let missing = code == Some(ErrorCode::AclNotFound);
     match &token_source.token {
+        _ if code == Some(ErrorCode::NotFound) => {
+            "There is no such ACL object: the \"list\" command shows all.".to_owned()
+        }
         _ if missing && target.contains("/v1/acl/login") => {
             "There is no auth method with this name: \"weft acl auth-method list\" shows all.".to_owned()
         }

@@ -10,16 +10,18 @@ use http_body_util::BodyExt;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use weft_http::Stream;
-use weft_model::ErrorCode;
 use weft_model::names::namespace::FULL_NAMES;
+use weft_model::{ErrorCode, Problem};
 use weft_net::http_client::{self, ResponseBody};
 
-use crate::body::HyperBody;
+use crate::body::{Body, HyperBody};
 use crate::connect_error::ConnectError;
 use crate::failure::plain_io;
 use crate::{Address, Answer, ClientError, Request, hints, notice};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request waits for a rate limit, in all. A shorter timeout of the request shortens it.
+const RATE_LIMIT_PATIENCE: Duration = Duration::from_secs(15);
 const INDEX: &str = "x-consul-index";
 const CHANGE: &str = "x-weft-change";
 const CUT: &str = "x-weft-cut";
@@ -28,7 +30,7 @@ const SINCE: &str = "x-weft-change-since";
 /// Sends the request to the agent and reads the whole response.
 pub(super) async fn exchange(request: &Request<'_>) -> Result<Answer, ClientError> {
     let exchange = async {
-        let response = connect_and_send(request).await?;
+        let response = send_patiently(request).await?;
         let is_filtered = notice::is_filtered(response.headers());
         let (answer, index) = check_status(request, response).await?;
         let body = read_body(request, answer).await?;
@@ -48,7 +50,7 @@ pub(super) async fn download(
     out: &mut (impl Write + Send),
     pause: Duration,
 ) -> Result<u64, ClientError> {
-    let begun = timeout(request.timeout, async { check_status(request, connect_and_send(request).await?).await });
+    let begun = timeout(request.timeout, async { check_status(request, send_patiently(request).await?).await });
     let (mut body, index) = begun.await.unwrap_or_else(|_| Err(timed_out(request, request.timeout)))?;
     loop {
         let Ok(frame) = timeout(pause, body.frame()).await else { return Err(timed_out(request, pause)) };
@@ -58,6 +60,30 @@ pub(super) async fn download(
             out.write_all(&piece).map_err(|error| ClientError::WriteFailed(plain_io(&error)))?;
         }
     }
+}
+
+/// Sends the request, and repeats it while a rate limit refuses it. Such a request has had no effect.
+async fn send_patiently(request: &Request<'_>) -> Result<http::Response<ResponseBody>, ClientError> {
+    let can_repeat = !matches!(request.body, Body::File(_));
+    let mut patience = RATE_LIMIT_PATIENCE.min(request.timeout / 2);
+    loop {
+        let response = connect_and_send(request).await?;
+        match rate_limit_pause(response.headers()) {
+            Some(pause) if can_repeat && pause <= patience => {
+                patience -= pause;
+                tokio::time::sleep(pause).await;
+            }
+            Some(_) | None => return Ok(response),
+        }
+    }
+}
+
+fn rate_limit_pause(headers: &http::HeaderMap) -> Option<Duration> {
+    if headers.get(ErrorCode::HEADER)? != ErrorCode::RateLimited.name() {
+        return None;
+    }
+    let seconds: u64 = headers.get(header::RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
+    Some(Duration::from_secs(seconds.max(1)))
 }
 
 /// Returns the body and the `X-Consul-Index` of an agent's response with status 200; another status is an error.
@@ -89,13 +115,21 @@ async fn check_status(
         return Ok((answer.into_body(), index));
     }
 
-    let header = answer.headers().get(ErrorCode::HEADER).cloned();
-    let text = answer.into_body().collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text).trim().to_owned();
-    let code = ErrorCode::of_response(header.as_ref().map(AsRef::as_ref), &text);
+    let (head, body) = answer.into_parts();
+    let body = body.collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+    let problem = Problem::of_response(head.headers.get(header::CONTENT_TYPE).map(AsRef::as_ref), &body);
+    let (status, text) = match &problem {
+        Some(problem) => (StatusCode::from_u16(problem.plain_status).unwrap_or(status), problem.detail.clone()),
+        None => (status, String::from_utf8_lossy(&body).trim().to_owned()),
+    };
+
+    let code = ErrorCode::of_response(head.headers.get(ErrorCode::HEADER).map(AsRef::as_ref), &text);
     let hint = hints::of(&request.target, status, code, token_source);
-    let sentence = request.client.is_terminal.then(|| hints::sentence(status, code, &text, &hint, token_source));
-    Err(ClientError::Status { status, text, code, index, hint, sentence })
+    let sentence = request.client.is_terminal.then(|| match &problem {
+        Some(problem) => hints::sentence_of_problem(problem, &hint, token_source),
+        None => hints::sentence(status, code, &text, &hint, token_source),
+    });
+    Err(ClientError::Status { status, text, code, index, hint, sentence, problem: problem.map(Box::new) })
 }
 
 async fn read_body(request: &Request<'_>, body: ResponseBody) -> Result<Bytes, ClientError> {
@@ -170,6 +204,9 @@ fn build_request(request: &Request<'_>) -> Result<http::Request<HyperBody>, Clie
     builder = request.headers.iter().fold(builder, |builder, (name, value)| builder.header(name, value));
     if request.headers.iter().all(|(name, _)| name != FULL_NAMES.0) {
         builder = builder.header(FULL_NAMES.0, FULL_NAMES.1);
+    }
+    if request.headers.iter().all(|(name, _)| name != header::ACCEPT) {
+        builder = builder.header(header::ACCEPT, Problem::ACCEPT);
     }
     if let Some(token) = request.client.token() {
         builder = builder.header("X-Consul-Token", token.reveal());

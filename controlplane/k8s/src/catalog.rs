@@ -211,7 +211,7 @@ impl Catalog {
                 Ok(Err(refusals)) => return self.record_refusals(slots, &batch, refusals),
                 Err(error) if !Servers::have_refused(&error) => return Err(error),
                 Err(error) if batch.slots == 1 => {
-                    let refusal = Refusal { op_index: 0, what: error.to_string() };
+                    let refusal = Refusal { op_index: 0, what: error.to_string(), code: None };
                     return self.record_refusals(slots, &batch, vec![refusal]);
                 }
                 // The servers have not said which instance they refuse, so each one is tried alone.

@@ -12,7 +12,7 @@ use rustls_pki_types::pem::PemObject as _;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::net::{TcpListener, TcpSocket};
-use weft_model::ErrorCode;
+use weft_model::{ErrorCode, Problem};
 
 /// The time for a request with its response. A write to weft may wait for the election of a leader.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,6 +34,8 @@ pub enum Error {
         text: String,
         /// The code of an error of weft's API.
         code: Option<ErrorCode>,
+        /// The error as weft's servers describe it, unless they are older.
+        problem: Option<Box<Problem>>,
     },
     /// No response has arrived.
     #[error("{0}")]
@@ -131,13 +133,14 @@ impl Http {
             return Ok(body);
         }
 
-        let text = error_message(&body);
+        let problem = Problem::of_response(head.headers.get(header::CONTENT_TYPE).map(AsRef::as_ref), &body);
+        let text = problem.as_ref().map_or_else(|| error_message(&body), |problem| problem.detail.clone());
         let code = ErrorCode::of_response(head.headers.get(ErrorCode::HEADER).map(AsRef::as_ref), &text);
-        Err(Error::Status { request: request.name(), status: head.status, text, code })
+        Err(Error::Status { request: request.name(), status: head.status, text, code, problem: problem.map(Box::new) })
     }
 }
 
-/// The message of an error response. Kubernetes and the controller wrap it in JSON, and the servers send plain text.
+/// The message of an error response. Kubernetes and the controller wrap it in JSON, and older servers send plain text.
 fn error_message(body: &[u8]) -> String {
     #[derive(Deserialize)]
     struct ErrorBody {

@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
-use weft_model::ErrorCode;
 use weft_model::names::namespace::FULL_NAMES;
 use weft_model::secret::Secret;
+use weft_model::{ErrorCode, Problem};
 
 use crate::http::{Error, Http, Request, encode, unless};
 use crate::lenient;
@@ -37,6 +37,8 @@ struct CurrentServer {
 pub(crate) struct Refusal {
     pub(crate) op_index: usize,
     pub(crate) what: String,
+    #[serde(skip)]
+    pub(crate) code: Option<ErrorCode>,
 }
 
 /// An ACL policy. A list of policies has no rules.
@@ -131,25 +133,47 @@ impl Servers {
             Err(error) => error,
         };
 
-        // With status 409, the body lists the refused operations.
+        if let Error::Status { problem: Some(problem), .. } = &error {
+            let refusals = problem.errors.iter().filter_map(|cause| {
+                Some(Refusal {
+                    op_index: cause.operation?,
+                    what: cause.detail.clone(),
+                    code: ErrorCode::named(&cause.code),
+                })
+            });
+            let refusals: Vec<_> = refusals.collect();
+            return if refusals.is_empty() { Err(error) } else { Ok(Err(refusals)) };
+        }
+
+        // Older servers list the refused operations in a body with status 409.
         if let Error::Status { status: StatusCode::CONFLICT, text, .. } = &error
             && let Ok(failed) = weft_codec::json::from_str::<Failed>(text)
         {
-            return Ok(Err(failed.errors));
+            let with_code = |refusal: Refusal| Refusal { code: ErrorCode::of(&refusal.what), ..refusal };
+            return Ok(Err(failed.errors.into_iter().map(with_code).collect()));
         }
         Err(error)
     }
 
     /// Whether the error of a transaction or a deletion is due to its content, so that other writes may succeed.
     pub(crate) fn have_refused(error: &Error) -> bool {
+        // At the quota, deletions and changes of health pass when they are sent alone.
+        let is_about_content = error.has(ErrorCode::QuotaExceeded)
+            || (error.is(StatusCode::CONFLICT) && !error.has(ErrorCode::StaleIndex))
+            || error.is(StatusCode::INTERNAL_SERVER_ERROR);
         // Status 403 means that the servers do not know the token.
-        error.is(StatusCode::INTERNAL_SERVER_ERROR) || (error.is_refusal() && !error.is(StatusCode::FORBIDDEN))
+        is_about_content || (error.is_refusal() && !error.is(StatusCode::FORBIDDEN))
     }
 
-    /// Sends a write that is safe to retry. Like Consul, the servers use status 500 both for outages and for some refusals.
+    /// Sends a write that is safe to retry. Like Consul, older servers use status 500 both for outages and for some refusals.
     /// That status is returned only if healthy servers give the same error twice; otherwise it becomes `Unreachable`.
     async fn write<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
         let first = match self.send(method, path, body).await {
+            Err(error @ Error::Status { problem: Some(_), .. }) => {
+                let is_outage =
+                    error.is(StatusCode::INTERNAL_SERVER_ERROR) || error.is(StatusCode::SERVICE_UNAVAILABLE);
+                return Err(if is_outage { Error::Unreachable(error.to_string()) } else { error });
+            }
             Err(error) if error.is(StatusCode::INTERNAL_SERVER_ERROR) => error,
             outcome => return outcome,
         };
@@ -174,7 +198,7 @@ impl Servers {
         let CurrentServer { failovers, client } = self.current.lock().clone();
         let request = Request {
             token: self.token.as_ref().map(Secret::reveal),
-            headers: &[FULL_NAMES],
+            headers: &[FULL_NAMES, ("accept", Problem::ACCEPT)],
             ..Request::new(method, path, body)
         };
         let outcome = client.send(request).await;

@@ -45,7 +45,7 @@ pub(super) async fn are_current(servers: &Servers, settings: &Settings) -> bool 
     for role in roles(settings) {
         match servers.get_lenient::<AclPolicy>(&format!("/v1/acl/policy/name/{}_{role}", settings.owner())).await {
             Ok(policy) if !policy.rules.contains(&namespace_rules(role)) => return false,
-            Err(error) if error.is(StatusCode::FORBIDDEN) => return false,
+            Err(error) if error.is(StatusCode::FORBIDDEN) || error.has(ErrorCode::NotFound) => return false,
             Ok(_) | Err(_) => {}
         }
     }
@@ -69,7 +69,9 @@ pub(super) async fn create(management: &Servers, settings: &Settings, role: &str
     match management.put::<IgnoredAny>(&path, &policy(&namespace_rules(role))).await {
         Ok(_) => {}
         // A stored policy stays, and a new one is written without namespaces. The maintenance tries again later.
-        Err(Error::Status { text, code, .. }) if lacks_namespaces(code, &text) => {
+        Err(Error::Status { text, code, problem, .. })
+            if lacks_namespaces(code, problem.is_none().then_some(text.as_str())) =>
+        {
             if stored.is_none() {
                 if settings.mirrors_namespaces() {
                     let remedy = "upgrade the servers, or set connectInject.consulNamespaces.mirroringK8S to false";
@@ -93,6 +95,6 @@ pub(super) async fn create(management: &Servers, settings: &Settings, role: &str
 
 /// Whether a policy was refused because the servers do not support namespaces yet. During their upgrade they send an error
 /// code. The release `f6b08cca` has no code for this error, so only the text identifies it.
-fn lacks_namespaces(code: Option<ErrorCode>, text: &str) -> bool {
-    code == Some(ErrorCode::TooEarly) || text.contains("namespace")
+fn lacks_namespaces(code: Option<ErrorCode>, plain_text: Option<&str>) -> bool {
+    code == Some(ErrorCode::TooEarly) || plain_text.is_some_and(|text| text.contains("namespace"))
 }

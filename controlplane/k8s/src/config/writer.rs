@@ -217,9 +217,7 @@ impl Writer {
         let answer: Value = match self.servers.transact(&operations, &note).await {
             Ok(Ok(answer)) => answer,
             // Somebody has changed an entry since it was read, so the next round may succeed.
-            Ok(Err(refusals))
-                if refusals.iter().any(|refusal| ErrorCode::of(&refusal.what) == Some(ErrorCode::StaleIndex)) =>
-            {
+            Ok(Err(refusals)) if refusals.iter().any(|refusal| refusal.code == Some(ErrorCode::StaleIndex)) => {
                 return Err(Error::Invalid(format!("an entry of {note} has changed while it was written")));
             }
             Ok(Err(refusals)) => {

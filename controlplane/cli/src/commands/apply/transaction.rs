@@ -88,15 +88,25 @@ pub(crate) fn planned(steps: &[Step], plan: &Plan) -> (Vec<Step>, Vec<Step>) {
 
 /// The reasons for which a transaction has failed, each with the position of its step. A condition follows the steps.
 pub(crate) fn errors(error: &ClientError) -> Vec<(usize, String)> {
-    let ClientError::Status { status: StatusCode::CONFLICT, text, .. } = error else { return Vec::new() };
-    let answer: TransactionAnswer = parse(text.as_bytes()).unwrap_or_default();
-    let reason = |error: &ErrorRow| {
-        let position = error.op_index.unwrap_or(usize::MAX);
-        let what = one_line(&error.what);
-        let is_stale = ErrorCode::of(&what) == Some(ErrorCode::StaleIndex);
-        (position, if is_stale { "the entry has changed since the plan was made".to_owned() } else { what })
+    let ClientError::Status { status: StatusCode::CONFLICT, text, problem, .. } = error else { return Vec::new() };
+    let reason = |what: &str, is_stale: bool| {
+        if is_stale { "the entry has changed since the plan was made".to_owned() } else { one_line(what) }
     };
-    answer.errors.iter().flatten().map(reason).collect()
+
+    if let Some(problem) = problem {
+        let causes = problem.errors.iter();
+        return causes
+            .filter_map(|cause| Some((cause.operation?, reason(&cause.detail, cause.has(ErrorCode::StaleIndex)))))
+            .collect();
+    }
+
+    // An older server sends only texts.
+    let answer: TransactionAnswer = parse(text.as_bytes()).unwrap_or_default();
+    let of_row = |row: &ErrorRow| {
+        let is_stale = ErrorCode::of(&row.what) == Some(ErrorCode::StaleIndex);
+        (row.op_index.unwrap_or(usize::MAX), reason(&row.what, is_stale))
+    };
+    answer.errors.iter().flatten().map(of_row).collect()
 }
 
 /// The error for a transaction that has failed, with the entry of each operation that was refused.
