@@ -4,6 +4,7 @@
 use std::fmt;
 
 use http::StatusCode;
+use weft_host::admission::QuotaExceeded;
 use weft_host::documents::catalog::Invalid;
 use weft_host::{AuthorityError, ClusterError, EstablishError, HeartbeatError, ReloadError};
 use weft_model::acl::Permission;
@@ -229,6 +230,12 @@ impl From<ProposeError> for ApiError {
                 Self::unavailable(error.to_string())
             }
         }
+    }
+}
+
+impl From<QuotaExceeded> for ApiError {
+    fn from(error: QuotaExceeded) -> Self {
+        Self::new(StatusCode::INSUFFICIENT_STORAGE, error.to_string())
     }
 }
 

@@ -42,6 +42,7 @@ mod options;
 mod problem;
 mod propose;
 mod query;
+mod rate_limit;
 mod response_cache;
 mod route;
 mod router;

@@ -66,7 +66,11 @@ pub fn agent_limits(state: &State, node: &NodeName, sidecar_ports: (u16, u16)) -
 
 /// The limits of the replicated state, which only a server has.
 pub(crate) async fn of_cluster(host: &Host) -> Vec<Usage> {
-    let measure = || host.metrics.state_usage.get_or_measure(|| of_state(&host.store.current()));
+    let measure = || {
+        let mut all = host.metrics.state_usage.get_or_measure(|| of_state(&host.store.current()));
+        all.extend(host.admission.quota.measure(&host.store));
+        all
+    };
     Queue::Duties.run(measure).await
 }
 

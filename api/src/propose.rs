@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use weft_host::{metrics, pool, sealing};
+use weft_mesh::Notice;
 use weft_model::config_entry::Kind;
 use weft_model::mutant::{self, Mutant};
 use weft_model::{Command, Reply, Topic, TxnError};
@@ -30,6 +31,11 @@ impl ApiCall {
         self.trail.proposing(&command);
         // Check that this datacenter may write the command, and encrypt the secrets in it.
         let command = self.prepare(command)?;
+        if let Some(usage) = self.host.admission.quota.admit(&self.host.store, &command).await? {
+            let warning = format!("{} % of limits.state_max_bytes are in use", usage.percent());
+            self.notices.note(Notice::new("the quota of the state", warning));
+        }
+
         let area = metrics::area(&command);
         let begun = Instant::now();
 

@@ -44,7 +44,7 @@ use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
 use crate::routes::routes;
-use crate::{access, as_of, audit, author, blocking, body, datacenter, source_address};
+use crate::{access, as_of, audit, author, blocking, body, datacenter, rate_limit, source_address};
 
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
@@ -213,6 +213,12 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
         }
         response
     };
+
+    if let Some(excess) = rate_limit::exceeded(&host, route, &query, &request) {
+        let refusal = rate_limit::refusal(excess, request.into_body()).await;
+        timer.record(begun.elapsed());
+        return end_span(refusal.into_response(layout));
+    }
 
     if let Some(datacenter) = datacenter::elsewhere(&host, route, &query, request.extensions()) {
         let response = datacenter::forward(&host, &datacenter, request, layout).await;

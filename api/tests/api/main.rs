@@ -4,6 +4,7 @@
 mod support;
 
 mod accept;
+mod admission;
 mod author;
 mod blocking;
 mod central;

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use weft_access::Acl;
 use weft_api::Limits;
 use weft_checks::{Checks, Runner};
+use weft_host::admission::Admission;
 use weft_host::metrics::ApiMetrics;
 use weft_host::{AgentInfo, Cluster, Host, LocalChecks, Reload, TransparentSidecars};
 use weft_http::Router;
@@ -52,6 +53,7 @@ pub(crate) struct Common {
     pub(crate) tls_listeners: TlsListeners,
     pub(crate) log: Logging,
     pub(crate) limits: Limits,
+    pub(crate) admission: Arc<Admission>,
     /// `check_update_interval`, which a client agent applies when it synchronizes checks with the catalog.
     pub(crate) output_every: Arc<RwLock<Duration>>,
     /// The services and checks of the configuration files, which the agent keeps registered.
@@ -95,6 +97,7 @@ impl Common {
             tls_listeners: listeners.tls.clone(),
             log,
             limits: http_limits(config),
+            admission: Arc::default(),
             output_every: Arc::new(RwLock::new(config.checks.output_every)),
             definitions: Arc::new(RwLock::new(config.definitions.clone())),
             transparent_sidecars: TransparentSidecars::default(),
@@ -103,7 +106,15 @@ impl Common {
             stop: CancellationToken::new(),
         };
         common.transparent_sidecars.set(config.definitions.transparent_sidecars);
+        common.set_admission(config);
         (common, runner)
+    }
+
+    /// Only servers limit requests, so that all agents can share a file.
+    pub(crate) fn set_admission(&self, config: &Config) {
+        if self.config.server {
+            self.admission.configure(config.http.admission);
+        }
     }
 
     /// The `Host` without the parts of a server.
@@ -127,6 +138,7 @@ impl Common {
             event_streams: weft_host::EventStreams::default(),
             change_waits: weft_host::ChangeWaits::default(),
             provers: weft_host::Provers::default(),
+            admission: Arc::clone(&self.admission),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&self.metrics))),
         }
     }

@@ -22,6 +22,7 @@ use tower::ServiceExt as _;
 use tracing::Level;
 use uuid::Uuid;
 use weft_host::access::{AccessControl, AccessOff};
+use weft_host::admission::Admission;
 use weft_host::metrics::ApiMetrics;
 use weft_host::{
     AgentInfo, Authority, AuthorityError, Authorship, AutopilotHealth, Cluster, ClusterError, Contact, HeartbeatError,
@@ -50,6 +51,7 @@ pub(crate) const TRUST_DOMAIN: &str = "11111111-2222-3333-4444-555555555555.cons
 #[derive(Clone)]
 pub(crate) struct Agent {
     pub(crate) router: Router,
+    pub(crate) admission: Arc<Admission>,
     pub(crate) store: Arc<Store>,
     pub(crate) leads: Arc<AtomicBool>,
     /// The time since the last contact with the leader, in milliseconds.
@@ -97,6 +99,7 @@ impl Agent {
             unsealer: None,
             dns_domains: Vec::new(),
         };
+        let admission = Arc::<Admission>::default();
         let host = Host {
             store: Arc::clone(&store),
             mesh: Arc::new(Mesh::new(scope)),
@@ -119,12 +122,14 @@ impl Agent {
             event_streams: weft_host::EventStreams::default(),
             change_waits: weft_host::ChangeWaits::default(),
             provers: weft_host::Provers::default(),
+            admission: Arc::clone(&admission),
             metrics: Arc::new(ApiMetrics::new(Arc::default())),
         };
         store.propose(own_registration()).await.unwrap();
         store.propose(first_ca()).await.unwrap();
         Self {
             router: weft_api::router(host),
+            admission,
             store,
             leads,
             last_contact,

@@ -2,6 +2,7 @@
 //! them. The features implement these traits and the REST API uses them, so neither imports the other.
 
 pub mod access;
+pub mod admission;
 pub mod audit;
 pub mod canary;
 mod datacenters;
@@ -48,6 +49,7 @@ use weft_model::{Author, CheckId, Datacenter, NodeName, ServiceName, Timestamp};
 use weft_state::Store;
 
 use crate::access::AccessControl;
+use crate::admission::Admission;
 use crate::http_settings::RequestLimits;
 use crate::metrics::ApiMetrics;
 pub use datacenters::{DatacenterError, DatacenterLink, Datacenters, OpenCluster, RolloutReader, nearest_first};
@@ -82,6 +84,7 @@ pub struct Host {
     pub event_streams: EventStreams,
     pub change_waits: ChangeWaits,
     pub provers: Provers,
+    pub admission: Arc<Admission>,
     pub metrics: Arc<ApiMetrics>,
 }
 

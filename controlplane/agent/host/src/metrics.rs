@@ -1,11 +1,14 @@
 //! The metrics of API requests and writes.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use weft_metrics::{Counter, Metrics, Timer};
 use weft_model::{Command, ErrorCode, Timestamp};
 
+use crate::admission::Excess;
 use crate::limits::UsageCache;
 use crate::spans::Spans;
 
@@ -36,6 +39,8 @@ pub struct ApiMetrics {
     commits: Timer,
     /// As [`ErrorCode::ALL`].
     errors: [OnceLock<Counter>; ErrorCode::ALL.len()],
+    /// By the limit and its mode.
+    excesses: Mutex<BTreeMap<[&'static str; 2], Counter>>,
 }
 
 /// Who has caused an error.
@@ -54,6 +59,7 @@ impl ApiMetrics {
             applied: all.counter("raft.apply", vec![]),
             commits: all.timer("raft.commitTime", vec![]),
             errors: std::array::from_fn(|_| OnceLock::new()),
+            excesses: Mutex::default(),
             spans: Spans::default(),
             started: crate::now(),
             state_usage: UsageCache::default(),
@@ -75,6 +81,19 @@ impl ApiMetrics {
         let register =
             || self.all.counter("api.errors", vec![("code", code.name().to_owned()), ("fault", fault.to_owned())]);
         self.errors[code as usize].get_or_init(register).increment();
+    }
+
+    /// Counts a request above a rate limit.
+    pub fn excess(&self, excess: &Excess) {
+        let limit_type = excess.limit_type();
+        let mode = excess.mode.name();
+        let register = || {
+            self.all.counter(
+                "rpc.rate_limit.exceeded",
+                vec![("limit_type", limit_type.to_owned()), ("mode", mode.to_owned())],
+            )
+        };
+        self.excesses.lock().entry([limit_type, mode]).or_insert_with(register).increment();
     }
 
     /// Records the duration of a write, no matter if it was applied, refused or not answered. `area` is the result of

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
+use weft_host::admission::{AdmissionSettings, Mode};
 use weft_host::http_settings::{HttpConfig, RequestLimits, Ui};
 use weft_model::{Faults, Session};
 use weft_names::Network;
@@ -27,6 +28,7 @@ pub(super) struct HttpDraft {
     pub(super) session_ttl_min: Option<Duration>,
     pub(super) value_max: Option<usize>,
     pub(super) transaction_max: Option<usize>,
+    pub(super) admission: AdmissionSettings,
     pub(super) head_max: Option<usize>,
     pub(super) blocked: Vec<String>,
     pub(super) writers: Vec<Network>,
@@ -41,6 +43,7 @@ pub(super) struct HttpDraft {
 #[derive(Clone, Debug, Default)]
 pub struct Http {
     pub limits: RequestLimits,
+    pub admission: AdmissionSettings,
     pub front: HttpConfig,
     /// Whether reads of `inline-certificate` entries return the private key.
     pub reveals_certificate_keys: bool,
@@ -85,6 +88,7 @@ pub(super) fn settings(draft: HttpDraft, dev: bool, faults: &mut Faults) -> Http
             value_max_bytes,
             transaction_max_bytes,
         },
+        admission: draft.admission,
         front: HttpConfig { blocked: draft.blocked, writers: draft.writers, headers: draft.headers },
         reveals_certificate_keys: draft.reveals_certificate_keys,
         head_max_bytes: draft.head_max.filter(|bytes| *bytes > 0),
@@ -95,6 +99,15 @@ pub(super) fn settings(draft: HttpDraft, dev: bool, faults: &mut Faults) -> Http
 
 fn above_zero(time: Option<Duration>) -> Option<Duration> {
     time.filter(|time| !time.is_zero())
+}
+
+pub(super) fn rate_mode(value: &Value) -> Result<Mode, String> {
+    let name = read::text(value)?;
+    if name.is_empty() {
+        return Ok(Mode::Disabled);
+    }
+    let mode = [Mode::Disabled, Mode::Permissive, Mode::Enforcing].into_iter().find(|mode| mode.name() == name);
+    mode.ok_or_else(|| format!("expected disabled, permissive or enforcing, found {name:?}"))
 }
 
 /// Path prefixes.

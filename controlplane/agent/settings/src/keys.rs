@@ -184,6 +184,24 @@ const KEYS: &[(&str, Read)] = &[
         set(&mut draft.http_connections_per_client, read::limit(value))
     }),
     ("limits.kv_max_value_size", |draft, value| set(&mut draft.http.value_max, read::count(value))),
+    ("limits.request_limits.mode", |draft, value| {
+        read::into(&mut draft.http.admission.rates.mode, http::rate_mode(value))
+    }),
+    ("limits.request_limits.read_rate", |draft, value| {
+        read::into(&mut draft.http.admission.rates.server.read, read::rate(value))
+    }),
+    ("limits.request_limits.token_read_rate", |draft, value| {
+        read::into(&mut draft.http.admission.rates.client.read, read::rate(value))
+    }),
+    ("limits.request_limits.token_write_rate", |draft, value| {
+        read::into(&mut draft.http.admission.rates.client.write, read::rate(value))
+    }),
+    ("limits.request_limits.write_rate", |draft, value| {
+        read::into(&mut draft.http.admission.rates.server.write, read::rate(value))
+    }),
+    ("limits.state_max_bytes", |draft, value| {
+        read::into(&mut draft.http.admission.state_max_bytes, read::count(value))
+    }),
     ("limits.txn_max_req_len", |draft, value| set(&mut draft.http.transaction_max, read::count(value))),
     ("locality.region", |draft, value| read::into(&mut draft.locality.region, read::text(value))),
     ("locality.zone", |draft, value| read::into(&mut draft.locality.zone, read::text(value))),

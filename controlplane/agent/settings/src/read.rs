@@ -51,6 +51,13 @@ pub(super) fn limit(value: &Value) -> Result<usize, String> {
     }
 }
 
+/// Reads a number of requests per second. 0 and negative numbers mean that there is no limit.
+pub(super) fn rate(value: &Value) -> Result<Option<f64>, String> {
+    let rate = value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|rate| rate.is_finite());
+    let rate = rate.ok_or_else(|| expected("a number of requests per second", value))?;
+    Ok((rate > 0.0).then_some(rate))
+}
+
 /// Reads a duration in Go's syntax: `10s`, `200ms`.
 pub(super) fn duration(value: &Value) -> Result<Duration, String> {
     let written = value.as_str().ok_or_else(|| expected("a duration in quotes, like \"10s\"", value))?;

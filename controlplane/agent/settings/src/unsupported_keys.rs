@@ -84,16 +84,11 @@ const ROWS: &[Row] = &[
     ("http_config.use_cache", any, Accept),
     ("license_path", empty, Note("has no effect: weft needs no licence")),
     ("limits.https_handshake_timeout", empty, Note(BUILT_IN_LIMIT)),
-    (
-        "limits.request_limits",
-        is_not_enforcing,
-        Refusal("request rate limits are not supported: set them in a proxy in front, and remove this key"),
-    ),
     ("limits.rpc_client_timeout", empty, Note(BUILT_IN_LIMIT)),
     ("limits.rpc_handshake_timeout", empty, Note(BUILT_IN_LIMIT)),
     ("limits.rpc_max_burst", empty, Note(BUILT_IN_LIMIT)),
     ("limits.rpc_max_conns_per_client", empty, Note("has no effect: an agent keeps one connection to each server")),
-    ("limits.rpc_rate", empty, Note("has no effect: requests to servers are not rate-limited")),
+    ("limits.rpc_rate", empty, Note("has no effect: set limits.request_limits on the servers")),
     ("partition", is_default, Refusal(ENTERPRISE)),
     ("peering.test_allow_peer_registrations", empty, Note("has no effect: only peers write imported services")),
     ("performance.grpc_keepalive_interval", empty, Note(BUILT_IN_LIMIT)),
@@ -236,11 +231,6 @@ fn is_switched_off(value: &Value) -> bool {
     empty(value) || in_block(value, "enabled").is_none_or(empty)
 }
 
-/// In Consul's permissive mode, requests over the rate limits are only logged.
-fn is_not_enforcing(value: &Value) -> bool {
-    empty(value) || in_block(value, "mode").is_none_or(|mode| mode != "enforcing")
-}
-
 /// Looks up a key in a configuration block; HCL represents a block as a list with one item.
 fn in_block<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
     value.as_array().and_then(|blocks| blocks.first()).unwrap_or(value).get(key)
@@ -269,8 +259,6 @@ mod tests {
             ("auto_config", json!([{"enabled": true}]), "refused"),
             ("ui_config.metrics_provider", json!(""), "accepted"),
             ("ui_config.metrics_provider", json!("prometheus"), "noted"),
-            ("limits.request_limits", json!({"mode": "disabled", "read_rate": 5}), "accepted"),
-            ("limits.request_limits", json!({"mode": "enforcing"}), "refused"),
             ("raft_protocol", json!(3), "accepted"),
             ("raft_protocol", json!(2), "noted"),
             ("disable_remote_exec", json!(false), "noted"),

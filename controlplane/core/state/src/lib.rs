@@ -42,6 +42,7 @@ mod retention;
 pub mod revoked;
 mod rows;
 mod settings;
+mod size;
 mod state;
 mod store;
 mod summary;

@@ -13,6 +13,7 @@ use weft_access::{Acl, Known};
 use weft_agent_link::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
 use weft_checks::CheckResult;
 use weft_host::access::{AccessControl as _, Bearer, TokenLabel, UnknownToken};
+use weft_host::admission::Admission;
 use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::coordinates::Coordinates;
 use weft_membership::heartbeats::LastSeen;
@@ -43,6 +44,7 @@ pub(crate) struct AgentHandler {
     pub(crate) store: Arc<Store>,
     pub(crate) raft: Arc<Raft>,
     pub(crate) acl: Acl,
+    pub(crate) admission: Arc<Admission>,
     pub(crate) last_seen: LastSeen,
     pub(crate) datacenter: Datacenter,
     pub(crate) tls: DatacenterTls,
@@ -177,6 +179,9 @@ impl AgentHandler {
 
     async fn write(&self, node: &NodeName, command: Command, token: &Secret, state: &State) -> Result<(), AgentError> {
         self.authorize(node, &command, token, state).map_err(|why| AgentError(StatusCode::FORBIDDEN, why))?;
+        let admitted = self.admission.quota.admit(&self.store, &command).await;
+        admitted.map_err(|full| AgentError(StatusCode::INSUFFICIENT_STORAGE, full.to_string()))?;
+
         if let Command::Register(registration) = &command
             && let Some(former) = former_name(&registration.node, &StateView::new(state))
             // Mark the node with the former name as failed, so that the registration below can replace it.

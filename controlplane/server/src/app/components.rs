@@ -110,6 +110,9 @@ impl Components {
                 log.set_limits_files(StateView::untracked(&store.current()).resolve(&LIMIT_LOG_FILES).value);
                 log.sweep();
             }),
+            sweeps::of(&(Arc::clone(&common.admission), Arc::clone(&store)), |(admission, store)| {
+                drop(admission.quota.measure(store));
+            }),
         ];
 
         // Calls from other servers. Those about proxies are answered on the proxies' runtime.
@@ -195,6 +198,7 @@ impl Components {
                 store,
                 raft,
                 acl: self.common.acl.clone(),
+                admission: Arc::clone(&self.common.admission),
                 last_seen: member.last_seen.clone(),
                 datacenter: node.datacenter.clone(),
                 tls,

@@ -11,6 +11,8 @@ const RELOADED: &[&str] = &[
     "discard_check_output",
     "dns_config.",
     "limits.http_max_conns_per_client",
+    "limits.request_limits.",
+    "limits.state_max_bytes",
     "log_level",
     "node_meta",
     "recursor",

@@ -84,6 +84,7 @@ impl Reloader {
         common.acl.configure(&config.acl.tokens);
         common.log.set(config.log.level);
         common.limits.connections_per_address.set(config.listen.http_connections_per_client);
+        common.set_admission(&config);
         common.watches.set(&config.watches);
         *common.output_every.write() = config.checks.output_every;
         common.checks.configure(check_settings(startup_config, &config)).await;

@@ -50,6 +50,10 @@ limits! {
     // The replicated state.
     StateBytes "state_bytes" Refusal "bytes of the state"
         "snapshots cannot be restored. Delete keys or services",
+    StateQuota "state_quota" Refusal "bytes of data, against limits.state_max_bytes"
+        "writes that add data are refused. Delete data, or raise the quota",
+    StateQuotaForKeys "state_quota_for_keys" Refusal "bytes of data, against 90 % of limits.state_max_bytes"
+        "new and larger keys are refused. Delete data, or raise the quota",
     ReplicatedBytes "replicated_bytes" Refusal "bytes of the rows that secondaries copy"
         "replication cannot resume. Delete unused tokens and config entries",
     Datacenters "datacenters" Refusal "other datacenters"

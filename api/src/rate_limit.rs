@@ -1,0 +1,77 @@
+//! Applies `limits.request_limits` to a request, before its body is read or the leader is asked.
+
+use std::time::{Duration, Instant};
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::Request;
+use http::StatusCode;
+use http::header::RETRY_AFTER;
+use weft_host::Host;
+use weft_host::access::BearerName;
+use weft_host::admission::{Client, Excess, Mode, Operation};
+use weft_host::forwarded::Caller;
+use weft_model::ErrorCode;
+use weft_model::acl::Token;
+
+use crate::answer::Answer;
+use crate::error::ApiError;
+use crate::query::Query;
+use crate::route::{Access, Options, Route, Verb};
+use crate::{access, body};
+
+/// How long a refusal is held back. A client that repeats its request at once would otherwise keep a core busy.
+const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+
+/// Counts a request, and returns the limit for which it must be refused.
+pub(crate) fn exceeded(host: &Host, route: &Route, query: &Query, request: &Request) -> Option<Excess> {
+    // Load balancers must not take a busy server for a failed one.
+    if !host.admission.rates.is_on() || route.path.starts_with("/v1/status/") {
+        return None;
+    }
+
+    // A body without a declared length counts as the largest one.
+    let body_max = route.body_max.bytes(&host.agent.limits);
+    let declared = request.body().size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok());
+    let body_bytes = declared.unwrap_or(body_max).min(body_max);
+
+    let client = client(host, query, request);
+    let excess = host.admission.rates.admit(client, operation(route), body_bytes, Instant::now()).err()?;
+    host.metrics.excess(&excess);
+    (excess.mode == Mode::Enforcing).then_some(excess)
+}
+
+/// The response to a request that [`exceeded`] a limit.
+pub(crate) async fn refusal(excess: Excess, content: Body) -> Answer {
+    // An unread body would hold up the other requests of a client agent's connection.
+    body::discard(content);
+    tokio::time::sleep(REFUSAL_DELAY).await;
+
+    let text = format!("{}, try again later: {excess}", ErrorCode::RateLimited);
+    Answer::from(ApiError::new(StatusCode::TOO_MANY_REQUESTS, text))
+        .number(RETRY_AFTER, excess.retry_after.as_secs() + 1)
+}
+
+/// An invented token gets no budget of its own.
+fn client(host: &Host, query: &Query, request: &Request) -> Client {
+    if host.access.enabled()
+        && let Ok(bearer) = host.access.bearer(&access::of_request(query, request.headers()), &host.store.current())
+        && let BearerName::Token(accessor) = bearer.name
+        && accessor != Token::ANONYMOUS
+    {
+        return Client::Token(accessor);
+    }
+    request.extensions().get::<Caller>().map_or(Client::Local, |caller| Client::Address(caller.0))
+}
+
+fn operation(route: &Route) -> Operation {
+    let is_about_agent =
+        route.options == Options::Agent && matches!(route.access, Access::AgentRead | Access::AgentWrite);
+    if is_about_agent || route.path.starts_with("/v1/operator/raft/") {
+        return Operation::Operate;
+    }
+
+    let only_asks =
+        matches!(route.access, Access::AclRead | Access::ConfigRead | Access::IntentionRead | Access::ServiceRead)
+            || route.path.ends_with("/authorize");
+    if route.verb == Verb::Get || only_asks { Operation::Read } else { Operation::Write }
+}

@@ -1,0 +1,258 @@
+//! Limits the requests per second of a server, and of each of its clients.
+//!
+//! A budget is the time until which the admitted requests have used up the rate. A request passes while that time is less
+//! than a burst ahead.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use uuid::Uuid;
+use weft_base::recent::Recent;
+
+/// As in Consul.
+const SERVER_BURST: Duration = Duration::from_secs(10);
+const CLIENT_BURST: Duration = Duration::from_secs(2);
+
+/// For its client, a write counts once more for each of these parts of its body.
+const WRITE_BYTES: usize = 8 * 1024;
+
+/// The longest time for which one request can use up a budget.
+const COST_MAX: Duration = Duration::from_secs(3600);
+const BUDGETS_MAX: usize = 16_384;
+const LOG_PAUSE: Duration = Duration::from_secs(10);
+
+/// `limits.request_limits`.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct RateLimits {
+    pub mode: Mode,
+    pub server: Rates,
+    pub client: Rates,
+}
+
+/// What happens to a request above a limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    #[default]
+    Disabled,
+    /// It is counted and logged, and passes.
+    Permissive,
+    Enforcing,
+}
+
+/// Positive numbers of requests per second; `None` for no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Rates {
+    pub read: Option<f64>,
+    pub write: Option<f64>,
+}
+
+/// Reads and writes have separate budgets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Operation {
+    Read,
+    /// A request by which operators watch or repair a server. It counts as a read of its client, and not for the server.
+    Operate,
+    Write,
+}
+
+/// Who has a budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Client {
+    /// The accessor ID of a token.
+    Token(Uuid),
+    /// The requests from one address that have no valid token.
+    Address(IpAddr),
+    /// Such requests over a Unix socket, or from the agent's own watches.
+    Local,
+}
+
+/// A request above a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Excess {
+    /// `None` if the limit is that of the whole server.
+    pub client: Option<Client>,
+    pub is_write: bool,
+    pub mode: Mode,
+    pub retry_after: Duration,
+}
+
+/// The budgets of a server.
+#[derive(Default)]
+pub struct RateLimiter(Mutex<Budgets>);
+
+#[derive(Default)]
+struct Budgets {
+    limits: RateLimits,
+    used_until: Recent<Budget, Instant, BUDGETS_MAX>,
+    logged_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Budget {
+    client: Option<Client>,
+    is_write: bool,
+}
+
+impl RateLimiter {
+    pub(super) fn configure(&self, limits: RateLimits) {
+        let mut budgets = self.0.lock();
+        if budgets.limits != limits {
+            *budgets = Budgets { limits, ..Budgets::default() };
+        }
+    }
+
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.0.lock().limits.mode != Mode::Disabled
+    }
+
+    /// Counts a request. One above a limit costs nothing, so a flood leaves the rest of the server's budget to others.
+    ///
+    /// # Errors
+    /// The limit that the request exceeds.
+    pub fn admit(&self, client: Client, operation: Operation, body_bytes: usize, now: Instant) -> Result<(), Excess> {
+        let mut budgets = self.0.lock();
+        let outcome = budgets.spend(client, operation, body_bytes, now);
+
+        if let Err(excess) = &outcome
+            && budgets.logged_at.is_none_or(|at| now >= at + LOG_PAUSE)
+        {
+            budgets.logged_at = Some(now);
+            drop(budgets);
+            tracing::warn!(mode = excess.mode.name(), "{excess}");
+        }
+        outcome
+    }
+}
+
+impl Budgets {
+    fn spend(&mut self, client: Client, operation: Operation, body_bytes: usize, now: Instant) -> Result<(), Excess> {
+        let limits = self.limits;
+        let (client_rate, server_rate) = match operation {
+            Operation::Read => (limits.client.read, limits.server.read),
+            Operation::Operate => (limits.client.read, None),
+            Operation::Write => (limits.client.write, limits.server.write),
+        };
+        let is_write = operation == Operation::Write;
+        let weight = if is_write { u32::try_from(1 + body_bytes / WRITE_BYTES).unwrap_or(u32::MAX) } else { 1 };
+
+        let of_client = Budget { client: Some(client), is_write };
+        let of_server = Budget { client: None, is_write };
+        let client_start = self.start(of_client, CLIENT_BURST, now)?;
+        if let Some(rate) = server_rate {
+            let server_start = self.start(of_server, SERVER_BURST, now)?;
+            self.used_until.insert(of_server, server_start + cost(1, rate));
+        }
+        if let Some(rate) = client_rate {
+            self.used_until.insert(of_client, client_start + cost(weight, rate));
+        }
+        Ok(())
+    }
+
+    /// The time from which the next request uses a budget.
+    fn start(&mut self, budget: Budget, burst: Duration, now: Instant) -> Result<Instant, Excess> {
+        let start = self.used_until.get(&budget).map_or(now, |until| now.max(*until));
+        match start.duration_since(now).checked_sub(burst) {
+            None => Ok(start),
+            Some(retry_after) => {
+                Err(Excess { client: budget.client, is_write: budget.is_write, mode: self.limits.mode, retry_after })
+            }
+        }
+    }
+}
+
+fn cost(requests: u32, rate: f64) -> Duration {
+    Duration::try_from_secs_f64(f64::from(requests) / rate).map_or(COST_MAX, |cost| cost.min(COST_MAX))
+}
+
+impl Mode {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Disabled => "disabled",
+            Self::Permissive => "permissive",
+            Self::Enforcing => "enforcing",
+        }
+    }
+}
+
+impl Excess {
+    /// The name of the limit in metrics, as in Consul.
+    #[must_use]
+    pub const fn limit_type(&self) -> &'static str {
+        match (self.client, self.is_write) {
+            (None, false) => "global/read",
+            (None, true) => "global/write",
+            (Some(_), false) => "token/read",
+            (Some(_), true) => "token/write",
+        }
+    }
+}
+
+impl fmt::Display for Excess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.client {
+            Some(Client::Token(accessor)) => write!(f, "the token with the accessor ID {accessor}")?,
+            Some(Client::Address(address)) => write!(f, "the client at {address}")?,
+            Some(Client::Local) => f.write_str("a local client")?,
+            None => f.write_str("this server")?,
+        }
+        let scope = if self.client.is_some() { "token_" } else { "" };
+        let operation = if self.is_write { "write" } else { "read" };
+        write!(f, " has reached limits.request_limits.{scope}{operation}_rate")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limiter(server: f64, client: f64) -> RateLimiter {
+        let rates = |rate| Rates { read: Some(rate), write: Some(rate) };
+        let limiter = RateLimiter::default();
+        limiter.configure(RateLimits { mode: Mode::Enforcing, server: rates(server), client: rates(client) });
+        limiter
+    }
+
+    fn token(number: u128) -> Client {
+        Client::Token(Uuid::from_u128(number))
+    }
+
+    #[test]
+    fn a_flood_gets_its_rate_and_leaves_the_rest_to_others() {
+        let limiter = limiter(20.0, 10.0);
+        let begun = Instant::now();
+        let mut admitted = 0;
+        for millis in 0..=60_000 {
+            let now = begun + Duration::from_millis(millis);
+            admitted += usize::from(limiter.admit(token(1), Operation::Write, 0, now).is_ok());
+            if millis % 200 == 0 {
+                assert_eq!(limiter.admit(token(2), Operation::Write, 0, now), Ok(()));
+                assert_eq!(limiter.admit(token(1), Operation::Read, 0, now), Ok(()));
+            }
+        }
+        assert_eq!(admitted, 620);
+    }
+
+    #[test]
+    fn a_large_write_passes_and_delays_the_next() {
+        let limiter = limiter(100.0, 10.0);
+        let now = Instant::now();
+        assert_eq!(limiter.admit(token(1), Operation::Write, 512 * 1024, now), Ok(()));
+
+        let excess = limiter.admit(token(1), Operation::Write, 0, now).unwrap_err();
+        assert_eq!((excess.limit_type(), excess.retry_after), ("token/write", Duration::from_millis(4500)));
+        assert_eq!(limiter.admit(token(1), Operation::Write, 0, now + Duration::from_secs(5)), Ok(()));
+    }
+
+    #[test]
+    fn many_clients_share_the_limit_of_the_server_and_operators_pass_it() {
+        let limiter = limiter(4000.0, 10.0);
+        let now = Instant::now();
+        let admitted = (0..100_000).filter(|number| limiter.admit(token(*number), Operation::Read, 0, now).is_ok());
+        assert_eq!(admitted.count(), 40_000);
+        assert_eq!(limiter.admit(token(1), Operation::Operate, 0, now), Ok(()));
+    }
+}
