@@ -83,6 +83,23 @@ server:
   # Opens the ports for agents (8300), REST and xDS on the nodes, and advertises the addresses of the nodes, so that
   # machines and other datacenters reach servers whose pods they cannot reach.
   exposeGossipAndRPCPorts: false
+  limits:
+    # Limits each token to 5,000 reads and 1,000 writes per second, and the state to 512 MiB, unless the next values say
+    # otherwise. null: on in new installations, except with "helm template".
+    recommended: null
+    requestLimits:
+      # disabled, permissive or enforcing.
+      mode: null
+      # Reads per second of all clients of a server; -1 for no limit.
+      readRate: null
+      # Writes per second of all clients of a server; -1 for no limit.
+      writeRate: null
+      # Reads per second of each token at a server; -1 for no limit.
+      tokenReadRate: null
+      # Writes per second of each token at a server; -1 for no limit.
+      tokenWriteRate: null
+    # The quota on the size of the state; 0 for none.
+    stateMaxBytes: null
   # Additional agent configuration, as JSON.
   extraConfig: "{}"
   # Secrets and ConfigMaps, mounted at /consul/userconfig/NAME: [{type: secret, name: NAME, load: false}]. With load, the

@@ -229,10 +229,11 @@ fn only_the_table_of_settings_spells_its_keys() {
 fn the_chart_agrees_with_the_table_of_settings() {
     use weft_model::settings::{self, Release, Row};
 
-    let uses: [(&str, &dyn Row); 4] = [
+    let uses: [(&str, &dyn Row); 5] = [
         ("roles.yaml", &settings::KUBECONFIG_ACCESS),
         ("user-roles.yaml", &settings::KUBECONFIG_ACCESS),
         ("user-roles.yaml", &settings::ENFORCE_NAME_OWNERS),
+        ("servers.yaml", &settings::RECOMMENDED_LIMITS),
         ("mesh-gateway.yaml", &settings::MESH_GATEWAY_PROGRAM),
     ];
     for (file, row) in uses {

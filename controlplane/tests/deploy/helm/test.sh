@@ -39,6 +39,7 @@ global.tls.caCert.secretName=own|global.tls.caKey.secretName
 global.federation.joinToken.secretName=own|global.acls.bootstrapToken.secretName
 client.enabled=true,server.exposeGossipAndRPCPorts=true|the same ports of a node
 meshGateway.program=haproxy|meshGateway.program: expected weft or envoy
+server.limits.recommended=yes|server.limits.recommended: expected true, false or null
 server.storage=10|server.storage: expected a size
 server.extraConfig=oops|server.extraConfig: expected a JSON object
 server.tolerations=a: b: c|expected YAML

@@ -35,6 +35,11 @@ and the controller decides them by the table in controlplane/core/model/src/sett
 {{- if not (or (hasKey $switches "kubeconfigAccess") (lookup "v1" "Namespace" "" "kube-system")) -}}
 {{- $_ := set $switches "kubeconfigAccess" false -}}
 {{- end -}}
+{{- $hasLimits := (.Values.server.limits).recommended -}}
+{{- if kindIs "bool" $hasLimits }}{{ $_ := set $switches "server.limits.recommended" $hasLimits }}
+{{- else if not (kindIs "invalid" $hasLimits) }}{{ fail (printf "server.limits.recommended: expected true, false or null, found %q" (toString $hasLimits)) }}
+{{- else if not (lookup "v1" "Namespace" "" "kube-system") }}{{ $_ := set $switches "server.limits.recommended" false }}
+{{- end -}}
 {{- toJson $switches -}}
 {{- end -}}
 

@@ -6,6 +6,20 @@
 {{- $_ := merge $config (dict "server" true "bootstrap_expect" (int ($server.bootstrapExpect | default $server.replicas))) }}
 {{- $_ = set $config "retry_join" (include "weft.serverHosts" . | fromJsonArray) }}
 {{- $_ = set $config "ui_config" (dict "enabled" (not (not (include "weft.enabled" (list . .Values.ui.enabled))))) }}
+{{- /* With --reuse-values, the values of an earlier chart lack this map. */}}
+{{- $wanted := $server.limits | default dict }}
+{{- $limits := dict }}
+{{- $rates := dict }}
+{{- if include "weft.isOn" (list . $wanted.recommended 4) }}
+{{- $limits = dict "state_max_bytes" 536870912 }}
+{{- $rates = dict "mode" "enforcing" "token_read_rate" 5000 "token_write_rate" 1000 }}
+{{- end }}
+{{- range $key, $value := $wanted.requestLimits }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ = set $rates (snakecase $key) $value }}{{ end }}
+{{- end }}
+{{- if not (kindIs "invalid" $wanted.stateMaxBytes) }}{{ $_ = set $limits "state_max_bytes" $wanted.stateMaxBytes }}{{ end }}
+{{- with $rates }}{{ $_ = set $limits "request_limits" . }}{{ end }}
+{{- with $limits }}{{ $_ = set $config "limits" . }}{{ end }}
 {{- $tokens := dict "dns" (dict "name" (printf "%s-dns-acl-token" $name) "key" "token") }}
 {{- if $global.federation.joinToken.secretName }}
 {{- $_ = set $config "primary_token_file" "/etc/weft-federation/token" }}

@@ -87,6 +87,16 @@ default_intention_policy = "deny"
 # Who has done what: at most 512 MiB in the folder "audit" of data_dir.
 audit {{ enabled = true }}
 
+# Requests per second of each token, and a quota of 512 MiB.
+limits {{
+  request_limits {{
+    mode             = "enforcing"
+    token_read_rate  = 5000
+    token_write_rate = 1000
+  }}
+  state_max_bytes = 536870912
+}}
+
 ui_config {{ enabled = true }}
 telemetry {{ prometheus_retention_time = "60s" }}
 

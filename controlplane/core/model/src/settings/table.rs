@@ -487,4 +487,18 @@ table! {
         consul_default: None,
         protection: None,
     };
+
+    RECOMMENDED_LIMITS: bool = Setting {
+        about: About {
+            key: "server.limits.recommended",
+            scope: Scope::Chart,
+            summary: "The servers limit the request rate of each token, and the size of the state.",
+            page: "request-limits.md",
+            adoption: Adoption::Caution("The servers restart, and refuse requests above the limits."),
+        },
+        first_default: false,
+        later_defaults: &[(Release::V0_4, true)],
+        consul_default: None,
+        protection: None,
+    };
 }

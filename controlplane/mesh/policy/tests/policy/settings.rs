@@ -47,6 +47,7 @@ const RELEASED_DEFAULTS: &str = r#"
     connectInject.protocolsFromPortNames false false true true
     connectInject.apiGateway.managedGatewayClass.program "envoy" "envoy" "weft" "weft"
     meshGateway.program "envoy" "envoy" "weft" "weft"
+    server.limits.recommended false false false true
 "#;
 
 #[test]
@@ -220,7 +221,8 @@ fn adopting_the_values_of_a_chart_opens_nothing() {
             "connectInject.enforceNameOwners",
             "connectInject.protocolsFromPortNames",
             "connectInject.apiGateway.managedGatewayClass.program",
-            "meshGateway.program"
+            "meshGateway.program",
+            "server.limits.recommended"
         ]
     );
 }
