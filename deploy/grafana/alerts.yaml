@@ -74,6 +74,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The job {{ $labels.job }} has had no backup for a day. Run: weft snapshot agent --help"
+      - alert: WeftApiFailing
+        expr: 'sum by (job, instance, code) (rate(consul_api_errors{fault="server", job!=""}[5m])) > 0'
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests to {{ $labels.instance }} fail with {{ $labels.code }}, through no fault of their callers."
+      - alert: WeftApiRateLimited
+        expr: 'sum by (job, instance, limit_type) (rate(consul_rpc_rate_limit_exceeded{mode="enforcing", job!=""}[5m])) > 0'
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests above its limit {{ $labels.limit_type }}. Its log has the details."
       - alert: WeftLimitNear
         expr: 'max by (job, instance, limit) (100 * consul_limit_used{job!=""} / consul_limit_max{job!=""} or label_replace({__name__=~"envoy_server_limit_percent_.+"}, "limit", "$1", "__name__", "envoy_server_limit_percent_(.+)")) >= 80'
         for: 5m

@@ -198,6 +198,27 @@ tests:
           - exp_labels: { severity: critical, job: weft, backup: offsite }
             exp_annotations: { summary: "The backup offsite of the job weft is overdue. Run: weft snapshot jobs" }
 
+  - interval: 15s
+    input_series:
+      - { series: 'consul_api_errors{job="weft", instance="a", code="invalid-request", fault="caller"}', values: 0+900x90 }
+      - { series: 'consul_api_errors{job="weft", instance="a", code="internal", fault="server"}', values: 0+1x90 }
+      - { series: 'consul_api_errors{job="weft", instance="a", code="no-leader", fault="server"}', values: 1 50x89 }
+      - { series: 'consul_rpc_rate_limit_exceeded{job="weft", instance="a", limit_type="token/write", mode="enforcing"}', values: 0+9x90 }
+      - { series: 'consul_rpc_rate_limit_exceeded{job="weft", instance="b", limit_type="token/write", mode="permissive"}', values: 0+9x90 }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: WeftApiFailing }
+      - eval_time: 12m
+        alertname: WeftApiFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft, instance: a, code: internal }
+            exp_annotations: { summary: "Requests to a fail with internal, through no fault of their callers." }
+      - { eval_time: 14m, alertname: WeftApiRateLimited }
+      - eval_time: 17m
+        alertname: WeftApiRateLimited
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft, instance: a, limit_type: token/write }
+            exp_annotations: { summary: "a refuses requests above its limit token/write. Its log has the details." }
+
   - interval: 1m
     input_series:
       - { series: 'consul_backup_missing{job="weft", instance="a"}', values: 1x30 }
