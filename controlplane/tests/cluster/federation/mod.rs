@@ -5,6 +5,7 @@ mod forwarding;
 mod joining;
 mod lookups;
 mod permissions;
+mod problems;
 mod promotion;
 mod recovery;
 mod replication;
