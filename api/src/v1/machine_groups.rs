@@ -70,11 +70,12 @@ pub(crate) async fn create(call: ApiCall) -> ApiResult {
     if !is_identity_name(&group) || group.len() > NAME_MAX {
         return Err(ApiError::bad_request(format!(
             "Group: expected up to {NAME_MAX} lowercase letters and digits, with '-' or '_' between them, found {group:?}"
-        )));
+        )).field("Group"));
     }
     let machines_max = request.max_machines.unwrap_or(MACHINES_DEFAULT);
     if !(1..=MACHINES_MAX).contains(&machines_max) {
-        return Err(ApiError::bad_request(format!("MaxMachines: expected 1 to {MACHINES_MAX}, found {machines_max}")));
+        return Err(ApiError::bad_request(format!("MaxMachines: expected 1 to {MACHINES_MAX}, found {machines_max}"))
+            .field("MaxMachines"));
     }
     let services = services(&request.services, &request.gateways)?;
     let remove_after = duration("RemoveAfter", request.remove_after.as_deref(), &REMOVE_AFTER_SECONDS)?;
@@ -116,7 +117,8 @@ fn duration(field: &str, text: Option<&str>, seconds: &RangeInclusive<u64>) -> R
     match GoDuration::parse(text) {
         Ok(duration) if (shortest..=longest).contains(&duration) => Ok(Some(duration.0)),
         Ok(_) | Err(_) => {
-            Err(ApiError::bad_request(format!("{field}: expected {shortest} to {longest}, found {text:?}")))
+            Err(ApiError::bad_request(format!("{field}: expected {shortest} to {longest}, found {text:?}"))
+                .field(field))
         }
     }
 }
@@ -127,23 +129,25 @@ fn jwt_admission(call: &ApiCall, state: &State, jwt: GroupJwt) -> Result<JwtAdmi
     let Some(method) = method.filter(|method| ["jwt", "kubernetes"].contains(&method.value.kind.as_str())) else {
         return Err(ApiError::bad_request(format!(
             "JWT.AuthMethod: expected an auth method of this datacenter with the type jwt or kubernetes, found {auth_method:?}"
-        )));
+        )).field("JWT.AuthMethod"));
     };
 
     if selector.trim().is_empty() {
         return Err(ApiError::bad_request(
             "JWT.Selector: expected a condition on the claims, because a platform signs JWTs for all of its customers",
-        ));
+        )
+        .field("JWT.Selector"));
     }
     let variables = call.host.access.variables(&method.value);
     binding::check_selector(&selector, &variables).map_err(|error| {
         let reason = if let BindingRuleError::Selector(reason) = error { reason } else { error.to_string() };
-        ApiError::bad_request(format!("JWT.Selector: {reason}"))
+        ApiError::bad_request(format!("JWT.Selector: {reason}")).field("JWT.Selector")
     })?;
 
     if let Some(unknown) = instance.as_ref().filter(|variable| !variables.values.contains_key(*variable)) {
         let known = Vec::from_iter(variables.values.keys());
-        return Err(ApiError::bad_request(format!("JWT.Instance: expected one of {known:?}, found {unknown:?}")));
+        return Err(ApiError::bad_request(format!("JWT.Instance: expected one of {known:?}, found {unknown:?}"))
+            .field("JWT.Instance"));
     }
     Ok(JwtAdmission { auth_method, selector, instance })
 }

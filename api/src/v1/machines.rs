@@ -90,12 +90,14 @@ pub(crate) async fn grant(call: ApiCall) -> ApiResult {
     let request: MachineGrantRequest = call.decode()?;
     let services = services(&request.services, &request.gateways)?;
     if services.is_empty() {
-        return Err(ApiError::bad_request("Services: expected at least one service or gateway"));
+        return Err(ApiError::bad_request("Services: expected at least one service or gateway").field("Services"));
     }
     let to = match (request.node, request.group) {
         (Some(node), None) => Grantee::Machine(node.into()),
         (None, Some(group)) => Grantee::Group(group),
-        (None, None) | (Some(_), Some(_)) => return Err(ApiError::bad_request("Node: expected either Node or Group")),
+        (None, None) | (Some(_), Some(_)) => {
+            return Err(ApiError::bad_request("Node: expected either Node or Group").field("Node"));
+        }
     };
 
     let state = call.caught_up().await?;
@@ -211,19 +213,23 @@ pub(super) fn services(names: &[String], gateways: &BTreeMap<String, String>) ->
         check_name("Gateways", namespace::split(name).1)?;
         let Some(kind) = GATEWAYS.into_iter().find(|known| known.as_str() == kind) else {
             let expected = GATEWAYS.map(ServiceKind::as_str).join(", ");
-            return Err(ApiError::bad_request(format!("Gateways: expected one of {expected}, found {kind:?}")));
+            return Err(ApiError::bad_request(format!("Gateways: expected one of {expected}, found {kind:?}"))
+                .field("Gateways"));
         };
         if services.insert(name.clone(), kind).is_some() {
-            return Err(ApiError::bad_request(format!("Gateways: {name} is in Services too: remove one of the two")));
+            return Err(ApiError::bad_request(format!("Gateways: {name} is in Services too: remove one of the two"))
+                .field("Gateways"));
         }
     }
 
     if services.contains_key(SERVERS) {
-        return Err(ApiError::bad_request(format!("Services: {SERVERS} is the service of the servers: remove it")));
+        return Err(ApiError::bad_request(format!("Services: {SERVERS} is the service of the servers: remove it"))
+            .field("Services"));
     }
     if services.len() > MACHINE_SERVICES_MAX {
         let found = services.len();
-        return Err(ApiError::bad_request(format!("Services: expected at most {MACHINE_SERVICES_MAX}, found {found}")));
+        return Err(ApiError::bad_request(format!("Services: expected at most {MACHINE_SERVICES_MAX}, found {found}"))
+            .field("Services"));
     }
     Ok(services)
 }
@@ -234,7 +240,7 @@ fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
     }
     Err(ApiError::bad_request(format!(
         "{field}: expected up to {MACHINE_NAME_MAX} lowercase letters and digits, with '-' or '_' between them, found {name:?}"
-    )))
+    )).field(field))
 }
 
 fn is_server(view: &StateView<'_>, node: &NodeName) -> bool {

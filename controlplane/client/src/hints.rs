@@ -32,7 +32,9 @@ pub(super) fn sentence_of_problem(problem: &Problem, hint: &str, sent: &TokenSou
     }
 
     let code = ErrorCode::named(&problem.code);
-    if matches!(code, Some(ErrorCode::AclNotFound | ErrorCode::NotFound)) && !hint.is_empty() {
+    if matches!(code, Some(ErrorCode::AclNotFound | ErrorCode::NotFound | ErrorCode::MissingReference))
+        && !hint.is_empty()
+    {
         return hint.to_owned();
     }
 
@@ -46,7 +48,7 @@ pub(super) fn sentence_of_problem(problem: &Problem, hint: &str, sent: &TokenSou
                 | ErrorCode::LoginRefused
         )
     );
-    with_advice(&problem.detail, if needs_fix { &problem.fix } else { hint })
+    with_advice(&problem.detail, if needs_fix && hint.is_empty() { &problem.fix } else { hint })
 }
 
 /// Like [`sentence_of_problem`], for the plain error of an older agent.
@@ -92,7 +94,7 @@ fn missing_permission(text: &str) -> Option<&str> {
 
 fn forbidden(target: &str, code: Option<ErrorCode>, token_source: &TokenSource) -> String {
     // Consul returns "ACL not found" for all missing ACL objects, not only for tokens.
-    let missing = code == Some(ErrorCode::AclNotFound);
+    let missing = matches!(code, Some(ErrorCode::AclNotFound | ErrorCode::MissingReference));
     match &token_source.token {
         _ if code == Some(ErrorCode::NotFound) => {
             "There is no such ACL object: the \"list\" command shows all.".to_owned()

@@ -42,7 +42,8 @@ pub(crate) async fn login(call: ApiCall) -> ApiResult {
 pub(super) async fn method(call: &ApiCall, name: &str) -> Result<AuthMethod, ApiError> {
     let state = call.caught_up().await?;
     let method = StateView::new(&state).auth_method(name);
-    let method = method.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
+    let unknown = || ApiError::no_acl_object().with_code(ErrorCode::MissingReference).field("AuthMethod");
+    let method = method.ok_or_else(unknown)?;
     call.trail.names(Change::new("login", "auth-method", name));
     Ok(AuthMethod::clone(&method.value))
 }
@@ -89,7 +90,7 @@ pub(super) async fn create_token(
 }
 
 pub(super) fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiError {
-    let (LoginError::Denied(text) | LoginError::Failed(text)) = &error;
+    let text = error.reason();
     call.trail.denied(text);
     tracing::info!(
         target: "weft::audit",
@@ -99,8 +100,11 @@ pub(super) fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiErr
         "login refused"
     );
     match error {
-        LoginError::Denied(text) => ApiError::forbidden(format!("{}: {text}", ErrorCode::Denied)),
+        LoginError::Denied(text) => {
+            ApiError::forbidden(format!("{}: {text}", ErrorCode::Denied)).with_code(ErrorCode::LoginRefused)
+        }
         LoginError::Failed(text) => ApiError::of(ErrorCode::LoginRefused, text),
+        LoginError::Unavailable(text) => ApiError::unavailable(text),
     }
 }
 

@@ -49,8 +49,8 @@ pub(crate) async fn callback(call: ApiCall) -> ApiResult {
 
 fn refused(call: &ApiCall, method: &str, error: OidcError) -> ApiError {
     match error {
-        OidcError::Invalid { .. } => ApiError::bad_request(format!("Bad request: {error}")),
+        OidcError::Invalid { field, .. } => ApiError::bad_request(format!("Bad request: {error}")).field(field),
         OidcError::Denied(reason) => login::refused(call, method, LoginError::Denied(reason)),
-        OidcError::Failed(reason) => login::refused(call, method, LoginError::Failed(reason)),
+        OidcError::Failed(reason) => login::refused(call, method, LoginError::Unavailable(reason)),
     }
 }

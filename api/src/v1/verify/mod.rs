@@ -74,7 +74,7 @@ pub(crate) async fn verify(call: ApiCall) -> ApiResult {
         TIME_MAX
     };
     if service.is_empty() {
-        return Err(ApiError::bad_request("name is missing: expected the name of a service"));
+        return Err(ApiError::bad_request("name is missing: expected the name of a service").field("name"));
     }
 
     let busy = |_| ApiError::new(StatusCode::TOO_MANY_REQUESTS, "Too many verifications are running: try again");
@@ -120,7 +120,8 @@ impl Calls {
             "" | "all" => Ok(Self::All),
             "outgoing" => Ok(Self::Outgoing),
             "none" => Ok(Self::None),
-            other => Err(ApiError::bad_request(format!("calls {other:?} is invalid: expected all, outgoing or none"))),
+            other => Err(ApiError::bad_request(format!("calls {other:?} is invalid: expected all, outgoing or none"))
+                .field("calls")),
         }
     }
 }

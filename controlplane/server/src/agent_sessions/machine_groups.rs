@@ -79,8 +79,8 @@ impl AgentHandler {
         let method = StateView::new(&self.store.current()).auth_method(name);
         let method = method.ok_or_else(|| forbidden(format!("the auth method {name} does not exist")))?.value;
 
-        let verified = self.acl.verify((*method).clone(), jwt.clone()).await.map_err(|error| {
-            let (LoginError::Denied(reason) | LoginError::Failed(reason)) = error;
+        let verified = self.acl.verify((*method).clone(), jwt.clone()).await.map_err(|error: LoginError| {
+            let reason = error.reason();
             forbidden(format!("the auth method {name} has not accepted the JWT: {reason}"))
         })?;
         record.actor.label = Some(Arc::new(TokenLabel { person: verified.person.clone(), ..TokenLabel::default() }));

@@ -91,5 +91,5 @@ impl Discovery {
 }
 
 fn failed(reason: impl Into<String>) -> LoginError {
-    LoginError::Failed(reason.into())
+    LoginError::Unavailable(reason.into())
 }

@@ -81,9 +81,9 @@ pub(super) async fn verify(settings: &KubernetesConfig, bearer: &Secret) -> Resu
     let url = format!("{}/apis/authentication.k8s.io/v1/tokenreviews", settings.host);
     let answer = fetch::post(&url, &settings.ca, &settings.own, &review)
         .await
-        .map_err(|error| LoginError::Failed(error.to_string()))?;
+        .map_err(|error| LoginError::Unavailable(error.to_string()))?;
     let answer: Value = serde_json::from_slice(&answer)
-        .map_err(|error| LoginError::Failed(format!("error reading the token review: {error}")))?;
+        .map_err(|error| LoginError::Unavailable(format!("error reading the token review: {error}")))?;
     let mut verified = read(&answer["status"])?;
     if let Some(name) = annotated(settings, &verified).await? {
         verified.values.insert("serviceaccount.name".to_owned(), name);
@@ -93,7 +93,7 @@ pub(super) async fn verify(settings: &KubernetesConfig, bearer: &Secret) -> Resu
 
 /// The service name from the Kubernetes service account's annotation, if it has one.
 async fn annotated(settings: &KubernetesConfig, account: &Verified) -> Result<Option<String>, LoginError> {
-    let failed = |error: String| LoginError::Failed(format!("annotation lookup failed: {error}"));
+    let failed = |error: String| LoginError::Unavailable(format!("annotation lookup failed: {error}"));
     let part = |name: &str| account.values.get(name).map(String::as_str).unwrap_or_default();
     let namespace = part("serviceaccount.namespace");
     let name = part("serviceaccount.name");

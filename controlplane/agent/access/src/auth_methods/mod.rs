@@ -42,10 +42,10 @@ pub(super) fn variables(method: &AuthMethod) -> Verified {
 /// Verifies the bearer token of a login and returns the variables for binding rules.
 pub(super) async fn verify(keys: &Keyring, method: &AuthMethod, bearer: &Secret) -> Result<Verified, LoginError> {
     let open = keys.open_method(method);
-    let method = open.map_err(|error| LoginError::Failed(format!("auth method {}: {error}", method.name)))?;
+    let method = open.map_err(|error| LoginError::Unavailable(format!("auth method {}: {error}", method.name)))?;
     match method.kind.as_str() {
         "kubernetes" => {
-            let settings = KubernetesConfig::read(&method.config).map_err(LoginError::Failed)?;
+            let settings = KubernetesConfig::read(&method.config).map_err(LoginError::Unavailable)?;
             kubernetes::verify(&settings, bearer).await
         }
         // An ID token alone does not prove that its sender has just logged in.
@@ -53,7 +53,7 @@ pub(super) async fn verify(keys: &Keyring, method: &AuthMethod, bearer: &Secret)
             Err(LoginError::Denied(format!("the auth method {} needs a browser, not a bearer token", method.name)))
         }
         _ => {
-            let settings = JwtConfig::read(&method.config).map_err(LoginError::Failed)?;
+            let settings = JwtConfig::read(&method.config).map_err(LoginError::Unavailable)?;
             let signers = jwks::of(&settings.source).await?;
             jwt::verify(&settings, &signers, bearer, now())
         }

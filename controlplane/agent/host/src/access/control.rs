@@ -162,8 +162,18 @@ pub enum OidcError {
 pub enum LoginError {
     /// The auth method rejected the bearer token.
     Denied(String),
-    /// The bearer token could not be verified.
+    /// The bearer token is malformed or invalid.
     Failed(String),
+    /// The auth method or its provider does not work at the moment.
+    Unavailable(String),
+}
+
+impl LoginError {
+    #[must_use]
+    pub fn reason(&self) -> &str {
+        let (Self::Denied(reason) | Self::Failed(reason) | Self::Unavailable(reason)) = self;
+        reason
+    }
 }
 
 /// Disabled ACLs: every request is allowed.

@@ -247,6 +247,6 @@ fn invalid(field: &'static str, reason: impl Into<String>) -> OidcError {
     OidcError::Invalid { field, reason: reason.into() }
 }
 
-fn denied((LoginError::Denied(reason) | LoginError::Failed(reason)): LoginError) -> OidcError {
-    OidcError::Denied(reason)
+fn denied(error: LoginError) -> OidcError {
+    OidcError::Denied(error.reason().to_owned())
 }

@@ -47,7 +47,7 @@ fn kubernetes(endpoint: &Endpoint) -> AuthMethod {
 
 async fn login(method: &AuthMethod, bearer: &str) -> Result<Verified, String> {
     let found = verify(&Keyring::default(), method, &bearer.into()).await;
-    found.map_err(|(LoginError::Denied(text) | LoginError::Failed(text))| text)
+    found.map_err(|error: LoginError| error.reason().to_owned())
 }
 
 async fn refusal(method: &AuthMethod, bearer: &str) -> String {
