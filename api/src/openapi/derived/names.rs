@@ -191,6 +191,7 @@ pub(super) const ANSWERS: &[Named] = named! {
     PlainCallers => wire::access_logs::PlainCallersAnswer,
     PolicyDiff => wire::revision::DiffAnswer,
     PreparedQueries => Vec<wire::prepared_query::QueryRow>,
+    Problem => weft_model::Problem,
     Proofs => wire::prove::ProofsRow,
     /// With `all`, the registered proxies; otherwise the xDS streams of this server.
     Proxies => Either<weft_policy::observed::proxies::AllProxies, Vec<weft_policy::observed::proxies::StreamRow<weft_xds::ledger::ProxyRecord>>>,

@@ -7,6 +7,7 @@ use crate::acl::{AccessLevel, Permission};
 
 /// An error, for clients that accept `application/problem+json` (RFC 9457).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Problem {
     /// The code as a URI.
@@ -37,6 +38,7 @@ pub struct Problem {
 
 /// A fault of a document, or a failed operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ProblemCause {
     /// The message, for people.
     pub detail: String,
@@ -52,6 +54,7 @@ pub struct ProblemCause {
 
 /// A permission that a token lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MissingPermission {
     /// The resource of an ACL rule, such as `key`.
     pub resource: String,
