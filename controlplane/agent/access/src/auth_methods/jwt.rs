@@ -76,6 +76,11 @@ impl JwtConfig {
         })
     }
 
+    /// Whether each mapped claim is among these.
+    pub(super) fn finds_all(&self, claims: &Map<String, Value>) -> bool {
+        self.claims.iter().chain(&self.list_claims).all(|(claim, _)| find(claims, claim).is_some())
+    }
+
     /// All variables that this auth method sets for binding rules, with empty values.
     pub(super) fn variables(&self) -> Verified {
         let value = |(_, name): &(String, String)| (format!("value.{name}"), String::new());

@@ -120,7 +120,9 @@ pub(crate) async fn finish(
         let access_token = Secret::from(tokens.access_token().secret().as_str());
         match user_info(url, &config.ca, &access_token).await {
             Ok(user_info) => add_user_info(&mut claims, user_info)?,
-            // Some providers refuse their own access tokens there. A binding rule that needs an absent claim grants nothing.
+            // A selector such as `guests not in list.groups` would match without the claim.
+            Err(error) if !config.id_token.finds_all(&claims) => return Err(OidcError::Failed(error)),
+            // Some providers refuse their own access tokens there.
             Err(error) => tracing::warn!(method = method.name, error, "a login has only the claims of its ID token"),
         }
     }

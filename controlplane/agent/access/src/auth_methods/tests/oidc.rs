@@ -35,6 +35,7 @@ impl Provider {
                 "/token" => {
                     json!({"access_token": "a", "token_type": "Bearer", "id_token": signer.sign(&claims.lock())})
                 }
+                "/me" if claims.lock()["sub"] == "unknown" => return Answer::Status(500, ""),
                 "/me" => json!({"sub": "dana", "team": "other", "groups": ["admins"]}),
                 _ => json!({
                     "issuer": url, "jwks_uri": format!("{url}/keys"), "authorization_endpoint": format!("{url}/auth"),
@@ -91,6 +92,7 @@ async fn an_id_token_for_something_else_is_refused() {
         ("exp", json!(1), "expired"),
         ("exp", Value::Null, "lacks"),
         ("acr", json!("password"), "OIDCACRValues"),
+        ("sub", json!("unknown"), "/me: unexpected HTTP status"),
         ("sub", json!("kim"), "another subject"),
     ] {
         let request = provider.begin(REDIRECT).await.unwrap();
