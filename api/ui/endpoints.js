@@ -56,6 +56,7 @@ export const keys = (prefix) => get(['kv'], path`/v1/kv/${prefix}`, { keys: 'tru
 export const key = (name) => get(['kv'], path`/v1/kv/${name}`);
 
 export const ownToken = () => get(['acl'], '/v1/acl/token/self', { 'hide-secret': 'true' });
+export const providers = () => get(['acl'], '/v1/internal/ui/oidc-auth-methods');
 export const aclList = (table) => get(['acl'], path`/v1/acl/${table}`);
 export const policy = (id) => get(['acl'], path`/v1/acl/policy/${id}`);
 

@@ -13,6 +13,7 @@ import { history } from './history.js';
 import { large } from './large.js';
 import { live } from './live.js';
 import { pages } from './pages.js';
+import { signOn } from './sign-on.js';
 import { states } from './states.js';
 import { teams } from './teams.js';
 import { topology } from './topology.js';
@@ -32,6 +33,7 @@ describe('the web UI', () => {
     describe('live', { concurrency: 1 }, live);
     describe('federation', federation);
     describe('gateway', gateway);
+    describe('single sign-on', { concurrency: 1 }, signOn);
     describe('teams', { concurrency: 1 }, teams);
     describe('at rest', { concurrency: 1 }, () => {
       describe('states', () => states(plain));

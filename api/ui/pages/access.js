@@ -30,7 +30,7 @@ const LISTS = new Map([
       command: 'token',
       columns: [
         { name: 'Accessor ID', cell: (token) => html`<code>${token.AccessorID}</code>` },
-        DESCRIPTION,
+        { ...DESCRIPTION, cell: (token) => token.Person || token.Description },
         GRANTS,
         { name: 'Expires', cell: (token) => (token.ExpirationTime ? clock(token.ExpirationTime) : 'never') },
       ],
@@ -130,6 +130,7 @@ function ownToken() {
     endpoints.ownToken(),
     (token) => html`
     ${facts([
+      ['Person', token.Person],
       ['Description', token.Description],
       ['Accessor ID', html`<code>${token.AccessorID}</code>`],
       ['Grants', grants(token)],

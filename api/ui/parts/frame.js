@@ -82,7 +82,7 @@ function head(answers) {
     ${dc ? namespaceChoice() : nothing}
     <button class="search" @click=${openSearch}>Search <kbd aria-hidden="true">/</kbd></button>
     <span class="live">${liveness(answers)}</span>
-    ${token ? html`<a class="token" href=${href(['acls'])}>${token.Description || token.AccessorID}</a>` : nothing}
+    ${token ? html`<a class="token" href=${href(['acls'])}>${token.Person || token.Description || token.AccessorID}</a>` : nothing}
     ${dc && path[0] !== 'acls' && needsLogin('acl') ? loginButton() : nothing}
     <select class="quiet" aria-label="Colours" @change=${setTheme}>
       ${Object.entries(THEMES).map(

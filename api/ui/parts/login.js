@@ -1,8 +1,8 @@
 // @ts-check
-// The login, with the secret of a token or with an auth method. The address stays, so its page appears afterwards.
+// The login, by single sign-on, with the secret of a token, or with a bearer token. The same page appears afterwards.
 import * as endpoints from '../endpoints.js';
 import { html, nothing } from '../lit.js';
-import { logIn, logInByMethod } from '../session.js';
+import { beginSignOn, finishSignOn, logIn, logInByMethod } from '../session.js';
 import { setForm, state, update } from '../store.js';
 import { field, form } from './controls.js';
 import { note } from './states.js';
@@ -16,6 +16,13 @@ export function loginButton() {
   return html`<button class="primary" @click=${() => update({ dialog: { title: 'Log in', view: loginForm } })}>Log in</button>`;
 }
 
+/** Finishes a login at an OpenID provider, and offers the form again if it fails. */
+export function returnFromProvider() {
+  finishSignOn().catch(({ message }) =>
+    update({ form: { login: { fault: message } }, dialog: { title: 'Log in', view: loginForm } }),
+  );
+}
+
 export function loginForm() {
   const { secret = '', method = '', fault } = state.form.login ?? {};
   /** @param {Record<string, string>} fields */
@@ -24,9 +31,14 @@ export function loginForm() {
     (method ? logInByMethod(method, secret.trim()) : logIn(secret.trim())).catch((error) =>
       set({ fault: error.message }),
     );
+  const signOnButton = ({ Name, DisplayName }) => {
+    const begin = () => beginSignOn(Name).catch((error) => set({ fault: error.message }));
+    return html`<p><button type="button" class="primary" @click=${begin}>Log in with ${DisplayName || Name}</button></p>`;
+  };
   return form(
     submit,
     html`
+    ${endpoints.providers().value?.map(signOnButton)}
     <div class="fields">
       <div class="grow">
         ${field(method ? 'Bearer token' : 'Secret ID of a token', secret, (secret) => set({ secret }), {

@@ -60,9 +60,9 @@ export async function eventually(what, check, deadlineMs = 60_000) {
 }
 
 /** A server with a data directory. With `token`, ACLs deny by default and this is the management token. */
-export async function startAgent({ token = '', takesMachines = false } = {}) {
+export async function startAgent({ token = '', takesMachines = false, flags = [] } = {}) {
   const secret = takesMachines ? ['--hcl', `encrypt = "${randomBytes(32).toString('base64')}"`] : [];
-  return startServer(1, await agentPorts(), token, ['--bootstrap-expect', 1, ...secret]);
+  return startServer(1, await agentPorts(), token, ['--bootstrap-expect', 1, ...secret, ...flags]);
 }
 
 /** A client agent that joins `agent` with a token, and may run `Services`. */
