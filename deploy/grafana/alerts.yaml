@@ -56,6 +56,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The job {{ $labels.job }} is more than a minute behind the peer {{ $labels.peer_name }}. Run: weft peering list"
+      - alert: WeftAuditRecordsLost
+        expr: 'sum by (job, instance) (increase(consul_audit_lost_records{job!=""}[1h])) > 0'
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The agent {{ $labels.instance }} has lost records of its audit log. Check its log and the disk of the sink."
       - alert: WeftBackupFailing
         expr: 'max by (job, backup) (consul_backup_failing{job!=""}) > 0'
         for: 1m

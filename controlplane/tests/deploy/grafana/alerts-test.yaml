@@ -275,3 +275,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: a, consul_source_service: web }
             exp_annotations: { summary: The certificate of web on a was not renewed and expires soon. }
+
+  - interval: 1m
+    input_series:
+      - { series: 'consul_audit_lost_records{job="weft", instance="a"}', values: 0 0 3x90 }
+      - { series: 'consul_audit_lost_records{job="weft", instance="b"}', values: 0x90 }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: WeftAuditRecordsLost }
+      - eval_time: 4m
+        alertname: WeftAuditRecordsLost
+        exp_alerts:
+          - exp_labels: { severity: critical, job: weft, instance: a }
+            exp_annotations: { summary: "The agent a has lost records of its audit log. Check its log and the disk of the sink." }
+      - { eval_time: 70m, alertname: WeftAuditRecordsLost }

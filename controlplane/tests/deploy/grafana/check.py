@@ -89,6 +89,7 @@ class Mesh:
             folder / "agent.log", weft, "agent", "--dev", f"--http-port={port(self.agent)}", f"--grpc-port={port(grpc)}",
             f"--dns-port={port(free_address())}", f"--server-port={port(free_address())}",
             "--hcl", 'telemetry { prometheus_retention_time = "1m" }',
+            "--hcl", 'audit { enabled = true sink "log" { path = "/dev/stdout" } }',
         ))
         until("the agent has a leader", lambda: request(self.agent, "GET", "/v1/status/leader"))
         application = ThreadingHTTPServer(("127.0.0.1", 0), Application)
