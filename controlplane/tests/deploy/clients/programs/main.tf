@@ -76,6 +76,26 @@ resource "consul_acl_auth_method" "kubernetes" {
   type        = "kubernetes"
   config_json = jsonencode({ Host = "https://127.0.0.1:6443", CACert = file("rsa.crt"), ServiceAccountJWT = "eyJhbGciOiJSUzI1NiJ9.e30.c2lnbmF0dXJl" })
 }
+resource "consul_acl_auth_method" "sso" {
+  name          = "sso"
+  type          = "oidc"
+  display_name  = "Example ID ${var.v}"
+  max_token_ttl = "8h"
+  config_json = jsonencode({
+    OIDCDiscoveryURL    = "https://127.0.0.1:9443"
+    OIDCClientID        = "weft"
+    OIDCClientSecret    = "secret-${var.v}"
+    OIDCScopes          = ["email", "groups"]
+    AllowedRedirectURIs = ["http://localhost:8550/oidc/callback"]
+    ListClaimMappings   = { groups = "groups" }
+  })
+}
+resource "consul_acl_binding_rule" "group" {
+  auth_method = consul_acl_auth_method.sso.name
+  bind_type   = "role"
+  bind_name   = consul_acl_role.attached.name
+  selector    = "platform in list.groups"
+}
 resource "consul_acl_role" "attached" {
   name = "attached"
   lifecycle { ignore_changes = [policies] }
