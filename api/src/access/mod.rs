@@ -18,6 +18,8 @@ pub(crate) use rule::{Rule, rule};
 pub(crate) use token::of_request;
 pub(crate) use weft_model::acl::permission::{key, node, of, service, session};
 
+use std::time::Instant;
+
 use http::header::HeaderName;
 use weft_host::access::{Bearer, NoServer, UnknownToken};
 use weft_model::acl::Permission;
@@ -125,13 +127,12 @@ impl ApiCall {
     /// # Errors
     /// 403 if the token does not exist.
     pub(crate) fn bearer(&self, state: &State) -> Result<Bearer, ApiError> {
-        self.host.access.bearer(&self.token, state).inspect(|bearer| self.trail.identified(bearer)).map_err(
-            |UnknownToken| {
-                let is_early = self.host.agent.is_consul && self.host.server.is_some() && state.awaits_acl_bootstrap();
-                let reason = "ACL system must be bootstrapped before making any requests that require authorization: ";
-                ApiError::forbidden(format!("{}ACL not found", if is_early { reason } else { "" }))
-            },
-        )
+        let bearer = self.host.access.bearer(&self.token, state).inspect(|bearer| self.trail.identified(bearer));
+        bearer.map_err(|UnknownToken| {
+            let is_early = self.host.agent.is_consul && self.host.server.is_some() && state.awaits_acl_bootstrap();
+            let reason = "ACL system must be bootstrapped before making any requests that require authorization: ";
+            ApiError::forbidden(format!("{}ACL not found", if is_early { reason } else { "" }))
+        })
     }
 
     /// Whether `acl.reveal_secrets` is on, and the request's token has this permission.
@@ -176,14 +177,16 @@ impl ApiCall {
     pub(crate) fn denied(&self, bearer: &Bearer, need: &Permission) -> ApiError {
         let text = bearer.lacks(need);
         self.trail.denied(&format!("lacks permission {need}"));
-        tracing::info!(
-            target: "weft::audit",
-            accessor = bearer.name.accessor(),
-            lacks = %need,
-            path = self.path,
-            caller = self.caller.map(tracing::field::display),
-            "permission denied"
-        );
+        if self.host.metrics.refusal_lines.admit(Instant::now()) {
+            tracing::info!(
+                target: "weft::audit",
+                accessor = bearer.name.accessor(),
+                lacks = %need,
+                path = self.path,
+                caller = self.caller.map(tracing::field::display),
+                "permission denied"
+            );
+        }
         ApiError::forbidden(text).lacking(need)
     }
 }

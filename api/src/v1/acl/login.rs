@@ -1,6 +1,7 @@
 //! Login through an auth method, and logout.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use uuid::Uuid;
 use weft_host::access::{LoginError, Verified, binding};
@@ -92,13 +93,15 @@ pub(super) async fn create_token(
 pub(super) fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiError {
     let text = error.reason();
     call.trail.denied(text);
-    tracing::info!(
-        target: "weft::audit",
-        method,
-        reason = text,
-        caller = call.caller.map(tracing::field::display),
-        "login refused"
-    );
+    if call.host.metrics.refusal_lines.admit(Instant::now()) {
+        tracing::info!(
+            target: "weft::audit",
+            method,
+            reason = text,
+            caller = call.caller.map(tracing::field::display),
+            "login refused"
+        );
+    }
     match error {
         LoginError::Denied(text) => {
             ApiError::forbidden(format!("{}: {text}", ErrorCode::Denied)).with_code(ErrorCode::LoginRefused)

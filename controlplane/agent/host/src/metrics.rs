@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use weft_metrics::{Counter, Metrics, Timer};
 use weft_model::{Command, ErrorCode, Timestamp};
 
+use crate::access::RefusalLines;
 use crate::admission::Excess;
 use crate::limits::UsageCache;
 use crate::spans::Spans;
@@ -29,6 +30,7 @@ const WRITES: [&str; 9] = [
 pub struct ApiMetrics {
     pub all: Arc<Metrics>,
     pub spans: Spans,
+    pub refusal_lines: RefusalLines,
     /// When this agent has started.
     pub started: Timestamp,
     /// The usage of the limits of the replicated state.
@@ -61,6 +63,7 @@ impl ApiMetrics {
             errors: std::array::from_fn(|_| OnceLock::new()),
             excesses: Mutex::default(),
             spans: Spans::default(),
+            refusal_lines: RefusalLines::default(),
             started: crate::now(),
             state_usage: UsageCache::default(),
             all,

@@ -3,9 +3,11 @@
 mod bearer;
 pub mod binding;
 mod control;
+mod refusal_lines;
 
 pub use bearer::{Bearer, BearerName, TokenLabel};
 pub use control::{
     AccessControl, AccessOff, AgentToken, AuthMethodError, LoginError, NoServer, OidcError, OidcLogin, SetTokenError,
     UnknownToken, Verified,
 };
+pub use refusal_lines::RefusalLines;
