@@ -9,8 +9,8 @@ use http::header::RETRY_AFTER;
 use weft_host::Host;
 use weft_host::audit::{Actor, Audit, AuditResult, Record, shortened_id, shown_accessor};
 use weft_host::forwarded::{Caller, Origin};
-use weft_model::ErrorCode;
 
+use crate::error::ApiError;
 use crate::query::{Plus, Query, unescape};
 use crate::route::Route;
 use crate::trail::Trail;
@@ -55,8 +55,8 @@ pub(crate) fn finish(trail: &Trail, route: &Route, response: &Response) {
         return trail.finish(StatusCode::OK, "");
     }
 
-    let code = if status.is_success() { None } else { response.headers().get(ErrorCode::HEADER) };
-    trail.finish(status, code.and_then(|code| code.to_str().ok()).unwrap_or_default());
+    let error = response.extensions().get::<ApiError>();
+    trail.finish(status, error.map_or("", |error| error.kind.name()));
 }
 
 /// Records a request that `http_config` has refused. Without a route, only the beginning of its path is known to be safe.

@@ -92,7 +92,9 @@ pub(super) async fn create_token(
 
 pub(super) fn refused(call: &ApiCall, method: &str, error: LoginError) -> ApiError {
     let text = error.reason();
-    call.trail.denied(text);
+    if !matches!(error, LoginError::Unavailable(_)) {
+        call.trail.denied(text);
+    }
     if call.host.metrics.refusal_lines.admit(Instant::now()) {
         tracing::info!(
             target: "weft::audit",
