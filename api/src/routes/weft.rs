@@ -1,9 +1,11 @@
 //! Routes: weft's own endpoints.
 
+use std::sync::OnceLock;
+
 use weft_state::StateView;
 
 use super::{AS_OF, param, task};
-use crate::answer::{Answer, ApiResult};
+use crate::answer::{Answer, ApiResult, Layout};
 use crate::call::ApiCall;
 use crate::namespace::Named;
 use crate::namespace::Namespaces::FullNames;
@@ -171,6 +173,15 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Show this OpenAPI document"),
 ];
 
+/// The document is large and needs no token, so each of its layouts is built only once.
 fn describe(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
-    Ok(Answer::json(super::openapi_document(&call.host.agent.weft_version)))
+    static COMPACT: OnceLock<String> = OnceLock::new();
+    static PRETTY: OnceLock<String> = OnceLock::new();
+
+    let document = || super::openapi_document(&call.host.agent.weft_version);
+    let text = match call.layout {
+        Layout::Compact => COMPACT.get_or_init(|| document().to_string()),
+        Layout::Pretty => PRETTY.get_or_init(|| format!("{:#}\n", document())),
+    };
+    Ok(Answer::bytes("application/json", text.as_str()))
 }
