@@ -232,6 +232,8 @@ pub(crate) enum Shape {
     Json(&'static str),
     /// A JSON response body with this schema, or a text with this content type.
     JsonOr(&'static str, &'static str),
+    /// A stream with this content type, whose lines are JSON with this schema.
+    Lines { content_type: &'static str, schema: &'static str },
     /// A binary response body with this content type.
     Bytes(&'static str),
 }
@@ -375,6 +377,10 @@ impl Route {
 
     pub(crate) const fn answers_or(self, schema: &'static str, content_type: &'static str) -> Self {
         Self { answer: Shape::JsonOr(schema, content_type), ..self }
+    }
+
+    pub(crate) const fn answers_lines(self, schema: &'static str, content_type: &'static str) -> Self {
+        Self { answer: Shape::Lines { content_type, schema }, ..self }
     }
 
     pub(crate) const fn answers_bytes(self, content_type: &'static str) -> Self {

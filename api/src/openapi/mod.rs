@@ -10,11 +10,13 @@ mod walk;
 use serde_json::{Map, Value, json};
 
 use crate::as_of;
-use crate::route::{Access, Options, Payload, Route, Run, Shape, Verb};
+use crate::route::{Options, Payload, Route, Run, Shape, Verb};
 
 pub use policy_files::policy_schema;
 
 const SCHEMAS: &str = include_str!("components.json");
+
+const BYTES: &str = "application/octet-stream";
 
 const DESCRIPTION: &str = "A field that a request omits is empty, 0 or false, unless its schema says otherwise. \
     `x-weft-access` is the permission that an operation needs while access control is on.";
@@ -64,20 +66,29 @@ fn operation(route: &Route) -> Value {
         "responses": responses(route),
         "x-weft-access": route.access.as_str(),
     });
-    let body = match route.body {
-        Payload::Nothing => None,
-        Payload::Json(schema) => Some((true, json!({"application/json": {"schema": reference(schema)}}))),
-        Payload::OptionalJson(schema) => Some((false, json!({"application/json": {"schema": reference(schema)}}))),
-        Payload::Bytes(content_type) => Some((false, binary(content_type))),
+    operation["requestBody"] = match route.body {
+        Payload::Nothing => return operation,
+        Payload::Json(schema) => json!({"required": true, "content": json_content(schema)}),
+        Payload::OptionalJson(schema) => json!({"required": false, "content": json_content(schema)}),
+        // The server ignores the content type of a request.
+        Payload::Bytes(format) => {
+            json!({"description": format!("Data of the type `{format}`."), "content": binary(BYTES)})
+        }
     };
-    if let Some((required, content)) = body {
-        operation["requestBody"] = json!({"required": required, "content": content});
-    }
     operation
 }
 
+fn json_content(schema: &str) -> Value {
+    json!({"application/json": {"schema": reference(schema)}})
+}
+
+/// The content of a body that is not JSON. Generators leave out a body unless they know one of its types.
 fn binary(content_type: &str) -> Value {
-    json!({content_type: {"schema": {"type": "string", "format": "binary"}}})
+    if content_type.starts_with("text/") {
+        return json!({content_type: {"schema": {"type": "string"}}});
+    }
+    let bytes = json!({"schema": {"type": "string", "format": "binary"}});
+    json!({content_type: bytes, BYTES: bytes})
 }
 
 fn operation_id(route: &Route) -> String {
@@ -183,7 +194,12 @@ fn success(route: &Route) -> Value {
 fn content(route: &Route) -> Option<Value> {
     match route.answer {
         Shape::Empty => None,
-        Shape::Json(schema) => Some(json!({"application/json": {"schema": reference(schema)}})),
+        Shape::Json(schema) => Some(json_content(schema)),
+        Shape::Lines { content_type, schema } => {
+            let mut content = binary(content_type);
+            content[content_type]["x-oai-itemSchema"] = reference(schema);
+            Some(content)
+        }
         Shape::Bytes(content_type) => Some(binary(content_type)),
         Shape::JsonOr(schema, other) => Some(json!({
             "application/json": {"schema": reference(schema)},
@@ -198,8 +214,11 @@ fn other(route: &Route, status: u16) -> Value {
     if is_health && matches!(route.answer, Shape::JsonOr(_, "text/plain")) {
         return json!({"description": "The aggregated status is not `passing`.", "content": content(route)});
     }
-    if (status == 409 && route.access != Access::ConfigWrite) || status == 429 {
-        return json!({"description": "The response body gives the reason.", "content": content(route)});
+    if status == 429 && route.answer == Shape::Json("AutopilotHealth") {
+        return json!({"description": "The cluster is not healthy.", "content": content(route)});
+    }
+    if status == 409 && matches!(route.body, Payload::Json("Transaction" | "ProposedChanges")) {
+        return json!({"description": "An operation has failed.", "content": json_content("TransactionOutcome")});
     }
     text(match status {
         403 => "Only clients on the server's own host may call this endpoint.",

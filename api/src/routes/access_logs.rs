@@ -43,7 +43,7 @@ pub(super) const ROUTES: &[Route] = &[
             param("status", Form::Text, "Only requests with this HTTP status, or with one of a class such as `5xx`."),
             param("max-rps", Form::Number, "The maximum number of requests per second, up to 1000; by default 100."),
         ])
-        .answers_bytes("application/x-ndjson")
+        .answers_lines("TapLine", "application/x-ndjson")
         .statuses(&[429])
         .audit(Audit::Secret)
         .about("Stream the requests of a service's proxies as lines of JSON, for ten minutes at most"),

@@ -61,7 +61,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[415])
         .about("Show this agent's metrics"),
     Route::local_act(Get, "/v1/agent/metrics/stream", AgentRead, FullNames, task!(agent::metrics_stream))
-        .answers_bytes("text/plain; charset=utf-8")
+        .answers_lines("Metrics", "text/plain; charset=utf-8")
         .about("Stream this agent's metrics, one line of JSON every ten seconds"),
     Route::local_act(Get, "/v1/agent/monitor", AgentRead, FullNames, task!(agent::monitor))
         .params(&[

@@ -111,14 +111,16 @@ impl OutsideRow {
 
 /// A line of a tap.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum TapLine {
     Status(TapStatus),
     Request(Box<TappedRow>),
 }
 
-/// A finished request of a tapped proxy.
+/// A request that a proxy has reported to a tap.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TappedRequest"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TappedRow {
     pub time: String,

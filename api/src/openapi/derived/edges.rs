@@ -74,6 +74,8 @@ pub(super) fn add(schemas: &mut Schemas) {
             schema["additionalProperties"] = true.into();
         }
     }
+    // In Go, an open object has a method `Set`.
+    named(schemas, "HeaderModifiers")["properties"]["Set"]["x-go-name"] = "SetHeaders".into();
 
     for (key, field) in schemas.values_mut().flat_map(fields_mut) {
         if let Some((_, text)) = COMMON.iter().find(|(common, _)| common == key) {

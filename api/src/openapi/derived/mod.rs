@@ -47,7 +47,9 @@ fn each_schema_and_each_field_of_policy_is_described() {
         for (key, field) in fields(&schemas[&name]) {
             // The description of a field's own type will do.
             let own_type = target(field).or(target(&field["items"])).or(target(&field["anyOf"][0]));
-            if field["description"].is_null() && own_type.is_none_or(|name| name == "Duration") {
+            if field["description"].is_null()
+                && own_type.is_none_or(|name| ["Duration", "Pairs", "AnyObject"].contains(&name))
+            {
                 missing.push(format!("{name}.{key}"));
             }
         }
@@ -83,6 +85,7 @@ fn components() -> Schemas {
 
     edges::add(&mut schemas);
     plain::name_inner_objects(&mut schemas);
+    plain::name_maps(&mut schemas);
     schemas.sort_keys();
     schemas
 }

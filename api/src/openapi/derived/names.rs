@@ -64,8 +64,6 @@ pub(super) const REQUESTS: &[Named] = named! {
     MachineGrantRequest => wire::machine::MachineGrantRequest,
     MachineTokenRequest => wire::machine::MachineTokenRequest,
     NodeCoordinate => weft_model::coordinate::NodeCoordinate,
-    OidcAuthMethods => Vec<wire::acl::OidcMethodRow>,
-    OidcAuthUrl => wire::acl::OidcAuthUrl,
     OidcAuthUrlRequest => weft_host::documents::acl::OidcAuthUrlRequest,
     OidcCallbackRequest => weft_host::documents::acl::OidcCallbackRequest,
     Patch => weft_policy::patch::Patch,
@@ -184,6 +182,8 @@ pub(super) const ANSWERS: &[Named] = named! {
     NodeDumps => Vec<wire::ui::DumpRow>,
     NodeSummaries => Vec<v1::nodes::NodeRow>,
     Nodes => Vec<weft_state::wire::node::NodeRow>,
+    OidcAuthMethods => Vec<wire::acl::OidcMethodRow>,
+    OidcAuthUrl => wire::acl::OidcAuthUrl,
     /// A document of OpenAPI 3.1.
     OpenApiDocument => Map<String, Value>,
     OutsideCalls => wire::access_logs::OutsideAnswer,
@@ -224,6 +224,7 @@ pub(super) const ANSWERS: &[Named] = named! {
     /// Null if the change concerns no intention.
     StartedTrial => Option<wire::trial::TrialReport>,
     Success => wire::operator::TransferAnswer,
+    TapLine => wire::access_logs::TapLine,
     /// A string.
     Text => String,
     /// A list of strings.

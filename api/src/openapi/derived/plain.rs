@@ -139,3 +139,22 @@ pub(super) fn name_inner_objects(schemas: &mut Schemas) {
     }
     schemas.extend(named);
 }
+
+/// Gives the two usual kinds of maps a name. Generators would make a class for each such field, with a name that another
+/// schema may have.
+pub(super) fn name_maps(schemas: &mut Schemas) {
+    for (name, values, description) in [
+        ("Pairs", json!({"type": "string"}), "A map of strings."),
+        ("AnyObject", json!(true), "An object with any keys and values."),
+    ] {
+        for (_, field) in schemas.values_mut().flat_map(fields_mut) {
+            if field["type"] == "object" && field["additionalProperties"] == values {
+                take(field, "type");
+                take(field, "additionalProperties");
+                field["$ref"] = reference(name)["$ref"].take();
+            }
+        }
+        schemas
+            .insert(name.into(), json!({"description": description, "type": "object", "additionalProperties": values}));
+    }
+}

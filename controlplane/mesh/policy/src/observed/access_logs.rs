@@ -225,6 +225,7 @@ pub enum TapEvent {
 
 /// How complete a tap is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TapStatus {
     /// The number of proxies that have acknowledged the tap.
