@@ -17,7 +17,8 @@ use super::inbound::admits_plain_text;
 use super::outbound::NamedChain;
 use super::transparent::{Access, REFUSED, SidecarContext, upstream};
 use super::{
-    Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, claims, destinations, outbound,
+    ListenerForm, Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, claims,
+    destinations, outbound,
 };
 use crate::effective;
 
@@ -233,13 +234,15 @@ impl TransparentListener {
             // The sidecars at a shared address have different ports. The machine that has it redirects the called one.
             let listener =
                 if instance.claim == Claim::Shared { called } else { SocketAddr::new(instance.address, *public) };
-            let named = instance.registration.ports.iter().find(|named| named.port == *public && !named.default);
-            let port_name = named.map(|named| named.name.clone()).unwrap_or_default();
+            let port_name = name_of_port(instance, *public);
             let name = format!("{service}?instance={called}");
 
             let prepared = known.entry((service.clone(), port_name.clone())).or_insert_with(|| {
-                let wanted =
-                    Upstream { destination_name: service.clone(), destination_port: port_name, ..Upstream::default() };
+                let wanted = Upstream {
+                    destination_name: service.clone(),
+                    destination_port: port_name.clone(),
+                    ..Upstream::default()
+                };
                 let upstream = upstream(view, sidecar, proxy, wanted);
                 let about = format!("calls of {} to instances of {service}", plan.proxy.id);
                 let chain = mesh.chain(view, service).value.to(target.clone(), Vec::new());
@@ -255,7 +258,7 @@ impl TransparentListener {
                     let Outbound { protocol, keeps_header_case, .. } = *outbound;
                     let to = InstanceRequests {
                         routes: name.clone(),
-                        target: target.clone(),
+                        target: Target { port: port_name, ..target.clone() },
                         listener,
                         protocol,
                         keeps_header_case,
@@ -265,7 +268,7 @@ impl TransparentListener {
                 }
                 Some(outbound) if listeners.extensions.outbound.may_be_bypassed(Protocol::Tcp) => {
                     TransparentChain::to_instance(
-                        Passthrough::Sidecar(target.clone(), listener),
+                        Passthrough::Sidecar(self.connections_to(&target, port_name), listener),
                         outbound.detects_protocol,
                     )
                 }
@@ -295,16 +298,30 @@ impl TransparentListener {
 
         // If the kernel of the instance does not redirect a port to its sidecar, connect to the public listener.
         for (port, public) in proxied_ports(instance) {
+            let target = self.connections_to(&target, name_of_port(instance, *public));
             if !may_bypass {
                 self.forward(*address, *port, &name, Passthrough::Nowhere);
             } else if redirection.as_ref().is_none_or(|redirection| redirection.redirected.contains(port)) {
-                self.select(*address, *port, &name, chain(Passthrough::Instance(target.clone())));
+                let name = if target.port.is_empty() { name.clone() } else { format!("{name} at {}", target.port) };
+                self.select(*address, *port, &name, chain(Passthrough::Instance(target)));
             } else {
-                let to = Passthrough::Sidecar(target.clone(), (*address, *public).into());
+                let to = Passthrough::Sidecar(target, (*address, *public).into());
                 self.select(*address, *port, &format!("instance {address}:{port}"), chain(to));
             }
         }
     }
+
+    /// The target of the connections to a port, whose name tells their statistics apart. Envoy counts them for the default
+    /// port: it detects no requests in them, and would close them if an upgrade renamed the cluster in their filter chain.
+    fn connections_to(&self, target: &Target, port: String) -> Target {
+        if self.form == ListenerForm::BuiltInProxy { Target { port, ..target.clone() } } else { target.clone() }
+    }
+}
+
+/// The name of the port behind a public listener; empty for the default port.
+fn name_of_port(instance: &Sidecar, public: u16) -> String {
+    let named = instance.registration.ports.iter().find(|named| named.port == public && !named.default);
+    named.map(|named| named.name.clone()).unwrap_or_default()
 }
 
 /// The ports of an application that do not bypass its sidecar, each with the port of its public listener.

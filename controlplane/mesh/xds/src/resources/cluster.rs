@@ -218,7 +218,10 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
         Passthrough::Anywhere | Passthrough::Loopback(_) | Passthrough::Nowhere => return Resource::of(&cluster),
     };
     let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
-    cluster.transport_socket = Some(tls::upstream(rules, protocol, &target.sni(trust_domain), &identity));
+    // The called address selects the port.
+    let mut service = target.clone();
+    service.port.clear();
+    cluster.transport_socket = Some(tls::upstream(rules, protocol, &service.sni(trust_domain), &identity));
     Resource::of(&cluster)
 }
 

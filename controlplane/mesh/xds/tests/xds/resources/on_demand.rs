@@ -205,6 +205,32 @@ fn a_reported_address_leads_only_to_itself_and_yields_to_stronger_claims() {
 }
 
 #[test]
+fn calls_to_an_address_are_counted_for_their_named_port() {
+    let run = |state: State, command| step(&state, state.index() + 1, command).0;
+    let ports = json!([{ "Name": "sql", "Port": 80, "Default": true }, { "Name": "rest", "Port": 81 }]);
+    let public = json!([{ "Name": "sql", "Port": 21000 }, { "Name": "rest", "Port": 21001 }]);
+    let on_machine = json!({ "Ports": public, "Proxy": { "Config": { "direct_calls": true } } });
+    let in_pod = json!({ "Ports": public, "Meta": { "weft-redirected-ports": "80,81" } });
+
+    for sidecar in [on_machine, in_pod] {
+        let fields =
+            json!({ "Address": "10.5.0.5", "Port": 0, "Ports": ports, "Connect": { "SidecarService": sidecar } });
+        let setup =
+            [entry("service-defaults", "db", json!({ "Protocol": "tcp" })), register("db", "10.0.0.2", &fields)];
+        let state = setup.into_iter().fold(mesh(1, true), run);
+        let names_port = |form, port: u16| {
+            let chain = chains(&state, form, None).remove(&(IpAddr::from([10, 5, 0, 5]), port));
+            let Some(TransparentChain::Passthrough(to)) = &chain else { panic!("{chain:?}") };
+            weft_mesh::names::passthrough(to, "a.consul").contains("~_rest.db.")
+        };
+
+        assert!(names_port(ListenerForm::BuiltInProxy, 81), "{sidecar}");
+        assert!(!names_port(ListenerForm::BuiltInProxy, 80), "{sidecar}");
+        assert!(!names_port(ListenerForm::Handshaking, 81), "the filter chains of a running Envoy must stay");
+    }
+}
+
+#[test]
 fn a_registration_neither_opens_nor_closes_the_address_of_another_service() {
     let run = |state: State, command| step(&state, state.index() + 1, command).0;
     let outside = json!({ "Destination": { "Addresses": ["10.5.0.5"], "Port": 80 } });
