@@ -143,7 +143,10 @@ async fn forget_callers(call: &ApiCall) -> ApiResult {
         .filter(|(service, ..)| to.as_ref().is_none_or(|to| to == *service))
         .filter_map(|(_, other, _)| other.caller())
         .filter(|address| wanted.is_none_or(|wanted| wanted.to_canonical() == *address))
-        .filter(|address| !only_joined || !StateView::untracked(&state).sidecars_at(*address).is_empty())
+        .filter(|address| {
+            let view = StateView::untracked(&state);
+            !only_joined || view.is_bridge_address(*address) || !view.sidecars_at(*address).is_empty()
+        })
         .collect();
     if addresses.is_empty() {
         return Ok(Answer::json(false));

@@ -41,10 +41,23 @@ pub(super) async fn check(
         vantages.push((proxy.to_string(), Some(proxy)));
     }
 
+    // Only its neighbours reach a container at a bridge address.
+    let is_probed_from = |vantage: Option<&ProxyId>, entry: &Entry| {
+        instance.container.as_ref().is_none_or(|container| container.is_probed_from(vantage, entry))
+    };
+    for entry in &entries {
+        if !vantages.iter().any(|(_, vantage)| is_probed_from(*vantage, entry))
+            && let Some(proxy) = probers.connected().into_iter().find(|proxy| is_probed_from(Some(*proxy), entry))
+        {
+            vantages.push((proxy.to_string(), Some(proxy)));
+        }
+    }
+
     let mut gaps = Vec::from_iter(place.clone().err());
     let mut observed = BTreeMap::<Entry, Observations>::new();
     for (name, vantage) in vantages {
-        for batch in entries.chunks(Entry::BATCH) {
+        let probed: Vec<_> = entries.iter().copied().filter(|entry| is_probed_from(vantage, entry)).collect();
+        for batch in probed.chunks(Entry::BATCH) {
             match observe(probers, instance, vantage, batch).await {
                 Ok(observations) => {
                     for observation in observations {
@@ -64,6 +77,7 @@ pub(super) async fn check(
         let note = note_for_machine(&entries, &observed, gaps.is_empty());
         gaps.extend(probers.ask(&instance.proxy, note).await.err());
         gaps.extend(unprobed(instance, survey, &entries));
+        gaps.extend(without_neighbour(instance, &observed));
         results.extend(without_address(instance, survey, &observed));
         results.extend(false_claims(instance, &observed));
         results.extend(last_hops(probers, instance, &observed).await);
@@ -197,6 +211,14 @@ fn unprobed(instance: &Instance, survey: &Survey, entries: &[Entry]) -> Vec<Prob
     }
     let fix = "Correct the registration, or test the application from another machine yourself";
     messages.into_iter().map(|message| Problem::unknown(message, fix)).collect()
+}
+
+/// A problem if no probe was sent to some port of a container.
+fn without_neighbour(instance: &Instance, observed: &BTreeMap<Entry, Observations>) -> Option<Problem> {
+    instance.container.as_ref()?;
+    let unprobed = instance.ports.iter().find(|port| observed.keys().all(|entry| entry.control_port != port.public))?;
+    let message = format!("no other proxy can probe port {} of {}", unprobed.application?.port(), instance.proxy);
+    Some(Problem::unknown(message, "Run `weft transparent status` on its machine, which probes locally"))
 }
 
 /// The results for the ports that have none, because the instance has no routable address in the mesh.

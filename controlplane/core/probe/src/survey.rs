@@ -56,8 +56,11 @@ impl Survey {
     pub fn arrival(&self, probe: &Probe) -> Option<Arrival> {
         let trace = probe.trace?;
         let exact = self.arrivals.iter().find(|arrival| arrival.from == trace);
-        let is_translated =
-            |arrival: &&Arrival| arrival.from.port() == trace.port() && arrival.at.ip() == probe.to.ip();
+        // Between the containers of two machines, both addresses change.
+        let is_published = !self.has_address(probe.to.ip());
+        let is_translated = |arrival: &&Arrival| {
+            arrival.from.port() == trace.port() && (is_published || arrival.at.ip() == probe.to.ip())
+        };
         exact.or_else(|| self.arrivals.iter().find(is_translated)).copied()
     }
 

@@ -14,6 +14,7 @@ use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, Sessio
 
 use crate::acl::AclTables;
 use crate::case_index::CaseIndex;
+use crate::container_addresses::bridge_addresses;
 use crate::gateway_references::GatewayReferences;
 use crate::mesh_destinations::{Properties, Sidecar};
 use crate::references::References;
@@ -30,6 +31,8 @@ pub(crate) struct Derived {
     pub(crate) reported: OrdSet<(ReportedAddress, NodeName)>,
     /// Instances by their own address. Instances whose address is a host name are left out.
     pub(crate) instances_at: OrdSet<(IpAddr, ServiceName, NodeName, ServiceId)>,
+    /// The sidecars of containers by their bridge addresses.
+    pub(crate) containers_at: OrdSet<(IpAddr, NodeName, ServiceId)>,
     pub(crate) by_name: OrdSet<(ServiceName, NodeName, ServiceId)>,
     /// Proxies and Connect-native instances by the service that they represent in the mesh.
     pub(crate) by_destination: OrdSet<(ServiceName, NodeName, ServiceId)>,
@@ -134,6 +137,7 @@ impl Derived {
     fn add_service(&mut self, node: &NodeName, service: &Service) {
         self.by_name.insert((service.name.clone(), node.clone(), service.id.clone()));
         self.instances_at.extend(address_keys(node, service));
+        self.containers_at.extend(bridge_addresses(service).map(|ip| (ip, node.clone(), service.id.clone())));
         self.spellings.add_service(&service.name);
         self.properties.add(service);
         if service.kind.is_gateway() {
@@ -153,6 +157,9 @@ impl Derived {
         }
         for key in address_keys(node, service) {
             self.instances_at.remove(&key);
+        }
+        for ip in bridge_addresses(service) {
+            self.containers_at.remove(&(ip, node.clone(), service.id.clone()));
         }
         if let Some(destination) = service.mesh_destination() {
             self.by_destination.remove(&(destination.clone(), node.clone(), service.id.clone()));
@@ -251,6 +258,7 @@ fn is_listed_alike(former: &Service, new: &Service) -> bool {
     former.name == new.name
         && former.kind == new.kind
         && former.address == new.address
+        && bridge_addresses(former).eq(bridge_addresses(new))
         && former.mesh_destination() == new.mesh_destination()
         && Properties::are_equal(former, new)
 }

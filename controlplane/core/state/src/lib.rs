@@ -14,6 +14,7 @@ mod canaries;
 mod candidate;
 mod case_index;
 mod codec;
+mod container_addresses;
 mod derived;
 mod diff;
 mod edge_memory;

@@ -9,11 +9,14 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use weft_model::catalog::{ConfigKey, EXCLUDED_PORTS_META, Node, Proxy, REDIRECTED_PORTS_META, Service};
+use weft_model::catalog::{
+    ConfigKey, ContainerPlaces, EXCLUDED_PORTS_META, Node, Proxy, REDIRECTED_PORTS_META, Service,
+};
 use weft_model::settings::DIRECT_CALLS;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 use weft_names::Network;
 
+use crate::container_addresses::at_bridge_addresses;
 use crate::diff::differences;
 use crate::mesh_networks::MeshNetworks;
 use crate::reported_addresses::Claim;
@@ -79,9 +82,22 @@ impl Sidecar {
         others.next()?.address.parse().ok()
     }
 
+    /// Docker also forwards IPv6 to a container that has only IPv4.
+    pub(crate) fn accepts_ipv6(service: &Service) -> bool {
+        service.proxy.as_ref().is_some_and(|proxy| service.is_container() || ConfigKey::ListenIpv6.is_on(&proxy.config))
+    }
+
+    /// The same sidecar at an address of its machine, where a container has only its published ports.
+    pub(crate) fn at(mut self, address: IpAddr) -> Self {
+        if let Some(places) = ContainerPlaces::of(&self.registration) {
+            self.ports = places.ports_published_at(address);
+        }
+        Self { address, ..self }
+    }
+
     /// The second address of the pod, or of the node for a sidecar without an address, if the sidecar listens there.
     pub(crate) fn at_second(node: &Node, service: &Service) -> Option<IpAddr> {
-        if !ConfigKey::ListenIpv6.is_on(&service.proxy.as_ref()?.config) {
+        if !Self::accepts_ipv6(service) {
             return None;
         }
         if service.address.is_empty() { Self::second_address(node) } else { Self::second_of_pod(service) }
@@ -93,7 +109,7 @@ impl Sidecar {
         service: &Arc<Service>,
     ) -> impl Iterator<Item = Self> + use<> {
         let first = Self::of(view, node, service);
-        let second = Self::at_second(node, service).and_then(|address| Some(Self { address, ..first.clone()? }));
+        let second = Self::at_second(node, service).and_then(|address| Some(first.clone()?.at(address)));
         first.into_iter().chain(second)
     }
 
@@ -107,7 +123,7 @@ impl Sidecar {
 
         let address = Self::address(node, service)?;
         let ports = view.sidecar_ports(&node.name, service);
-        Some(Self {
+        let sidecar = Self {
             address,
             claim: Claim::Registered,
             ports,
@@ -115,7 +131,8 @@ impl Sidecar {
             redirection,
             node: node.name.clone(),
             registration: Arc::clone(service),
-        })
+        };
+        Some(sidecar.at(address))
     }
 }
 
@@ -334,6 +351,7 @@ impl StateView<'_> {
             let Some(sidecar) = stored(node, sidecar) else { continue };
             found.extend(Sidecar::at_each_address(self, node, &sidecar.value));
             found.extend(self.at_reported_addresses(node, &sidecar.value));
+            found.extend(at_bridge_addresses(&node.name, &sidecar.value));
         }
         found
     }

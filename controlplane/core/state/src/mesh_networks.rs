@@ -18,7 +18,7 @@ const WIDTHS: [[u32; 2]; 4] = [[32, 128], [24, 64], [16, 48], [8, 0]];
 pub(crate) enum Member {
     /// That of a machine, which seldom joins or leaves.
     Machine(IpAddr),
-    /// That of a pod. It stands for the range of its node.
+    /// That of a pod or a container. It stands for the range of its node.
     Pod(IpAddr),
     /// An assigned virtual IP. Kubernetes draws these at random from a wide range.
     Assigned(IpAddr),

@@ -24,6 +24,8 @@ pub enum Claim {
     Reported,
     /// Other machines report it too, as after the crash of one that had a floating address.
     Shared,
+    /// A container has it, which counts only for the callers on its machine.
+    Bridge,
 }
 
 /// The reported addresses of a node at which a sidecar listens. One with an address of its own has only that.
@@ -39,7 +41,7 @@ pub(crate) fn listening_addresses(node: &Node, sidecar: &Service) -> BTreeSet<Ip
 
     let reported = node.reported_addresses().filter(|reported| reported.scope == AddressScope::Network);
     let addresses = reported.map(|reported| reported.address);
-    addresses.filter(|address| address.is_ipv4() || ConfigKey::ListenIpv6.is_on(&proxy.config)).collect()
+    addresses.filter(|address| address.is_ipv4() || Sidecar::accepts_ipv6(sidecar)).collect()
 }
 
 impl State {
@@ -121,7 +123,7 @@ impl StateView<'_> {
     fn at_reported(&self, node: &Node, service: &Arc<Service>, address: IpAddr) -> Option<Sidecar> {
         self.note(Topic::Transparent(TransparentTopic::Address(address)));
         let claim = self.state.claim(address)?;
-        let mut sidecar = Sidecar { address, claim, ..Sidecar::of(self, node, service)? };
+        let mut sidecar = Sidecar { claim, ..Sidecar::of(self, node, service)?.at(address) };
 
         for (_, registered) in self.registered_sidecars_at(address) {
             // A pod has all ports of its address.

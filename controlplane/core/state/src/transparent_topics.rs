@@ -11,6 +11,7 @@ use weft_model::names::WILDCARD;
 use weft_model::registration::transparent::CLOSED_PORTS_META;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 
+use crate::container_addresses::bridge_addresses;
 use crate::diff::differences;
 use crate::mesh_destinations::Sidecar;
 use crate::mesh_networks::{Member, MeshNetworks};
@@ -216,12 +217,14 @@ impl State {
         let is_pod = service.is_some_and(|service| service.value.meta.contains_key(REDIRECTED_PORTS_META));
         let both = service.and_then(|service| Some((&self.nodes.get(&key.0)?.value, &service.value)));
         let reported = both.map(|(node, service)| listening_addresses(node, service)).unwrap_or_default();
+        let on_bridges = service.map(|service| bridge_addresses(&service.value));
         both.map(|(node, service)| [Sidecar::address(node, service), Sidecar::at_second(node, service)])
             .into_iter()
             .flatten()
             .flatten()
             .chain(reported)
             .map(if is_pod { Member::Pod } else { Member::Machine })
+            .chain(on_bridges.into_iter().flatten().map(Member::Pod))
     }
 
     /// The virtual IPs that lead to another service than before, or to other ports.

@@ -1,10 +1,10 @@
 //! The healthy endpoints of a discovery chain target, in this datacenter or elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use weft_model::Datacenter;
-use weft_model::catalog::{Locality, Node, Service, ServiceKind, ServicePort};
+use weft_model::catalog::{ContainerPlaces, Locality, Node, Service, ServiceKind, ServicePort};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::{Selection, Target};
 use weft_model::filter::{Filter, HEALTH_ROW};
@@ -14,6 +14,7 @@ use weft_model::replication::{Listing, Origin};
 use weft_state::wire::health::health_value;
 use weft_state::{Instance, StateView};
 
+use crate::bridges::ContainerEndpoint;
 use crate::mesh_gateways::{GatewayMode, described, origin};
 use crate::{Mesh, Notice, destinations, queries};
 
@@ -29,6 +30,8 @@ pub struct Endpoints {
     pub list: Vec<Endpoint>,
     /// The endpoints of the target whose address is a host name, which proxies resolve.
     pub names: Vec<Named>,
+    /// The containers, with or without a published port; see [`Self::seen_from`].
+    pub containers: Vec<ContainerEndpoint>,
     /// Notices about healthy instances of the target that have no usable address.
     pub notices: Vec<Notice>,
 }
@@ -102,6 +105,7 @@ impl Endpoints {
     fn of(instances: Vec<(Instance, Option<u32>)>, port: &str, network: Network) -> Self {
         let mut by_address = BTreeMap::new();
         let mut by_name = BTreeMap::new();
+        let mut containers = Vec::new();
         let mut notices = Vec::new();
 
         for (instance, weight) in instances {
@@ -109,13 +113,34 @@ impl Endpoints {
             let Some(weight) = weight else { continue };
             let service = &instance.service.value;
             let node = &instance.node.value;
-            match place_in(network, service, node, port) {
+            let place = place_in(network, service, node, port);
+
+            if network == Network::Lan
+                && let Some(places) = ContainerPlaces::of(service)
+                && let Some(listener) = service.port_named(port)
+            {
+                let published =
+                    if let Ok(Place::Ip(ip, port)) = &place { Some(SocketAddr::new(*ip, *port)) } else { None };
+                let locality = locality(service, node);
+                containers.push(ContainerEndpoint {
+                    node: node.name.clone(),
+                    places,
+                    listener,
+                    published,
+                    weight,
+                    locality,
+                });
+            }
+
+            match place {
                 Ok(Place::Ip(ip, port)) => {
                     by_address.entry((ip, port)).or_insert((weight, locality(service, node)));
                 }
                 Ok(Place::Name(host, port)) => {
                     by_name.entry((host, port)).or_insert((weight, locality(service, node)));
                 }
+                // Most containers publish no port, on purpose.
+                Err(_) if service.is_container() => {}
                 Err(notice) => notices.push(notice),
             }
         }
@@ -123,7 +148,7 @@ impl Endpoints {
         let endpoint = |((ip, port), (weight, locality))| Endpoint { ip, port, weight, locality };
         let named = |((host, port), (weight, locality))| Named { host, port, weight, locality };
         let list = by_address.into_iter().map(endpoint).collect();
-        Self { list, names: by_name.into_iter().map(named).collect(), notices }
+        Self { list, names: by_name.into_iter().map(named).collect(), containers, notices }
     }
 }
 
@@ -147,7 +172,9 @@ pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> Insta
         return count_outside_mesh(view, target);
     }
     let is_called = |(instance, weight): &&(Instance, Option<u32>)| {
-        weight.is_some() && place_in(network, &instance.service.value, &instance.node.value, &target.port).is_ok()
+        let service = &instance.service.value;
+        let has_neighbours = network == Network::Lan && service.is_container();
+        weight.is_some() && (has_neighbours || place_in(network, service, &instance.node.value, &target.port).is_ok())
     };
     InstanceCount { healthy: instances.iter().filter(is_called).count(), all: instances.len() }
 }
@@ -484,6 +511,15 @@ fn place_in(network: Network, service: &Service, node: &Node, port: &str) -> Res
     let refuse = |reason: String| Notice::new(format!("instance {} on {}", service.id, node.name), reason);
     let port = service.port_named(port);
     let port = port.ok_or_else(|| refuse("the instance has no port, so proxies do not call it".into()))?;
+    let port = match ContainerPlaces::of(service).map(|places| places.published_for(port)) {
+        None => port,
+        Some(None) => return Err(refuse("the container does not publish the port".into())),
+        Some(Some(published)) => match published.address {
+            Some(ip) => return Ok(Place::Ip(ip, published.host_port)),
+            None => published.host_port,
+        },
+    };
+
     let own = if service.address.is_empty() { &node.address } else { &service.address };
     let (address, port) = match network {
         Network::Lan => (own.as_str(), port),

@@ -128,6 +128,7 @@ pub fn of_address(node: &Node, service: &Service) -> Option<Notice> {
             format!("instance {} on {}", service.id, node.name),
             format!("the address {name:?} is a host name, which each calling proxy resolves on its own machine"),
         )),
+        Err(_) if service.is_container() => None,
         Err(notice) => Some(notice),
     }
 }
@@ -193,6 +194,9 @@ fn may_clash(one: &Service, other: &Service) -> bool {
         let is_transparent = sidecar.proxy.as_ref().is_some_and(|proxy| proxy.is_transparent());
         is_transparent && !sidecar.address.is_empty() && !sidecar.meta.contains_key(DEFAULTS_META)
     };
+    if one.is_container() || other.is_container() {
+        return false;
+    }
     one.id != other.id && !(is_pod(one) && is_pod(other) && one.address != other.address)
 }
 

@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
             denying_rule(self.mesh, self.view, self.service, to).is_some().then(|| to.clone())
         };
 
-        let to = called_service(self.mesh, self.view, called).or_else(of_upstream)?;
+        let to = called_service(self.mesh, self.view, Some(&self.proxy.node), called).or_else(of_upstream)?;
         let rule = denying_rule(self.mesh, self.view, self.service, &to);
 
         let caller =

@@ -4,6 +4,7 @@
 //! crate defines the shapes of responses.
 
 mod addresses;
+mod container;
 mod locality;
 mod ports;
 mod proxy;
@@ -19,6 +20,7 @@ use crate::is_default;
 use crate::names::{Datacenter, NodeName, ServiceId, ServiceName};
 
 pub use addresses::{AddressScope, ReportedAddress};
+pub use container::{BridgeAddress, CONTAINER_META, ContainerPlaces, Published};
 pub use locality::{LOCALITY_META, Locality};
 pub use ports::{
     EXCLUDED_PORTS_META, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServicePort, find_port,

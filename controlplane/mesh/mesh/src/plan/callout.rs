@@ -6,6 +6,7 @@ use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
 use super::{ClusterId, Plan, isolation, outbound, peers, remote_targets};
+use crate::bridges::Bridges;
 use crate::opaque::Opaque;
 use crate::{Mesh, effective};
 
@@ -97,7 +98,8 @@ fn add_cluster(
     let failover = destination.failover.iter().map(|(target, _)| target);
     let has_endpoints = std::iter::once(target).chain(failover).any(|target| {
         let mode = policy.remote.get(target).map(|remote| remote.gateway).unwrap_or_default();
-        !mesh.endpoints_through(view, target, mode).value.is_empty()
+        let bridges = if plan.registration.is_container() { Bridges::of(view, &plan.proxy) } else { None };
+        !mesh.endpoints_through(view, target, mode).value.seen_from(bridges.as_ref()).is_empty()
     });
     if !has_endpoints {
         plan.notice(about, format!("{service} has no healthy instance; all requests are {effect}"));

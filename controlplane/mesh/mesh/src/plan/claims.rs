@@ -24,7 +24,7 @@ pub(super) fn settle(
             return true;
         }
         if destinations.contains(&instance.address)
-            || has_lapsed(view, service, instance)
+            || (instance.claim != Claim::Bridge && has_lapsed(view, service, instance))
             || !holds_for_caller(plan, view, service, instance)
         {
             return false;
@@ -57,6 +57,9 @@ fn holds_for_caller(plan: &Plan, view: &StateView<'_>, service: &ServiceName, in
 
     // The answer depends on the caller's node. This read keeps the replicas of the caller from sharing it.
     let caller = view.own_service(&plan.proxy.node, &plan.proxy.id);
+    if instance.claim == Claim::Bridge && instance.node != plan.proxy.node {
+        return false;
+    }
     if instance.node == plan.proxy.node {
         // The rules of a machine keep an application's calls to itself away from its proxy.
         return caller.is_some_and(|caller| caller.value.id != instance.registration.id);

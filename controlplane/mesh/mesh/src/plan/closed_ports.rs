@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use weft_model::ServiceName;
+use weft_model::catalog::ContainerPlaces;
 use weft_model::registration::transparent::CLOSED_PORTS_META;
 use weft_state::{Claim, Sidecar, StateView};
 
@@ -44,6 +45,10 @@ fn is_closed(view: &StateView<'_>, instance: &Sidecar, port: u16) -> bool {
     if instance.claim == Claim::Shared {
         return false;
     }
+
+    // A container reports its own ports, not the published ones.
+    let inside = |places: ContainerPlaces| places.listeners.get(instance.ports.get(&port)?).copied();
+    let port = ContainerPlaces::of(&instance.registration).and_then(inside).unwrap_or(port);
 
     let Some(reported) = instance.registration.meta.get(CLOSED_PORTS_META) else { return false };
     if !reported.split(',').any(|closed| closed.parse() == Ok(port)) || !has_direct_calls(view, instance) {

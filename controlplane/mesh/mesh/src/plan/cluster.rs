@@ -12,6 +12,7 @@ use weft_state::StateView;
 use super::remote_targets::{self, RemoteTarget};
 use super::{HealthCheck, Part, PeerService, Pings, Plan, ProxyId, TrustBundle, extensions};
 use crate::Notice;
+use crate::bridges::Bridges;
 use crate::mesh_gateways::GatewayMode;
 use crate::opaque::Opaque;
 use crate::routing::{Balance, Destination, Routing, TargetPolicy, hundredths};
@@ -30,6 +31,8 @@ pub struct ClusterId {
     pub source: Option<Arc<str>>,
     /// The mesh gateways that are the endpoints of the cluster.
     pub gateway: GatewayMode,
+    /// The networks of a caller in a container.
+    pub bridges: Option<Arc<Bridges>>,
 }
 
 /// The cluster for a discovery chain target, with the settings of the upstream.
@@ -150,12 +153,13 @@ impl ClusterId {
             near: None,
             source: None,
             gateway: GatewayMode::None,
+            bridges: None,
         }
     }
 
     /// The parts of the id that are in the name of the cluster.
     fn without_place(&self) -> Self {
-        Self { near: None, source: None, gateway: GatewayMode::None, ..self.clone() }
+        Self { near: None, source: None, gateway: GatewayMode::None, bridges: None, ..self.clone() }
     }
 
     /// The xDS name of the cluster: that of its target, with prefixes for a member of an aggregate cluster, for a
@@ -209,25 +213,34 @@ impl UpstreamPolicy {
     ) -> (String, Vec<Part>) {
         let is_local_first = routing.targets.values().any(|destination| destination.policy.is_local_first);
         let locality = if is_local_first { locality(view, &plan.proxy) } else { None };
+        let bridges =
+            if plan.registration.is_container() { Bridges::of(view, &plan.proxy).map(Arc::new) } else { None };
 
-        let plain = self.parts(routing, locality.as_ref(), "");
+        let plain = self.parts(routing, locality.as_ref(), bridges.as_ref(), "");
         if !self.is_customized && !plain.iter().any(|part| is_name_taken(plan, part)) {
             return (String::new(), plain);
         }
 
         let customization = digest(upstream);
-        let parts = self.parts(routing, locality.as_ref(), &customization);
+        let parts = self.parts(routing, locality.as_ref(), bridges.as_ref(), &customization);
         (customization, parts)
     }
 
     /// Plans a cluster with its endpoints for each target of a routing. A target with failover becomes an aggregate
     /// cluster, whose members are the target itself and its failover targets.
-    fn parts(&self, routing: &Routing, locality: Option<&Locality>, customization: &str) -> Vec<Part> {
+    fn parts(
+        &self,
+        routing: &Routing,
+        locality: Option<&Locality>,
+        bridges: Option<&Arc<Bridges>>,
+        customization: &str,
+    ) -> Vec<Part> {
         // Endpoints without a sidecar may not speak HTTP/2.
         let is_upgraded =
             self.uses_http2 && self.protocol == Protocol::Http && !routing.all_targets().any(Target::is_plain);
         let protocol = if is_upgraded { Protocol::Http2 } else { self.protocol };
-        let mut clusters = ClusterSet { upstream: self, protocol, locality, customization, by_name: BTreeMap::new() };
+        let mut clusters =
+            ClusterSet { upstream: self, protocol, locality, bridges, customization, by_name: BTreeMap::new() };
 
         let mut parts = Vec::new();
         for (target, destination) in &routing.targets {
@@ -273,6 +286,7 @@ struct ClusterSet<'a> {
     protocol: Protocol,
     /// The locality of the calling proxy.
     locality: Option<&'a Locality>,
+    bridges: Option<&'a Arc<Bridges>>,
     customization: &'a str,
     by_name: BTreeMap<ClusterId, PlannedCluster>,
 }
@@ -301,6 +315,7 @@ impl ClusterSet<'_> {
             source,
             near: if policy.is_local_first { self.locality.cloned() } else { None },
             gateway: self.upstream.remote.get(target).map(|remote| remote.gateway).unwrap_or_default(),
+            bridges: self.bridges.cloned(),
         }
     }
 

@@ -4,9 +4,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use weft_model::ServiceName;
 use weft_model::config_entry::{Protocol, ServiceResolver};
 use weft_model::discovery_chain::protocol;
+use weft_model::{NodeName, ServiceName};
 use weft_state::{MeshDestination, StateView};
 
 use super::transparent::Access;
@@ -41,7 +41,7 @@ impl TransparentListener {
 
         // With all destinations, replies would cost a chain for each service of the mesh.
         let replies = !access.is_for_all && self.form.reports() && protocol().is_http();
-        let service = if replies { called_service(mesh, view, address) } else { None };
+        let service = if replies { called_service(mesh, view, None, address) } else { None };
 
         // A connection ends with its chain, so that it is not refused any more when its service is allowed.
         let (name, chain) = match service.and_then(|service| denying_rule(mesh, view, &access.caller, &service)) {
@@ -58,12 +58,19 @@ impl TransparentListener {
     }
 }
 
-/// The service whose intentions decide about the calls to an address; the first one if there are several.
+/// The service whose intentions decide about the calls to an address; the first one if there are several. Bridge addresses
+/// count only with the caller's `node`.
 #[must_use]
-pub fn called_service(mesh: &Mesh, view: &StateView<'_>, address: SocketAddr) -> Option<ServiceName> {
+pub fn called_service(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    node: Option<&NodeName>,
+    address: SocketAddr,
+) -> Option<ServiceName> {
     let owners = mesh.owners(view.state());
     let Some((origin, name)) = owners.value.get(&address.ip()).and_then(|owners| owners.first()) else {
-        let mut instances = view.sidecars_at(address.ip()).into_iter();
+        let containers = node.into_iter().flat_map(|node| view.containers_at(address.ip(), Some(node)));
+        let mut instances = view.sidecars_at(address.ip()).into_iter().chain(containers);
         return instances.find(|(_, sidecar)| sidecar.ports.contains_key(&address.port())).map(|(service, _)| service);
     };
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::catalog::{Proxy, REDIRECTED_PORTS_META, Service, ServiceKind, Upstream};
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{Kind, Protocol};
 use weft_model::discovery_chain::{Target, protocol, set_protocol};
 use weft_model::health::CheckStatus;
 use weft_model::settings::{DIRECT_CALLS, DirectCalls};
@@ -55,6 +55,7 @@ pub fn is_called_by_address(view: &StateView<'_>, sidecar: &Service) -> bool {
             || is_dialed_directly(view, &proxy.destination_service_name)
     };
     sidecar.meta.contains_key(REDIRECTED_PORTS_META)
+        || sidecar.is_container()
         || sidecar.proxy.as_deref().is_some_and(is_dialed)
         || direct_calls(view, sidecar)
 }
@@ -86,6 +87,10 @@ fn direct_calls(view: &StateView<'_>, sidecar: &Service) -> bool {
 /// Whether calls to the own address and ports of an instance outside a pod go to its sidecar.
 pub(super) fn has_direct_calls(view: &StateView<'_>, instance: &Sidecar) -> bool {
     let Sidecar { node, registration, redirection, address, .. } = instance;
+    if registration.is_container() {
+        return !address.is_loopback();
+    }
+
     // An application in a container may have another port on its machine, and the own one may be that of another program.
     let has_port = |proxy: &Proxy| {
         let application = view.own_service(node, &proxy.destination_service_id);
@@ -115,12 +120,22 @@ fn is_addressable(view: &StateView<'_>, service: &ServiceName, instance: &Sideca
 
 /// Whether an instance is the application of the proxy that is being planned.
 fn is_own_instance(plan: &Plan, view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
-    if *service != plan.service {
+    // Containers share the address of their machine, and their own rules spare the calls to themselves.
+    if *service != plan.service || plan.registration.is_container() || instance.registration.is_container() {
         return false;
     }
     let is_own_pod =
         instance.redirection.is_some() && instance.node == plan.proxy.node && instance.registration.id == plan.proxy.id;
     is_own_pod || outbound::own_address(view, &plan.proxy).parse() == Ok(instance.address)
+}
+
+/// Whether the calls to an instance follow the routes of its service. The name of a Compose service resolves to the addresses of
+/// its containers, so no other call could. The members of a cluster have to reach exactly the peer that they call.
+fn follows_routes(plan: &Plan, view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
+    let has_entry = |kind| view.entry_in_effect(kind, service.as_str()).is_some();
+    instance.registration.is_container()
+        && *service != plan.service
+        && (has_entry(Kind::ServiceRouter) || has_entry(Kind::ServiceSplitter))
 }
 
 impl TransparentListener {
@@ -156,7 +171,9 @@ impl TransparentListener {
         // calls enabled, and applies the upstream's HTTP filters. `add_allowed` only passes connections through.
         let mut upstreams = BTreeMap::new();
         for (service, instance) in others.iter().filter(|(service, _)| access.reaches(service)) {
-            if has_direct_calls(view, instance) {
+            if follows_routes(plan, view, service, instance) && !destination_ips.contains(&instance.address) {
+                self.add_routed(plan, context, service, instance);
+            } else if has_direct_calls(view, instance) {
                 self.add_direct(plan, context, service, instance, &mut upstreams);
             } else {
                 self.add_allowed(access, listeners, service, instance);
@@ -214,6 +231,27 @@ impl TransparentListener {
         }
     }
 
+    /// Treats the calls to each port of an instance like those to the virtual IP of its service.
+    fn add_routed(&mut self, plan: &mut Plan, context: SidecarContext<'_>, service: &ServiceName, instance: &Sidecar) {
+        let SidecarContext { mesh, view, sidecar, proxy, listeners } = context;
+        let about = format!("calls of {} to {service}", plan.proxy.id);
+
+        for (&port, &listener) in &instance.ports {
+            let destination_port = name_of_port(instance, listener);
+            let wanted = Upstream { destination_name: service.clone(), destination_port, ..Upstream::default() };
+            let upstream = upstream(view, sidecar, proxy, wanted);
+            let prepared = outbound::prepare(plan, mesh, view, &about, listeners, &upstream, self.bind.clone());
+            let Some((outbound, parts)) = plan.ok_or_refuse(&about, prepared) else {
+                self.forward(instance.address, port, REFUSED, Passthrough::Nowhere);
+                continue;
+            };
+
+            plan.parts.extend(parts);
+            let name = outbound.name.clone();
+            self.select(instance.address, port, &name, TransparentChain::Upstream(Arc::new(outbound)));
+        }
+    }
+
     /// Adds a filter chain for each port of an instance, which leads to the public listener of its sidecar. The chain
     /// has the filters and the statistics of the service's upstream, but no routes, timeouts or retries, and it ignores
     /// the health of the instance. `known` caches the upstream of each service and port name.
@@ -232,8 +270,9 @@ impl TransparentListener {
         for (port, public) in &instance.ports {
             let called = SocketAddr::new(instance.address, *port);
             // The sidecars at a shared address have different ports. The machine that has it redirects the called one.
-            let listener =
-                if instance.claim == Claim::Shared { called } else { SocketAddr::new(instance.address, *public) };
+            // So does a container, whose listeners are not published.
+            let is_redirected = instance.claim == Claim::Shared || instance.registration.is_container();
+            let listener = if is_redirected { called } else { SocketAddr::new(instance.address, *public) };
             let port_name = name_of_port(instance, *public);
             let name = format!("{service}?instance={called}");
 

@@ -16,7 +16,7 @@ use super::transparent::Services;
 use super::{ListenerForm, TransparentListener};
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
-use crate::{Mesh, Notice, effective};
+use crate::{Mesh, Notice, ProxyId, effective};
 
 /// The addresses for which a transparent proxy has asked.
 pub type Asked = BTreeSet<IpAddr>;
@@ -82,13 +82,17 @@ pub(crate) fn owners(view: &StateView<'_>) -> Owners {
 }
 
 /// The services and instances that have these addresses, without their other addresses.
-pub(super) fn services_at(mesh: &Mesh, view: &StateView<'_>, addresses: &Asked) -> Services {
+pub(super) fn services_at(mesh: &Mesh, view: &StateView<'_>, caller: &ProxyId, addresses: &Asked) -> Services {
     let mut services = Services::default();
     let mut local = BTreeSet::new();
     for address in addresses {
         // Record the dependency, so that the plan is recomputed when the address changes its owner.
         view.note(Topic::Transparent(TransparentTopic::Address(*address)));
         services.instances.extend(view.sidecars_at(*address));
+        // Reading the caller's registration keeps its replicas on other nodes from sharing the answer.
+        if view.is_bridge_address(*address) && view.own_service(&caller.node, &caller.id).is_some() {
+            services.instances.extend(view.containers_at(*address, Some(&caller.node)));
+        }
         for (origin, name) in mesh.owners(view.state()).value.get(address).into_iter().flatten() {
             match origin {
                 None => {

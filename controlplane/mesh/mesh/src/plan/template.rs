@@ -32,10 +32,11 @@ pub struct Template {
 }
 
 impl Template {
-    /// The fields of a registration on which its template depends; `None` if it is no sidecar.
+    /// The fields of a registration on which its template depends; `None` if it is no sidecar, or that of a container,
+    /// whose endpoints depend on its networks.
     #[must_use]
     pub fn registration(service: &Service) -> Option<Service> {
-        if service.kind != ServiceKind::ConnectProxy {
+        if service.kind != ServiceKind::ConnectProxy || service.is_container() {
             return None;
         }
         let registered = service.proxy.as_deref()?;

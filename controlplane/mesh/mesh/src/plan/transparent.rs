@@ -177,7 +177,9 @@ pub(super) fn add(plan: &mut Plan, context: SidecarContext<'_>, asked: Option<&A
     // A service of the mesh keeps its address if a `Destination` has the same one.
     let destination_ips = destinations::ips(mesh, view);
     let services = match asked {
-        Some(asked) if asked.len() <= ADDRESSES_MAX => on_demand::services_at(mesh, view, &(asked | &destination_ips)),
+        Some(asked) if asked.len() <= ADDRESSES_MAX => {
+            on_demand::services_at(mesh, view, &plan.proxy, &(asked | &destination_ips))
+        }
         Some(_) => {
             plan.notice(about, format!("it has called more than {ADDRESSES_MAX} addresses, and gets all destinations"));
             all_services(plan, mesh, view)

@@ -65,7 +65,7 @@ impl Remembered {
                 continue;
             }
 
-            let sidecars = counterpart.caller().map(|address| view.sidecars_at(address)).unwrap_or_default();
+            let sidecars = counterpart.caller().map(|address| sidecars_on_any_node(view, address)).unwrap_or_default();
             let has_joined = match *counterpart {
                 Counterpart::Host { port, .. } => has_joined(view, seen.called, port),
                 Counterpart::Plain { .. } => {
@@ -120,6 +120,11 @@ impl Remembered {
     }
 }
 
+/// A remembered edge has no node, so the containers of every machine count for a bridge address.
+fn sidecars_on_any_node(view: &StateView<'_>, address: IpAddr) -> Vec<(ServiceName, weft_state::Sidecar)> {
+    [view.sidecars_at(address), view.containers_at(address, None)].concat()
+}
+
 fn is_of_pod(sidecar: &Service) -> bool {
     sidecar.meta.contains_key(REDIRECTED_PORTS_META)
 }
@@ -132,7 +137,7 @@ pub fn is_readable(service: &ServiceName, counterpart: &Counterpart, allows: &dy
 /// Whether transparent proxies now reach a sidecar at each address of a host.
 pub fn has_joined(view: &StateView<'_>, addresses: impl IntoIterator<Item = IpAddr>, port: u16) -> bool {
     let has_sidecar = |address: IpAddr| {
-        let mut sidecars = view.sidecars_at(address).into_iter();
+        let mut sidecars = sidecars_on_any_node(view, address).into_iter();
         sidecars
             .any(|(_, sidecar)| sidecar.ports.contains_key(&port) && is_called_by_address(view, &sidecar.registration))
     };

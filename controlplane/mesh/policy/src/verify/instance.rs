@@ -14,6 +14,7 @@ use weft_probe::task::Source;
 use weft_probe::{Entry, Exposure, Observation, Survey, is_routable};
 use weft_state::StateView;
 
+use super::container::Container;
 use super::entrance::replacement;
 use super::paths::has_no_port;
 use super::report::{Problem, Verdict};
@@ -37,6 +38,7 @@ pub struct Instance {
     pub sidecar_ports: BTreeSet<u16>,
     /// The places of the node's other instances, which may have the same port at another address.
     neighbours: BTreeSet<SocketAddr>,
+    pub container: Option<Container>,
     is_transparent: bool,
     fault: Option<MachineFault>,
 }
@@ -111,6 +113,9 @@ impl Instance {
         let mut neighbours = BTreeSet::new();
         let own_address = address(view, &proxy.node, &sidecar);
         for other in view.node_services(&proxy.node) {
+            if other.value.is_container() || sidecar.is_container() {
+                continue;
+            }
             sidecar_ports.extend(view.sidecar_ports(&proxy.node, &other.value).into_values());
             let other_address = address(view, &proxy.node, &other.value);
             if other_address != own_address && application.as_ref().is_none_or(|own| own.value.id != other.value.id) {
@@ -133,13 +138,19 @@ impl Instance {
         claimed.retain(|ip| Some(*ip) != own_address && view.reports_address(&proxy.node, *ip));
         let addresses =
             own_address.into_iter().chain(of_application).chain(view.instance_addresses(&proxy.node, &sidecar));
+        let container = Container::of(view, proxy, &sidecar);
+        let addresses = match &container {
+            Some(container) => container.addresses(addresses),
+            None => addresses.collect(),
+        };
         Some(Self {
+            container,
             proxy: proxy.clone(),
             service: plan.service.clone(),
             ports,
             unserved,
             replaced,
-            addresses: addresses.filter(|ip| is_routable(*ip)).collect(),
+            addresses: addresses.into_iter().filter(|ip| is_routable(*ip)).collect(),
             agent_addresses: agent_addresses(view, &proxy.node),
             claimed,
             sidecar_ports,
@@ -159,6 +170,9 @@ impl Instance {
     #[must_use]
     pub fn entries(&self, survey: &Survey, limit: usize) -> Vec<Entry> {
         let known = self.addresses.iter().filter(|ip| self.reports(survey, **ip));
+        if let Some(container) = &self.container {
+            return known.flat_map(|ip| container.entries_at(*ip)).take(limit).collect();
+        }
         let further = survey.addresses.iter().filter(|ip| is_routable(**ip) && !self.addresses.contains(*ip));
 
         let mut entries = Vec::new();

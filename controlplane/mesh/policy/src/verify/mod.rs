@@ -6,12 +6,14 @@
 //! ```
 
 pub mod certificate;
+mod container;
 mod entrance;
 mod instance;
 mod machine;
 mod paths;
 pub mod report;
 
+pub use container::Container;
 pub use entrance::Entrance;
 pub use instance::{Instance, Port};
 pub use machine::machine_fault;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use weft_mesh::bridges::Bridges;
 use weft_mesh::call::{CallView, Caller};
 use weft_mesh::endpoints::{self, Endpoints, OUTBOUND_ONLY};
 use weft_mesh::mesh_gateways::{self, GatewayMode, described};
@@ -11,9 +12,9 @@ use weft_mesh::plan::{self, Cluster, ClusterId, ListenerForm, PeerService};
 use weft_mesh::trust::Trust;
 use weft_mesh::{Mesh, Part, Plan, ProxyId};
 use weft_model::ServiceName;
-use weft_model::catalog::{Service, ServiceKind};
+use weft_model::catalog::{ContainerPlaces, Service, ServiceKind};
 use weft_model::discovery_chain::Target;
-use weft_model::intention::Action;
+use weft_model::intention::{Action, DefaultPolicy};
 use weft_names::{server_name, spiffe};
 use weft_probe::task::ExpectedServer;
 use weft_state::StateView;
@@ -98,7 +99,8 @@ pub struct Planner<'a> {
 }
 
 /// The proxies that make the calls of one service to one target.
-type Edges = BTreeMap<(ServiceName, Target, GatewayMode, Option<PeerService>), BTreeMap<ProxyId, Entrance>>;
+type Edges = BTreeMap<Edge, BTreeMap<ProxyId, Entrance>>;
+type Edge = (ServiceName, Target, GatewayMode, Option<PeerService>, Option<Arc<Bridges>>);
 
 impl<'a> Planner<'a> {
     #[must_use]
@@ -142,7 +144,7 @@ impl<'a> Planner<'a> {
     #[must_use]
     pub fn arriving(&self, from: &ServiceName, target: &Target, mode: GatewayMode) -> Vec<Path> {
         let Some(expected) = self.expected(target, None) else { return Vec::new() };
-        let nexts = self.endpoints(target, GatewayMode::None);
+        let nexts = self.endpoints(target, GatewayMode::None, None);
         let path = |caller: &ProxyId, next: &Next| Path {
             caller: caller.clone(),
             from: from.clone(),
@@ -200,8 +202,13 @@ impl<'a> Planner<'a> {
             let Some(plan) = plan::plan(mesh, self.view, caller, self.form(caller)) else { continue };
             for cluster in plan.parts.iter().filter_map(Part::cluster) {
                 if count <= PATHS_MAX && is_wanted(&cluster.id.target) && self.is_called(&plan, cluster) {
-                    let edge =
-                        (plan.service.clone(), cluster.id.target.clone(), cluster.id.gateway, cluster.peer.clone());
+                    let edge = (
+                        plan.service.clone(),
+                        cluster.id.target.clone(),
+                        cluster.id.gateway,
+                        cluster.peer.clone(),
+                        cluster.id.bridges.clone(),
+                    );
                     let entrance = Entrance::of(self.view, &plan, &cluster.id.target, &mesh.scope().datacenter);
                     count += usize::from(edges.entry(edge).or_default().insert(caller.clone(), entrance).is_none());
                 }
@@ -212,10 +219,10 @@ impl<'a> Planner<'a> {
         }
 
         let mut paths = Vec::new();
-        for ((from, target, mode, peer), callers) in edges {
+        for ((from, target, mode, peer, bridges), callers) in edges {
             let Some(expected) = self.expected(&target, peer) else { continue };
             let callers = Vec::from_iter(callers);
-            let nexts = self.endpoints(&target, mode);
+            let nexts = self.endpoints(&target, mode, bridges.as_deref());
             for (caller, next) in pairs(callers.len(), nexts.len()) {
                 let (caller, entrance) = callers[caller].clone();
                 paths.push(Path {
@@ -241,9 +248,16 @@ impl<'a> Planner<'a> {
             return false;
         }
 
+        let endpoints = |id: &ClusterId| self.mesh.endpoints_through(self.view, &id.target, id.gateway);
+        let has_endpoints = |id: &ClusterId| !endpoints(id).value.seen_from(id.bridges.as_deref()).is_empty();
+
+        // Containers keep ports unpublished on purpose. Only an intention says that this caller needs one.
+        let is_unpublished = !has_endpoints(&cluster.id) && !endpoints(&cluster.id).value.containers.is_empty();
+        if is_unpublished && (self.calls.default_policy() == DefaultPolicy::Allow || !target.port.is_empty()) {
+            return false;
+        }
+
         // With failover, a target may lack endpoints while another one has some.
-        let has_endpoints =
-            |id: &ClusterId| !self.mesh.endpoints_through(self.view, &id.target, id.gateway).value.is_empty();
         let replaces_it = |part: &Part| {
             let Part::Aggregate(aggregate) = part.inner() else { return false };
             aggregate.members.contains(&cluster.id) && aggregate.members.iter().any(has_endpoints)
@@ -275,16 +289,18 @@ impl<'a> Planner<'a> {
     }
 
     /// Never empty.
-    fn endpoints(&self, target: &Target, mode: GatewayMode) -> Vec<Next> {
+    fn endpoints(&self, target: &Target, mode: GatewayMode, bridges: Option<&Bridges>) -> Vec<Next> {
         let endpoints = self.mesh.endpoints_through(self.view, target, mode);
-        if endpoints.value.is_empty() {
-            return vec![Next::Nowhere(self.without_endpoints(target, mode))];
+        if endpoints.value.seen_from(bridges).is_empty() {
+            let has_containers = !endpoints.value.containers.is_empty();
+            let problem = if has_containers { unpublished(target) } else { self.without_endpoints(target, mode) };
+            return vec![Next::Nowhere(problem)];
         }
         let Some(origin) = mesh_gateways::origin(target, &self.mesh.scope().datacenter) else {
             let instances = endpoints::instances(self.view, None, target);
             let is_any_healthy = instances.iter().any(|(_, weight)| weight.is_some());
             let called = instances.iter().filter(|(_, weight)| weight.is_some() || !is_any_healthy);
-            return called.map(|(instance, _)| self.sidecar(instance, target)).collect();
+            return called.filter_map(|(instance, _)| self.sidecar(instance, target, bridges)).collect();
         };
 
         if mode != GatewayMode::Local {
@@ -316,13 +332,26 @@ impl<'a> Planner<'a> {
         Problem::failed(format!("{datacenter} has no healthy mesh gateway"), "Start a mesh gateway there").at(hop)
     }
 
-    fn sidecar(&self, registered: &weft_state::Instance, target: &Target) -> Next {
+    /// `None` for a container that is no endpoint of this caller.
+    fn sidecar(&self, registered: &weft_state::Instance, target: &Target, bridges: Option<&Bridges>) -> Option<Next> {
         let service = &registered.service.value;
         let proxy = ProxyId { node: registered.node.value.name.clone(), id: service.id.clone() };
+        let listener = service.port_named(&target.port);
+        let ip = address(self.view, &proxy.node, service);
+
+        let mut called = ip.zip(listener).map(SocketAddr::from);
+        if let Some(places) = ContainerPlaces::of(service) {
+            called = bridges.and_then(|bridges| bridges.reach(&proxy.node, &places, listener?));
+            if called.is_none() {
+                let published = places.published_for(listener?)?;
+                called = published.address.or(ip).map(|ip| SocketAddr::new(ip, published.host_port));
+            }
+        }
+
         let found = || {
-            let address = SocketAddr::new(address(self.view, &proxy.node, service)?, service.port_named(&target.port)?);
+            let address = called?;
             let instance = Arc::new(self.instance(&proxy)?);
-            let port = instance.ports.iter().find(|port| port.public == address.port())?.clone();
+            let port = instance.ports.iter().find(|port| Some(port.public) == listener)?.clone();
             Some(Next::Sidecar { address, instance, port })
         };
 
@@ -331,11 +360,12 @@ impl<'a> Planner<'a> {
         } else if !self.proxies.contains_key(&proxy) {
             ("is hidden from the token", "Use a token that may read the service and its nodes")
         } else if let Some(next) = found() {
-            return next;
+            return Some(next);
         } else {
             ("has no public listener at an IP address", "Register an IP address, and see `weft lint`")
         };
-        Next::Nowhere(Problem::unknown(format!("an instance of {} {reason}", target.service), fix).at(Hop::Sidecar))
+        let problem = Problem::unknown(format!("an instance of {} {reason}", target.service), fix);
+        Some(Next::Nowhere(problem.at(Hop::Sidecar)))
     }
 
     /// The healthy mesh gateways of this datacenter.
@@ -350,6 +380,11 @@ impl<'a> Planner<'a> {
         };
         mesh_gateways::instances(self.view, None).into_iter().filter_map(place).collect()
     }
+}
+
+fn unpublished(target: &Target) -> Problem {
+    let message = format!("no container of {} publishes its port, or shares a network with the caller", target.service);
+    Problem::failed(message, "Publish the port, or delete the intention").at(Hop::Sidecar)
 }
 
 pub(super) fn has_no_port(sidecar: &Service) -> bool {

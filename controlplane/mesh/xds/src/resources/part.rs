@@ -96,11 +96,8 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             let endpoints = mesh.endpoints_through(view, &cluster.target, cluster.gateway);
             let notices = endpoints.value.notices.clone();
             let has_names = !endpoints.value.names.is_empty();
-            Built {
-                notices,
-                has_names,
-                ..Built::of([endpoint::assignment(cluster, &cluster.name(domain), &endpoints.value)])
-            }
+            let seen = endpoints.value.seen_from(cluster.bridges.as_deref());
+            Built { notices, has_names, ..Built::of([endpoint::assignment(cluster, &cluster.name(domain), &seen)]) }
         }
     }
 }
@@ -143,7 +140,8 @@ pub fn build_by_name(mesh: &Mesh, view: &StateView<'_>, spec: &Cluster) -> Built
     let Some(domain) = view.trust_domain() else { return Built::default() };
     let settings = mesh.settings(view);
     let endpoints = mesh.endpoints_through(view, &spec.id.target, spec.id.gateway);
-    Built::of([cluster::target_by_name(spec, &settings.value.outgoing, domain, &endpoints.value)])
+    let seen = endpoints.value.seen_from(spec.id.bridges.as_deref());
+    Built::of([cluster::target_by_name(spec, &settings.value.outgoing, domain, &seen)])
 }
 
 impl Built {

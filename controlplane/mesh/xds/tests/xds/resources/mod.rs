@@ -2,6 +2,7 @@
 
 pub(crate) mod authority;
 mod built_in_proxy;
+mod containers;
 mod datacenters;
 mod default_timeout;
 mod dry_run;

@@ -251,7 +251,7 @@ fn a_registration_neither_opens_nor_closes_the_address_of_another_service() {
     assert_eq!(*own, TransparentChain::Passthrough(Passthrough::Loopback(80)));
 }
 
-fn mesh(services: usize, is_new: bool) -> State {
+pub(super) fn mesh(services: usize, is_new: bool) -> State {
     let ca = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(authority::fixed()) };
     let level = Command::Level(Release::V0_2.level());
     let mut all = if is_new { vec![level, ca] } else { vec![ca, level] };
@@ -261,7 +261,7 @@ fn mesh(services: usize, is_new: bool) -> State {
 }
 
 /// The services of [`mesh`] are on one node, and all others on a second one.
-fn register(name: &str, node_address: &str, fields: &Value) -> Command {
+pub(super) fn register(name: &str, node_address: &str, fields: &Value) -> Command {
     let node = if name.starts_with('s') { "n1" } else { "n2" };
     let node = Node { name: node.into(), address: node_address.into(), datacenter: "dc1".into(), ..Node::default() };
     let mut service = json!({ "Name": name, "Port": 80, "Connect": { "SidecarService": {} } });
@@ -272,7 +272,7 @@ fn register(name: &str, node_address: &str, fields: &Value) -> Command {
     Command::Register(Box::new(registration))
 }
 
-fn entry(kind: &str, name: &str, mut fields: Value) -> Command {
+pub(super) fn entry(kind: &str, name: &str, mut fields: Value) -> Command {
     (fields["Kind"], fields["Name"]) = (kind.into(), name.into());
     Command::ConfigUpsert { entry: Box::new(ConfigEntry::decode(fields).unwrap()), cas: None }
 }
@@ -293,7 +293,12 @@ fn sidecar(service: &str) -> ProxyId {
     ProxyId { node: "n1".into(), id: format!("{service}-sidecar-proxy").as_str().into() }
 }
 
-fn compiled(shared: &Arc<SharedResources>, state: &State, of: (&str, ListenerForm), asked: &Asked) -> ProxyCompiler {
+pub(super) fn compiled(
+    shared: &Arc<SharedResources>,
+    state: &State,
+    of: (&str, ListenerForm),
+    asked: &Asked,
+) -> ProxyCompiler {
     let mut compiler = ProxyCompiler::new(shared.clone(), sidecar(of.0)).without_leaf().with_listeners(of.1);
     compiler.ask(asked.clone());
     assert!(compiler.update(state, &BTreeSet::new()).resources);
@@ -301,7 +306,11 @@ fn compiled(shared: &Arc<SharedResources>, state: &State, of: (&str, ListenerFor
 }
 
 /// The filter chains of the sidecar of `s0`, by the called address and port.
-fn chains(state: &State, form: ListenerForm, asked: Option<&Asked>) -> BTreeMap<(IpAddr, u16), TransparentChain> {
+pub(super) fn chains(
+    state: &State,
+    form: ListenerForm,
+    asked: Option<&Asked>,
+) -> BTreeMap<(IpAddr, u16), TransparentChain> {
     let view = StateView::new(state);
     let mut found = BTreeMap::new();
     for part in plan_without(shared(Allow).mesh(), &view, &sidecar("s0"), form, &BTreeSet::new(), asked).unwrap().parts
