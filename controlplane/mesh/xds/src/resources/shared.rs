@@ -110,7 +110,8 @@ impl SharedResources {
         asked: Option<&Asked>,
     ) -> Option<Arc<Derived<Group>>> {
         let registration = Template::registration(service)?;
-        let digest = Sha256::digest(weft_codec::json::to_vec(&(&registration.proxy, asked)).ok()?).into();
+        let digest =
+            Sha256::digest(weft_codec::json::to_vec(&(&registration.proxy, &registration.meta, asked)).ok()?).into();
         Some(self.groups.get(state, &(digest, form), |_| Group::new(registration, form)))
     }
 
