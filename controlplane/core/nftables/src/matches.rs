@@ -88,6 +88,8 @@ pub(crate) enum Match {
     TransportBytes { offset: usize, mask: Vec<u8>, value: Vec<u8> },
     InputInterface(Comparison<Loopback>),
     OutputInterface(Comparison<Loopback>),
+    InterfaceIndex(Side, Comparison<u32>),
+    InterfacePrefix(Side, &'static str),
     User(Comparison<u32>),
     Cgroup(Cgroup),
     Mark(Mark),
@@ -259,6 +261,16 @@ impl Packets {
     /// The packet leaves on an interface other than loopback.
     pub fn leaving_to_network(self) -> Self {
         self.with(Match::OutputInterface(not(Loopback)))
+    }
+
+    /// Compares the index of the interface on which the packet arrives (`Source`) or leaves. In a bridge, that is the port.
+    pub fn interface(self, side: Side, index: Comparison<u32>) -> Self {
+        self.with(Match::InterfaceIndex(side, index))
+    }
+
+    /// The name of that interface begins with `prefix`.
+    pub fn interface_named(self, side: Side, prefix: &'static str) -> Self {
+        self.with(Match::InterfacePrefix(side, prefix))
     }
 
     /// Compares the user who owns the sending socket. A packet without an owner never matches.

@@ -97,6 +97,10 @@ impl Display for Match {
 
             Self::InputInterface(interface) => write!(f, "iif {interface}"),
             Self::OutputInterface(interface) => write!(f, "oif {interface}"),
+            Self::InterfaceIndex(Side::Source, index) => write!(f, "iif {index}"),
+            Self::InterfaceIndex(Side::Destination, index) => write!(f, "oif {index}"),
+            Self::InterfacePrefix(Side::Source, prefix) => write!(f, "iifname \"{prefix}*\""),
+            Self::InterfacePrefix(Side::Destination, prefix) => write!(f, "oifname \"{prefix}*\""),
             Self::User(uid) => write!(f, "meta skuid {uid}"),
             Self::Cgroup(Cgroup { level, path }) => write!(f, "socket cgroupv2 level {level} \"{path}\""),
             Self::Mark(mark) => write!(f, "meta mark {mark}"),
@@ -244,6 +248,7 @@ impl Display for Hook {
         f.write_str(match self {
             Self::Prerouting => "prerouting",
             Self::Input => "input",
+            Self::Forward => "forward",
             Self::Output => "output",
             Self::Postrouting => "postrouting",
         })

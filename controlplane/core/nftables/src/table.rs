@@ -58,6 +58,7 @@ impl Table {
 pub enum Hook {
     Prerouting,
     Input,
+    Forward,
     Output,
     Postrouting,
 }

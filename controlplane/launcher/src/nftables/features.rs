@@ -28,6 +28,7 @@ pub enum Feature {
     Dup(IpVersion),
     Cgroups,
     Tproxy,
+    Bridge,
 }
 
 impl Feature {
@@ -48,6 +49,7 @@ impl Feature {
                 "matching of cgroups, for a slice as an owner (Linux 5.13 and the kernel module nft_socket)"
             }
             Self::Tproxy => "TPROXY (the kernel module nft_tproxy)",
+            Self::Bridge => "tables for bridges, for containers as owners (CONFIG_NF_TABLES_BRIDGE)",
         }
     }
 
@@ -72,6 +74,9 @@ impl Feature {
             Self::Cgroups => {
                 let Some(root) = Cgroup::new(1, ".".to_owned()) else { return false };
                 (Family::Ip, filter, tcp.cgroup(root).then(Accept))
+            }
+            Self::Bridge => {
+                (Family::Bridge, Chain::filter("test", Hook::Prerouting, Priority::FILTER), tcp.then(Accept))
             }
             Self::Tproxy => (Family::Ip, filter, tcp.then(Tproxy((Ipv4Addr::LOCALHOST, 1).into()))),
         };

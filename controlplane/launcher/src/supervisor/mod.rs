@@ -133,6 +133,7 @@ impl Proxies {
         self.reap();
 
         let wanted = self.sidecars.list(self.latest_pids()).await;
+        self.kill_stranded().await;
         self.terminate_unwanted(&wanted.ids);
         self.start_missing(&wanted.ids);
 
@@ -188,6 +189,15 @@ impl Proxies {
             }
         }
         pids
+    }
+
+    /// Kills the proxies of the containers that have ended. They have no connection left to drain.
+    async fn kill_stranded(&mut self) {
+        let Sidecars::Machine(machine) = &mut self.sidecars else { return };
+        let mut stranded: Vec<_> =
+            machine.take_stranded().iter().filter_map(|id| self.supervisors.remove(id)).collect();
+        let shutdown = Shutdown { grace_period: Duration::ZERO, on_timeout: OnTimeout::Kill, ..SHUTDOWN };
+        weft_supervisor::stop_all(&mut stranded, shutdown).await;
     }
 
     fn terminate_unwanted(&mut self, wanted: &BTreeSet<String>) {
@@ -304,7 +314,7 @@ impl Sidecars {
     async fn changed(&mut self) {
         match self {
             Self::One(_) | Self::All(..) => std::future::pending().await,
-            Self::Machine(machine) => machine.closed_ports_changed().await,
+            Self::Machine(machine) => machine.changed().await,
         }
     }
 

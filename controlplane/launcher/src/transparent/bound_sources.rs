@@ -8,6 +8,7 @@ use weft_base::tcp_sockets::{self, TcpSocket, TcpState};
 use weft_proxy_lite::default_source;
 
 use super::State;
+use super::containers::PROXY_USER;
 use super::evidence::Loss;
 use super::namespace::Namespace;
 use super::registered::Sidecar;
@@ -49,7 +50,9 @@ fn bound(state: &State, sockets: &[TcpSocket]) -> Vec<TcpSocket> {
 
     let is_lost = |call: &TcpSocket| {
         let is_redirected = call.remote.port() != DNS_PORT && !state.settings.excludes(call.remote.ip());
-        let is_kept = calls.contains_key(&(state.users.proxy, call.local.ip(), call.remote.ip()));
+        let is_kept = [state.users.proxy, PROXY_USER]
+            .iter()
+            .any(|user| calls.contains_key(&(*user, call.local.ip(), call.remote.ip())));
         is_redirected && !is_kept && default_source(call.remote).is_some_and(|source| source != call.local.ip())
     };
     calls.values().copied().filter(is_lost).collect()

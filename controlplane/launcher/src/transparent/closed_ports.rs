@@ -58,10 +58,11 @@ impl ClosedPorts {
 }
 
 impl Machine {
-    /// Returns when the closed ports of the mesh have changed.
-    pub(crate) async fn closed_ports_changed(&mut self) {
-        if self.closed_ports.in_mesh.changed().await.is_err() {
-            std::future::pending::<()>().await;
+    /// Returns when the closed ports of the mesh or the containers have changed.
+    pub(crate) async fn changed(&mut self) {
+        tokio::select! {
+            Ok(()) = self.closed_ports.in_mesh.changed() => {}
+            () = self.containers.changed(&self.namespaces) => {}
         }
     }
 
@@ -96,6 +97,7 @@ impl Machine {
                 !(is_own && listens)
             });
         }
+        in_mesh.extend(self.closed_container_ports());
         in_mesh
     }
 

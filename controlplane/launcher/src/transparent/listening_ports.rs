@@ -15,21 +15,28 @@ const AF_INET6: u8 = 10;
 const TCP: u8 = 6;
 const STATE_LISTEN: u32 = 1 << 10;
 
+/// The place of `idiag_uid` in `inet_diag_msg`.
+const USER_OFFSET: usize = 64;
 const HEADER_LENGTH: usize = 16;
 /// The length of `nlmsghdr` and `inet_diag_req_v2`.
 const REQUEST_LENGTH: u8 = 72;
 
 /// The ports in the network namespace of the calling thread.
 pub(super) fn read() -> io::Result<BTreeSet<u16>> {
-    Ok(listeners()?.iter().map(SocketAddr::port).collect())
+    Ok(sockets()?.iter().map(|(address, _)| address.port()).collect())
 }
 
 /// Those of [`read`] that have a listener outside loopback.
 pub(super) fn read_public() -> io::Result<BTreeSet<u16>> {
-    Ok(listeners()?.iter().filter(|listener| !listener.ip().is_loopback()).map(SocketAddr::port).collect())
+    Ok(sockets()?
+        .iter()
+        .filter(|(address, _)| !address.ip().is_loopback())
+        .map(|(address, _)| address.port())
+        .collect())
 }
 
-fn listeners() -> io::Result<Vec<SocketAddr>> {
+/// The address and the user of each listener.
+pub(super) fn sockets() -> io::Result<BTreeSet<(SocketAddr, u32)>> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, Some(netlink::SOCK_DIAG))?;
 
@@ -44,7 +51,7 @@ fn listeners() -> io::Result<Vec<SocketAddr>> {
             is_done = collect(&buffer[..length], &mut listeners).ok_or(io::ErrorKind::Unsupported)?;
         }
     }
-    Ok(listeners)
+    Ok(listeners.into_iter().collect())
 }
 
 fn request(family: u8) -> Vec<u8> {
@@ -60,13 +67,16 @@ fn request(family: u8) -> Vec<u8> {
 }
 
 /// Adds the listeners of one datagram. Returns whether it was the last one, or `None` if the kernel reports an error.
-fn collect(mut messages: &[u8], listeners: &mut Vec<SocketAddr>) -> Option<bool> {
+fn collect(mut messages: &[u8], listeners: &mut Vec<(SocketAddr, u32)>) -> Option<bool> {
     while !messages.is_empty() {
         let length = usize::try_from(u32::from_ne_bytes(*messages.first_chunk()?)).ok()?;
         let kind = u16::from_ne_bytes(*messages.get(4..)?.first_chunk()?);
         match (kind, messages.get(HEADER_LENGTH..length)?) {
             (NLMSG_DONE, [0, 0, 0, 0, ..]) => return Some(true),
-            (SOCK_DIAG_BY_FAMILY, socket) => listeners.push(local_address(socket)?),
+            (SOCK_DIAG_BY_FAMILY, socket) => {
+                let user = u32::from_ne_bytes(*socket.get(USER_OFFSET..)?.first_chunk()?);
+                listeners.push((local_address(socket)?, user));
+            }
             _ => return None,
         }
         messages = messages.get(length.next_multiple_of(4)..)?;

@@ -7,6 +7,7 @@
 
 mod bound_sources;
 mod closed_ports;
+pub mod containers;
 pub mod evidence;
 mod follow;
 mod generation;
@@ -41,6 +42,7 @@ use weft_proxy_lite::{Sockets, StateDir};
 
 use crate::nftables::features;
 use closed_ports::ClosedPorts;
+use containers::Containers;
 use follow::Follower;
 use monitor::Monitor;
 use names::{Change, DnsCache};
@@ -93,6 +95,7 @@ pub struct Machine {
     http_port: Option<u16>,
     dns_cache: DnsCache,
     closed_ports: ClosedPorts,
+    containers: Containers,
     /// Until when connections wait for a proxy that does not listen, instead of being refused.
     awaits_proxies_until: Instant,
     are_proxies_stopping: bool,
@@ -133,6 +136,7 @@ impl Machine {
 
         let http_port = if let Address::Tcp { port, .. } = client.address() { Some(*port) } else { None };
         let closed_ports = ClosedPorts::start(client.clone());
+        let containers = Containers::start(client.clone(), &state.containers);
         let follower = Follower::start(client, state.registered.clone());
 
         let mut machine = Self {
@@ -146,6 +150,7 @@ impl Machine {
             http_port,
             dns_cache,
             closed_ports,
+            containers,
             awaits_proxies_until: Instant::now() + READY_MAX,
             are_proxies_stopping: false,
             slices: Slices::default(),
@@ -181,6 +186,9 @@ impl Machine {
             if self.state.boot == boot_id {
                 self.rules_lost_at = Some(Instant::now());
             }
+        }
+        if self.state.boot != boot_id {
+            self.state.containers.reboot();
         }
         self.state.boot = boot_id;
     }
@@ -229,6 +237,7 @@ impl Machine {
         let has_agent_answered = self.apply_agent_answers();
         let knows_sidecars = has_agent_answered || self.saved.is_some();
 
+        self.sync_containers(has_agent_answered, &mut faults);
         let closed_namespaces = self.sync_namespaces(&mut faults);
         // A sidecar's traffic is redirected once its proxy listens, and stays so even if the proxy stops.
         let are_listening = self.redirect_listening_sidecars(running);
@@ -287,10 +296,12 @@ impl Machine {
     /// Opens the network namespaces that the settings name, after closing those that were replaced or are no longer named.
     /// Returns the paths of the closed ones, whose proxies have to stop.
     fn sync_namespaces(&mut self, faults: &mut Vec<String>) -> Vec<PathBuf> {
-        let wanted: Vec<_> = self.state.settings.namespaces().collect();
+        let wanted: Vec<_> = self.state.namespaces().collect();
 
         let mut closed = Vec::new();
-        let stale = self.namespaces.extract_if(.., |path, namespace| !wanted.contains(&path) || !namespace.is_at(path));
+        let stale = self.namespaces.extract_if(.., |path, namespace| {
+            !wanted.contains(&path) || !(self.state.is_container_namespace(path) || namespace.is_at(path))
+        });
         for (path, mut namespace) in stale {
             if let Err(error) = namespace.remove_rules() {
                 faults.push(error.to_string());
@@ -334,6 +345,7 @@ impl Machine {
         let mut takes_retries = true;
         let mut owners = Owners::new(&self.state);
         let mut are_all_written = true;
+        let mut configured = BTreeSet::new();
         for namespace in std::iter::once(&mut self.host).chain(self.namespaces.values_mut()) {
             if namespace.detect_lost_rules() {
                 tracing::warn!("somebody has removed or changed the rules of nftables: they are written again");
@@ -343,8 +355,13 @@ impl Machine {
             }
 
             let mut rules = self.state.rules(namespace.path(), self.http_port, &slices);
-            if is_disabled {
+            // Containers move out by themselves.
+            if is_disabled && !rules.is_container {
                 rules.workloads.clear();
+            }
+            if rules.is_container && namespace.is_unconfigured() {
+                // Connections must wait for the proxy as soon as they are redirected. An error comes again below.
+                let _ = namespace.write_unavailable(rules.unavailable_script(&unavailable));
             }
             owners.add(namespace.path(), &rules);
             let script = rules.script();
@@ -352,6 +369,7 @@ impl Machine {
             match namespace.write_rules(&script) {
                 Ok(has_changed) => {
                     namespace.is_degraded = false;
+                    configured.extend(namespace.path().map(Path::to_owned));
                     if has_changed && namespace.is_host() && !is_disabled {
                         save_rules(&rules_file, &script.to_string(), faults);
                     }
@@ -379,8 +397,9 @@ impl Machine {
                 takes_retries = false;
             }
 
-            start_listeners(namespace, &self.dns_cache, &rules.agent, faults);
+            start_listeners(namespace, &self.dns_cache, &rules, faults);
         }
+        self.release_containers(&configured, faults);
         self.dns_cache.set_retries(takes_retries, &self.state.registered.agent.dns_domains);
         self.owner_probes.serve(owners, &self.state.proxy_state_dir);
         are_all_written && !is_disabled
@@ -429,6 +448,7 @@ impl Machine {
                 faults.push(format!("{}: {fault}", sidecar.id));
             }
         }
+        faults.extend(self.state.containers.problems.iter().cloned());
         faults.extend(self.state.warnings());
 
         for fault in &faults {
@@ -498,13 +518,19 @@ fn fall_back_on_view_of_sidecars(namespace: &mut Namespace, rules: &mut Rules<'_
 }
 
 /// Starts the DNS listener and the relays that a namespace does not have yet.
-fn start_listeners(namespace: &mut Namespace, dns_cache: &DnsCache, agent: &rules::Agent, faults: &mut Vec<String>) {
+fn start_listeners(namespace: &mut Namespace, dns_cache: &DnsCache, rules: &Rules<'_>, faults: &mut Vec<String>) {
     if let Err(error) = namespace.serve_dns(dns_cache) {
         faults.push(format!("cannot answer for names: {error}"));
     }
 
-    if agent.is_relayed {
-        for &port in &agent.ports {
+    if rules.is_container
+        && let Err(error) = namespace.relay_queries()
+    {
+        faults.push(format!("cannot lead a proxy's queries to the resolver: {error}"));
+    }
+
+    if rules.agent.is_relayed {
+        for &port in &rules.agent.ports {
             if let Err(error) = namespace.relay(port) {
                 faults.push(format!("cannot lead the port {port} to the agent: {error}"));
             }
@@ -524,7 +550,8 @@ pub fn remove(state_dir: &Path) -> Result<(), Failure> {
 
     withheld::write(state_dir, &BTreeSet::new()).context(state_dir.display())?;
     Namespace::host().remove_rules()?;
-    for path in state.settings.namespaces() {
+    containers::remove(&state)?;
+    for path in state.namespaces() {
         if let Ok(mut namespace) = Namespace::open(path) {
             namespace.remove_rules()?;
         }

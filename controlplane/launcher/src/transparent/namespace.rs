@@ -19,9 +19,10 @@ use tokio::task::JoinSet;
 use weft_client::failure::{Context, Failure};
 use weft_nftables::{Script, TableId};
 
+use super::containers::resolver;
 use super::generation;
 use super::names::{DnsCache, Retries};
-use super::rules::{DNS_CACHE_PORT, TABLE, VERSION_TABLES, removal, virtual_network};
+use super::rules::{DNS_CACHE_PORT, RESOLVER_PORT, TABLE, VERSION_TABLES, removal, virtual_network};
 use crate::nftables;
 
 /// The number of concurrent connections from a namespace to one port of the agent.
@@ -144,6 +145,10 @@ impl Namespace {
         Some(listing)
     }
 
+    pub(super) const fn is_unconfigured(&self) -> bool {
+        self.unavailable.is_none()
+    }
+
     /// Whether this process or an earlier one has written rules here.
     pub(super) fn has_rules(&self) -> bool {
         self.written.is_some() || self.list_rules().is_some()
@@ -193,7 +198,7 @@ impl Namespace {
         Ok(())
     }
 
-    fn apply(&self, script: &str) -> Result<(), Failure> {
+    pub(super) fn apply(&self, script: &str) -> Result<(), Failure> {
         self.run("nft", &["-f", "-"], script)?;
         Ok(())
     }
@@ -287,6 +292,19 @@ impl Namespace {
             TcpListener::from_std(listener)
         })?;
         weft_tasks::spawn_in(self.servers.entry(port).or_default(), run_relay(listener, port));
+        Ok(())
+    }
+
+    /// Starts relaying the proxy's queries to the host's resolver, unless it has already started.
+    pub(super) fn relay_queries(&mut self) -> io::Result<()> {
+        if self.servers.contains_key(&RESOLVER_PORT) {
+            return Ok(());
+        }
+
+        let socket = self.enter(|| std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, RESOLVER_PORT)))?;
+        socket.set_nonblocking(true)?;
+        let relay = resolver::relay(UdpSocket::from_std(socket)?);
+        weft_tasks::spawn_in(self.servers.entry(RESOLVER_PORT).or_default(), relay);
         Ok(())
     }
 

@@ -60,7 +60,7 @@ impl Machine {
             }
 
             let listeners = running.get(&sidecar.id).map(sockets::listening).unwrap_or_default();
-            if sidecar.is_listening(&listeners, self.state.users.proxy) {
+            if sidecar.is_listening(&listeners, self.state.proxy_user(&sidecar.id)) {
                 self.state.redirected.insert(sidecar.id.clone());
             } else {
                 are_all_listening = false;
@@ -77,6 +77,9 @@ impl Machine {
 
         let mut wanted = BTreeSet::new();
         for sidecar in self.state.proxies().filter(|sidecar| !withheld.contains(&sidecar.id)) {
+            if self.state.containers.instances.get(&sidecar.id).is_some_and(|instance| !instance.was_registered) {
+                continue;
+            }
             if let Some(path) = self.state.netns(sidecar) {
                 let reaches_agent = self.namespaces.get(path).is_some_and(|namespace| namespace.relays(&agent_ports));
                 if !reaches_agent || closed_namespaces.iter().any(|closed| closed == path) {
@@ -96,8 +99,8 @@ impl Machine {
             ProxyProgram::Weft => command.args(["connect", "proxy", "--hot-restart"]),
             ProxyProgram::Envoy => command.args(["connect", "envoy"]),
         };
-        command.uid(self.state.users.proxy).gid(self.state.users.proxy_group);
-        command.env("STATE_DIRECTORY", &self.options.proxy_state_dir);
+        command.uid(self.state.proxy_user(id)).gid(self.state.users.proxy_group);
+        command.env("STATE_DIRECTORY", self.state.proxy_dir(id));
         command.env(Prober::OPEN_FILE_VARIABLE, self.state.open_file(id));
         command.env_remove("NOTIFY_SOCKET").env_remove(crate::supervisor::FORMER);
 

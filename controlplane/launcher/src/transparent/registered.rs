@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use weft_client::failure::{Context, Failure};
 use weft_client::{Client, encode_segment};
 use weft_model::ServiceName;
-use weft_model::catalog::ConfigKey;
 use weft_model::catalog::TransparentProxy;
+use weft_model::catalog::{CONTAINER_META, ConfigKey};
 use weft_model::registration::transparent::{CLOSED_PORTS_META, RULES_META};
 use weft_state::wire::service::MachineAddresses;
 
@@ -48,6 +48,8 @@ pub struct Sidecar {
     pub exposed_ports: Vec<u16>,
     /// The fault of the rules that the metadata currently shows.
     pub reported: Option<String>,
+    /// Whether the machine itself has registered it, for a container.
+    pub is_container: bool,
 }
 
 impl Registered {
@@ -136,6 +138,7 @@ impl Sidecar {
             upstreams: list(&proxy["Upstreams"]).filter_map(upstream_listener).collect(),
             exposed_ports: exposed_ports(proxy),
             reported: registration["Meta"][RULES_META].as_str().map(str::to_owned),
+            is_container: registration["Meta"][CONTAINER_META].is_string(),
         })
     }
 

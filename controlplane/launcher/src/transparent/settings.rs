@@ -10,6 +10,8 @@ use weft_model::{ServiceName, decode, hcl};
 use weft_names::Network;
 use weft_nftables::Addresses;
 
+use super::containers::owners::{ComposeOwner, ContainerOwner};
+
 const SSH_PORT: u16 = 22;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -17,6 +19,11 @@ const SSH_PORT: u16 = 22;
 pub struct Settings {
     /// The owners by the full name of their service.
     pub service: BTreeMap<String, Owner>,
+    /// The Compose projects and the single containers whose instances the machine registers, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub compose: BTreeMap<String, ComposeOwner>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub container: BTreeMap<String, ContainerOwner>,
     /// Whether other machines reach the ports that belong to no service.
     pub other_ports: Access,
     /// The ports that other machines always reach without a proxy.
@@ -75,6 +82,8 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             service: BTreeMap::new(),
+            compose: BTreeMap::new(),
+            container: BTreeMap::new(),
             other_ports: Access::Open,
             open_ports: vec![SSH_PORT],
             loopback: Access::Open,
@@ -98,6 +107,10 @@ pub enum SettingsError {
     Fields(decode::DecodeError),
     #[error("excluded_networks: expected a network such as 10.0.0.0/8, found {0:?}")]
     InvalidNetwork(String),
+    #[error("engine: expected docker, podman or the absolute path of a socket, found {0:?}")]
+    UnknownEngine(String),
+    #[error("{field}: expected lowercase letters, digits, - and _ after an optional NAMESPACE/, found {found:?}")]
+    InvalidName { field: String, found: String },
     #[error("{setting}: there is no user {user:?}")]
     UnknownUser { setting: &'static str, user: String },
     #[error("service {service:?}: {error}")]
@@ -132,6 +145,7 @@ impl Settings {
         let mut document = hcl::parse(&text).map_err(SettingsError::Syntax)?.value;
         let settings: Self = decode::from_file(&mut document).map_err(SettingsError::Fields)?;
         settings.validate()?;
+        settings.validate_containers()?;
         Ok(settings)
     }
 

@@ -6,6 +6,10 @@ use std::net::IpAddr;
 
 use weft_base::tcp_sockets::{self, TcpSocket, TcpState};
 
+use super::State;
+use super::namespace::Namespace;
+use super::registered::Sidecar;
+
 /// A listening port, and the user who has opened it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listener {
@@ -22,9 +26,14 @@ pub fn listening(process: impl Display) -> Vec<Listener> {
         .collect()
 }
 
-/// The machines whose connections to these ports bypass the proxy, because they are older than the rules.
-pub fn bypassing(ports: &[u16], proxy_user: u32) -> Vec<IpAddr> {
-    without_proxy(&tcp_sockets::read("self"), ports, proxy_user)
+impl State {
+    /// The callers whose connections bypass a sidecar, because they are older than the rules.
+    pub fn bypassing_callers(&self, sidecar: &Sidecar) -> Vec<IpAddr> {
+        let namespace = Namespace::at(self.netns(sidecar));
+        let sockets = namespace.and_then(|namespace| namespace.enter(|| Ok(tcp_sockets::read("thread-self"))));
+        let ports: Vec<_> = sidecar.ports.keys().copied().collect();
+        without_proxy(&sockets.unwrap_or_default(), &ports, self.proxy_user(&sidecar.id))
+    }
 }
 
 /// An application's socket shows the caller's address with and without a proxy. But for each proxied connection, the proxy

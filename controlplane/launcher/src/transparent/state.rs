@@ -11,8 +11,9 @@ use weft_client::failure::{Context, Failure};
 use weft_model::ServiceName;
 use weft_model::names::WILDCARD;
 
+use super::containers::{self, Inventory};
 use super::registered::{Registered, Sidecar};
-use super::rules::{Agent, Processes, ROOT, Rules, Workload};
+use super::rules::{Agent, Forwarded, Processes, ROOT, Rules, Workload};
 use super::settings::{FirewallView, Owner, ProxyProgram, Settings, Users};
 
 /// Everything that the rules and the proxies depend on.
@@ -22,6 +23,7 @@ pub struct State {
     pub settings: Settings,
     pub users: Users,
     pub registered: Registered,
+    pub containers: Inventory,
     /// The IDs of the sidecars whose connections are redirected.
     pub redirected: BTreeSet<String>,
     /// The redirected sidecars whose rules were missing for a while. Anybody may have connected to their applications in
@@ -73,7 +75,7 @@ impl State {
 
     /// The file in which a proxy notes that `weft verify` has found a way around it.
     pub(super) fn open_file(&self, id: &str) -> PathBuf {
-        self.proxy_state_dir.join(format!(".open-{}", encode_segment(id)))
+        self.proxy_dir(id).join(format!(".open-{}", encode_segment(id)))
     }
 
     /// Whether another machine has bypassed a sidecar. The file is not read, because an unprivileged user writes it.
@@ -132,7 +134,17 @@ impl State {
 
     /// The network namespace of a sidecar; `None` for the host's.
     pub(super) fn netns(&self, sidecar: &Sidecar) -> Option<&Path> {
+        if sidecar.is_container {
+            return self.containers.instances.get(&sidecar.id)?.netns.as_deref();
+        }
         self.owner(sidecar)?.netns.as_deref()
+    }
+
+    /// The network namespaces that the settings name, and those of the containers.
+    pub(super) fn namespaces(&self) -> impl Iterator<Item = &PathBuf> {
+        self.settings
+            .namespaces()
+            .chain(self.containers.instances.values().filter_map(|instance| instance.netns.as_ref()))
     }
 
     /// The sidecars of other services that have an owner and are in the same network namespace.
@@ -186,7 +198,7 @@ impl State {
 
     /// A port of a transparent sidecar's application that root has exempted from the rules.
     pub fn open_port(&self, sidecar: &Sidecar) -> Option<u16> {
-        if !sidecar.is_transparent() {
+        if !sidecar.is_transparent() || sidecar.is_container {
             return None;
         }
         sidecar.ports.keys().copied().find(|port| self.settings.open_ports.contains(port))
@@ -200,7 +212,7 @@ impl State {
         if let Some(conflict) = self.upstream_conflict(sidecar) {
             return Some(conflict);
         }
-        if self.owner(sidecar).is_none() {
+        if self.owner(sidecar).is_none() && !sidecar.is_container {
             return Some(SidecarFault::NoOwner);
         }
 
@@ -247,16 +259,34 @@ impl State {
                 .extend(workload.sidecar.ports.iter().map(|(&port, &listener_port)| (listener_port, port)));
         }
 
+        let is_container = netns.is_some_and(|path| self.is_container_namespace(path));
         Rules {
+            is_container,
+            forwarded: if netns.is_none() { self.forwarded_ports() } else { Forwarded::default() },
             settings: &self.settings,
             workloads,
-            firewall_sees: self.firewall_sees(),
+            firewall_sees: if is_container { FirewallView::Applications } else { self.firewall_sees() },
             application_ports,
-            proxy_user: self.users.proxy,
+            proxy_user: if is_container { containers::PROXY_USER } else { self.users.proxy },
             node_addresses: &self.registered.agent.addresses,
             dns_domains: &self.registered.agent.dns_domains,
             agent,
         }
+    }
+
+    /// What the host may forward to the sidecars in other namespaces.
+    fn forwarded_ports(&self) -> Forwarded {
+        let mut forwarded = Forwarded::default();
+        let published = self.containers.instances.values().flat_map(|instance| &instance.published);
+        forwarded.published.extend(published.filter(|published| published.is_public()));
+
+        for sidecar in
+            self.sidecars_with_rules().filter(|sidecar| !sidecar.is_container && self.netns(sidecar).is_some())
+        {
+            let ports = sidecar.ports.keys().chain(sidecar.ports.values()).chain(&sidecar.exposed_ports);
+            forwarded.of_namespaces.extend(ports.map(|port| (sidecar.address, *port)));
+        }
+        forwarded
     }
 
     fn workload<'a>(&self, sidecar: &'a Sidecar, slices: &BTreeMap<String, Processes>) -> Workload<'a> {
@@ -272,6 +302,9 @@ impl State {
 
     /// The processes that get the identity of a sidecar.
     fn owning_processes(&self, sidecar: &Sidecar, slices: &BTreeMap<String, Processes>) -> Vec<Processes> {
+        if sidecar.is_container {
+            return vec![Processes::All];
+        }
         let Some(owner) = self.owner(sidecar) else { return Vec::new() };
         // With a conflict of ports, their connections might reach the proxy of another service.
         if sidecar.is_transparent() && self.fault(sidecar).is_some() {

@@ -41,16 +41,18 @@ pub(super) fn print(state_dir: &Path) -> CommandResult {
     let machine = MachineStatus::read(state_dir)?;
     let state = &machine.state;
 
-    let mut is_healthy = state.faults.is_empty();
+    let mut is_healthy = state.faults.is_empty() && state.containers.problems.is_empty();
     let mut rows = Vec::new();
     for sidecar in &state.registered.sidecars {
         let owner = state.settings.owner(&sidecar.service).cloned().unwrap_or_default();
         let fault = machine.fault(sidecar, &owner);
         is_healthy &= fault.is_none();
 
-        let summary = fault.unwrap_or_else(|| machine.healthy_summary(sidecar, &owner));
+        let summary = fault.unwrap_or_else(|| machine.healthy_summary(sidecar));
         let ports = output::joined(sidecar.ports.keys(), ",");
-        rows.push([sidecar.service.to_string(), owner_column(owner), ports, summary]);
+        let container = state.containers.instances.get(&sidecar.id);
+        let owner = container.map_or_else(|| owner_column(owner), |container| container.name.clone());
+        rows.push([sidecar.service.to_string(), owner, ports, summary]);
     }
     for (service, owner) in &state.settings.service {
         let name = service.strip_prefix("default/").unwrap_or(service);
@@ -61,7 +63,7 @@ pub(super) fn print(state_dir: &Path) -> CommandResult {
     }
     output::print(&output::table_with_heading(["Service", "Owner", "Ports", "State"], rows.into_iter()))?;
 
-    let notes = state.faults.iter().cloned().chain(state.warnings());
+    let notes = state.faults.iter().chain(&state.containers.problems).cloned().chain(state.warnings());
     let lines: String = notes.map(|note| output::printable(&note) + "\n").collect();
     output::print(&lines)?;
 
@@ -134,7 +136,7 @@ impl MachineStatus {
         if self.state.was_found_open(sidecar) {
             return Some("open: `weft verify` has bypassed its proxy; run it again after the repair".to_owned());
         }
-        let is_on_host = owner.netns.is_none();
+        let is_on_host = owner.netns.is_none() && !sidecar.is_container;
         if is_on_host && !sidecar.is_listening(&self.listeners, self.state.users.proxy) {
             return Some("closed: its proxy does not listen".to_owned());
         }
@@ -147,10 +149,9 @@ impl MachineStatus {
     }
 
     /// Says that a service is in the mesh, and names the callers whose connections still bypass its proxy.
-    fn healthy_summary(&self, sidecar: &Sidecar, owner: &Owner) -> String {
-        let ports: Vec<_> = sidecar.ports.keys().copied().collect();
-        let callers = sockets::bypassing(&ports, self.state.users.proxy);
-        if callers.is_empty() || owner.netns.is_some() {
+    fn healthy_summary(&self, sidecar: &Sidecar) -> String {
+        let callers = self.state.bypassing_callers(sidecar);
+        if callers.is_empty() {
             return "in the mesh".to_owned();
         }
         format!("in the mesh, except for older connections from {}", output::joined(callers, ", "))

@@ -30,6 +30,7 @@ use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_probe::half_open;
 use weft_probe::task::{OwnerTask, Reply};
 
+use super::containers::PROXY_USER;
 use super::namespace::Namespace;
 use super::rules::{Processes, ROOT, Rules};
 use super::settings::{Settings, user_name};
@@ -60,13 +61,15 @@ struct Owned {
     netns: Option<PathBuf>,
     processes: Vec<Processes>,
     ports: Vec<u16>,
+    proxy_user: u32,
 }
 
 /// The handle of the task, which stops when it is dropped.
 #[derive(Default)]
 pub(super) struct OwnerProbes {
     owners: watch::Sender<Arc<Owners>>,
-    has_started: bool,
+    /// The directories that have a socket.
+    served: BTreeSet<PathBuf>,
     task: JoinSet<()>,
 }
 
@@ -81,7 +84,12 @@ impl Owners {
             rules.workloads.iter().filter(|workload| workload.is_redirected || !workload.sidecar.is_transparent())
         {
             let ports = workload.sidecar.ports.keys().copied().collect();
-            let owned = Owned { netns: netns.map(Path::to_owned), processes: workload.owners.clone(), ports };
+            let owned = Owned {
+                netns: netns.map(Path::to_owned),
+                processes: workload.owners.clone(),
+                ports,
+                proxy_user: rules.proxy_user,
+            };
             self.by_proxy.insert(workload.sidecar.id.clone(), owned);
         }
     }
@@ -91,7 +99,12 @@ impl OwnerProbes {
     /// Serves the probers with these owners from now on.
     pub(super) fn serve(&mut self, owners: Owners, proxy_state_dir: &Path) {
         self.owners.send_replace(Arc::new(owners));
-        if std::mem::replace(&mut self.has_started, true) {
+        self.listen_in(proxy_state_dir);
+    }
+
+    /// Opens the socket for the proxies with this state directory, unless it has already tried.
+    pub(super) fn listen_in(&mut self, proxy_state_dir: &Path) {
+        if !self.served.insert(proxy_state_dir.to_owned()) {
             return;
         }
 
@@ -130,7 +143,7 @@ async fn accept(listener: UnixListener, owners: watch::Receiver<Arc<Owners>>) {
         };
 
         let owners = Arc::clone(&owners.borrow());
-        if prober.peer_cred().is_ok_and(|peer| peer.uid() == owners.proxy_user) {
+        if prober.peer_cred().is_ok_and(|peer| [owners.proxy_user, PROXY_USER].contains(&peer.uid())) {
             // The prober reports a missing reply.
             weft_tasks::spawn_in(&mut running, async move { drop(timeout(TIME_MAX, answer(prober, &owners)).await) });
         }
@@ -158,7 +171,7 @@ async fn probe(task: &OwnerTask, owners: &Owners) -> Result<Reply, Failure> {
 
     let namespace = Arc::new(Namespace::at(owned.netns.as_deref()).context("cannot enter its network namespace")?);
     let entered = Arc::clone(&namespace);
-    let proxy_user = owners.proxy_user;
+    let proxy_user = owned.proxy_user;
     let finding = weft_tasks::spawn_blocking(move || entered.enter(|| senders_of(&owned, proxy_user)));
     let senders = finding.await.map_err(Failure::new)?.map_err(Failure::new)?;
 

@@ -96,6 +96,7 @@ pub(super) fn find<'a>(ruleset: &'a Ruleset, host: &'a Host) -> Vec<Conflict<'a>
                 check.hidden_destination(),
             ]),
             Some(Hook::Postrouting) => found.extend([check.proxies(), check.steering()]),
+            Some(Hook::Forward) => {}
         }
         conflicts.extend(found.into_iter().flatten().map(|(rule, reason)| Conflict { chain, rule, reason }));
     }

@@ -65,7 +65,7 @@ pub(in crate::transparent) fn losses(state: &State) -> BTreeMap<String, Loss> {
 
 fn find_losses(state: &State) -> Result<BTreeMap<String, Loss>, Failure> {
     let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
-    for sidecar in state.registered.transparent_sidecars() {
+    for sidecar in state.registered.transparent_sidecars().filter(|sidecar| !sidecar.is_container) {
         by_namespace.entry(state.netns(sidecar)).or_default().push(sidecar);
     }
 

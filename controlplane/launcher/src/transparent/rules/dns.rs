@@ -3,7 +3,7 @@
 
 use weft_names::caller_address::HOP_LIMIT;
 use weft_nftables::Statement::{Accept, Jump, SetConntrackZone};
-use weft_nftables::{Chain, Hook, IpVersion, Priority, Protocol, not, packets};
+use weft_nftables::{Chain, Hook, IpVersion, Packets, Priority, Protocol, not, packets};
 
 use super::DNS_CACHE_PORT;
 use crate::nftables::DNS_PORT;
@@ -36,18 +36,25 @@ pub(super) fn names_chain() -> Chain {
     chain
 }
 
-/// Puts the queries for names in `domains` into the zone. nftables cannot search a packet, so there is one rule for each
-/// offset at which a domain may begin.
+/// Puts the queries for names in `domains` into the zone.
 pub(super) fn domains_chain(domains: &[String]) -> Chain {
     let mut chain = Chain::regular(DOMAINS_CHAIN);
+    for queries in mesh_queries(domains) {
+        chain.add(queries.then(SetConntrackZone(MESH_QUERY_ZONE)).then(Accept));
+    }
+    chain
+}
+
+/// nftables cannot search a packet, so there is one condition for each offset at which a domain may begin.
+pub(super) fn mesh_queries(domains: &[String]) -> Vec<Packets> {
+    let mut queries = Vec::new();
     for domain in domains {
         let name = wire_name(domain);
         for offset in NAME_OFFSET..=OFFSET_MAX.saturating_sub(name.len()) {
-            let queries = packets().payload_ignoring_case(offset, &name);
-            chain.add(queries.then(SetConntrackZone(MESH_QUERY_ZONE)).then(Accept));
+            queries.push(packets().payload_ignoring_case(offset, &name));
         }
     }
-    chain
+    queries
 }
 
 /// Encodes a domain as in a query: each label after its length, and a zero at the end.

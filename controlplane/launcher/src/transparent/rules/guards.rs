@@ -42,7 +42,8 @@ impl Rules<'_> {
         chain.add(packets().udp_sport(DNS_CACHE_PORT).leaving_on_loopback().user(not(ROOT)).then(Drop));
 
         // Only root and the proxies may use the admin interfaces.
-        chain.add(packets().daddr(ADMIN_ADDRESS).syn().user(none_of(&[ROOT, self.proxy_user])).then(RejectWithReset));
+        let others = if self.is_container { not(self.proxy_user) } else { none_of(&[ROOT, self.proxy_user]) };
+        chain.add(packets().daddr(ADMIN_ADDRESS).syn().user(others).then(RejectWithReset));
 
         // Only root and the agent may answer from the agent's DNS port.
         if let Some(dns) = self.agent.dns {

@@ -57,7 +57,14 @@ impl Rules<'_> {
             chain.add(to_socket(listener.address).then(RejectWithReset));
         }
 
-        if self.settings.other_ports == Access::Closed {
+        let closes_other_ports = if self.is_container {
+            self.workloads.iter().all(|workload| workload.is_redirected)
+        } else {
+            self.settings.other_ports == Access::Closed
+        };
+        if closes_other_ports {
+            // Docker forwards some connections with a process instead of the kernel.
+            self.accept_published(&mut chain);
             let reachable_ports = self.reachable_ports();
             if !reachable_ports.is_empty() {
                 chain.add(packets().tcp_dport(any_of(&reachable_ports)).then(Return));
@@ -107,7 +114,7 @@ impl Rules<'_> {
 
     /// The ports that other machines may reach with `other_ports = "closed"`, in ascending order.
     fn reachable_ports(&self) -> Vec<u16> {
-        let mut ports: BTreeSet<u16> = self.settings.open_ports.iter().copied().collect();
+        let mut ports: BTreeSet<u16> = self.open_ports().iter().copied().collect();
         for Workload { sidecar, is_redirected, .. } in &self.workloads {
             ports.insert(sidecar.public_port);
             ports.extend(sidecar.ports.values());

@@ -9,6 +9,8 @@
 mod admission;
 mod dns;
 mod firewall;
+mod forwarded;
+pub(super) mod gate;
 mod guards;
 mod inbound;
 mod outbound;
@@ -32,6 +34,7 @@ use super::settings::{FirewallView, Settings};
 use crate::nftables::address_swap;
 use crate::nftables::features::Feature;
 pub(super) use firewall::INTERNAL_PORT;
+pub(super) use forwarded::Forwarded;
 pub(super) use retries::OF_CACHE;
 pub(super) use unavailable::Unavailable;
 
@@ -44,6 +47,8 @@ pub(super) const VERSION_TABLES: [(IpVersion, TableId); 2] = [
 
 /// The loopback port of the DNS cache.
 pub(super) const DNS_CACHE_PORT: u16 = 8653;
+/// The loopback port at which the proxy of a container reaches the host's resolver.
+pub(super) const RESOLVER_PORT: u16 = 8654;
 
 /// The address of the proxies' admin interfaces, which reveal tokens and can close listeners.
 pub(super) const ADMIN_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 7);
@@ -71,6 +76,9 @@ pub(super) struct Rules<'a> {
     pub(super) node_addresses: &'a [IpAddr],
     pub(super) dns_domains: &'a [String],
     pub(super) agent: Agent,
+    /// A container has no open ports, and its root user is not trusted.
+    pub(super) is_container: bool,
+    pub(super) forwarded: Forwarded,
 }
 
 /// A sidecar, with the processes that have its identity.
@@ -149,6 +157,9 @@ pub(super) fn features(settings: &Settings, firewall_sees: FirewallView) -> Vec<
     if settings.service.values().any(|owner| owner.slice.is_some()) {
         features.push(Feature::Cgroups);
     }
+    if !settings.engines().is_empty() {
+        features.push(Feature::Bridge);
+    }
     features
 }
 
@@ -200,6 +211,7 @@ impl Rules<'_> {
         chains.extend([self.upstreams_chain(), self.impostors_chain(), self.outbound_chain(), self.leaving_chain()]);
         chains.extend(self.unproxied_chain());
         chains.extend([self.exchanged_chain(), self.inbound_chain(), self.arriving_chain()]);
+        chains.extend(self.forwarded_chain());
         chains.extend(self.tracking_chain());
         match self.firewall_sees {
             FirewallView::Applications => {
@@ -255,7 +267,11 @@ impl Rules<'_> {
 
     /// Whether a port is the agent's or always open. No registration may change what happens at such a port.
     fn is_reserved(&self, port: u16) -> bool {
-        self.settings.open_ports.contains(&port) || self.agent.ports.contains(&port)
+        self.open_ports().contains(&port) || self.agent.ports.contains(&port)
+    }
+
+    fn open_ports(&self) -> &[u16] {
+        if self.is_container { &[] } else { &self.settings.open_ports }
     }
 
     fn protected_ports(&self) -> Vec<ProtectedPort<'_>> {

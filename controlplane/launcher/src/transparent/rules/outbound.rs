@@ -7,7 +7,7 @@ use weft_nftables::Statement::{Accept, DnatToPort, Goto, RedirectToPort};
 use weft_nftables::{Addresses, Chain, Conntrack, Hook, IpVersion, Name, Protocol, packets};
 
 use super::dns::MESH_QUERY_ZONE;
-use super::{BEFORE_OTHER_DNAT, DNS_CACHE_PORT, ProtectedPort, Rules, Workload, to_socket};
+use super::{BEFORE_OTHER_DNAT, DNS_CACHE_PORT, ProtectedPort, RESOLVER_PORT, Rules, Workload, to_socket};
 use crate::nftables::{DNS_PORT, address_swap};
 use crate::transparent::registered::Sidecar;
 use crate::transparent::settings::Access;
@@ -24,6 +24,10 @@ impl Rules<'_> {
         let mesh_queries = packets().conntrack(Conntrack::Zone(MESH_QUERY_ZONE)).protocol(Protocol::Udp);
         chain.add(mesh_queries.then(RedirectToPort(DNS_CACHE_PORT)));
 
+        if self.is_container {
+            let to_resolver = self.sent_by_proxies().daddr(IpVersion::V4.loopback()).udp_dport(DNS_PORT);
+            chain.add(to_resolver.then(RedirectToPort(RESOLVER_PORT)));
+        }
         self.route_proxy_connections(&mut chain);
 
         for (index, owner) in self.owners_by_precedence() {

@@ -39,7 +39,9 @@ impl Rules<'_> {
         }
         match self.firewall_sees {
             FirewallView::Sidecars => chains.push(self.refuse_arrivals(unavailable)),
-            FirewallView::Applications if unavailable.awaits_proxies => chains.push(self.await_proxies(unavailable)),
+            FirewallView::Applications if unavailable.awaits_proxies || self.is_container => {
+                chains.push(self.await_proxies(unavailable))
+            }
             FirewallView::Applications => {}
         }
 

@@ -1,0 +1,310 @@
+//! Reads containers from the API of Docker, which Podman also serves. It only sends GET requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+use weft_client::env::Env;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError, HttpFlags, encode_segment};
+pub use weft_model::catalog::{BridgeAddress, Published};
+
+use super::wire::{Inspection, Labels, Network, Summary};
+
+pub const DOCKER: &str = "docker";
+pub const PODMAN: &str = "podman";
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+const CONCURRENT_REQUESTS: usize = 8;
+const EVENTS: &str = r#"{"type":["container"],"event":["start","die","died","cleanup","destroy","remove","rename","pause","unpause","health_status"]}"#;
+
+#[derive(Clone)]
+pub struct Engine {
+    /// `docker`, `podman`, or the path of a socket.
+    name: String,
+    client: Client,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Container {
+    pub engine: String,
+    pub id: String,
+    pub name: String,
+    pub image: String,
+    pub compose: Option<Compose>,
+    /// Whether `compose run` has started it.
+    pub is_one_off: bool,
+    /// The label `weft.service`.
+    pub labelled_service: Option<String>,
+    pub addresses: Vec<BridgeAddress>,
+    pub published: Vec<Published>,
+    // Only an inspection fills the other fields.
+    pub condition: Condition,
+    pub pid: u32,
+    pub netns: Option<PathBuf>,
+    pub exposed_ports: BTreeSet<u16>,
+    pub unsupported: Option<Unsupported>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Compose {
+    pub project: String,
+    pub service: String,
+}
+
+/// The state of a container and of its health check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Condition {
+    #[default]
+    Stopped,
+    Paused,
+    Starting,
+    Unhealthy,
+    /// It runs, and passes its health check if it has one.
+    Healthy,
+}
+
+/// Why a container cannot have a sidecar.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unsupported {
+    #[error("it uses the host's network: register it like a process, with its user as the owner")]
+    HostNetwork,
+    #[error("it uses the network of the container {0}: name that one instead")]
+    SharedNetwork(String),
+    #[error("it has no network")]
+    NoNetwork,
+    #[error("only bridge networks are supported, not {0}")]
+    Driver(String),
+    #[error("tasks of Swarm are not supported")]
+    Swarm,
+    #[error("the runtime {0} has its own network stack, which nftables does not see")]
+    Runtime(String),
+    #[error("the name of its interface on the host does not begin with veth")]
+    LinkName,
+}
+
+/// The running containers of this machine.
+#[derive(Debug, Default)]
+pub struct Survey {
+    pub containers: Vec<Container>,
+    /// Why containers may be missing.
+    pub notes: Vec<String>,
+}
+
+/// Asks Docker and Podman, as far as they are installed.
+pub async fn survey() -> Survey {
+    let mut survey = Survey { notes: rootless_engines(), ..Survey::default() };
+    for name in [DOCKER, PODMAN] {
+        if is_present(name) {
+            match async { Engine::new(name)?.containers().await }.await {
+                Ok(containers) => survey.containers.extend(containers.into_iter().filter(Container::is_running)),
+                Err(failure) => survey.notes.push(failure.to_string()),
+            }
+        } else if name == PODMAN && Path::new("/run/libpod").exists() {
+            survey.notes.push("Podman's containers are not listed: run `systemctl start podman.socket`".to_owned());
+        }
+    }
+    survey
+}
+
+/// Whether an engine has its socket. The package podman-docker links Docker's socket to that of Podman.
+#[must_use]
+pub fn is_present(name: &str) -> bool {
+    let Ok(path) = socket(name).canonicalize() else { return false };
+    name != DOCKER || path != socket(PODMAN)
+}
+
+/// A sentence for each engine of an unprivileged user.
+#[must_use]
+pub fn rootless_engines() -> Vec<String> {
+    let mut notes = Vec::new();
+    let users = std::fs::read_dir("/run/user").into_iter().flatten().flatten();
+    for user in users.filter(|user| user.file_name() != "0") {
+        for (file, engine) in [("docker.sock", "Docker"), ("libpod", "Podman")] {
+            if user.path().join(file).exists() {
+                let uid = user.file_name();
+                notes.push(format!("the user {} runs rootless {engine}, which is not supported", uid.display()));
+            }
+        }
+    }
+    notes
+}
+
+fn socket(name: &str) -> &Path {
+    Path::new(match name {
+        DOCKER => "/run/docker.sock",
+        PODMAN => "/run/podman/podman.sock",
+        path => path,
+    })
+}
+
+impl Engine {
+    pub fn new(name: &str) -> Result<Self, Failure> {
+        let mut flags = HttpFlags::default();
+        flags.http_addr = Some(format!("unix://{}", socket(name).display()));
+        // Without variables, the client sends no token of the mesh.
+        Ok(Self { name: name.to_owned(), client: flags.client(&Env::default())? })
+    }
+
+    /// Inspects all containers, including stopped ones.
+    pub async fn containers(&self) -> Result<Vec<Container>, Failure> {
+        self.inspect(self.list().await?).await
+    }
+
+    /// Whether root has stopped Docker. A request would make systemd start it again.
+    pub(super) fn seems_stopped(&self) -> bool {
+        self.name == DOCKER && !Path::new("/run/docker.pid").exists()
+    }
+
+    pub(super) async fn list(&self) -> Result<Vec<Container>, Failure> {
+        let request = self.client.get("/containers/json").param("all", "true").timeout(TIMEOUT);
+        let summaries: Vec<Summary> = request.read().await.map_err(|error| self.failure(&error))?;
+        Ok(summaries.into_iter().map(|summary| Container::listed(&self.name, summary)).collect())
+    }
+
+    /// Completes listed containers, and leaves out those that are gone. An engine answers for a container that it is
+    /// starting only once that has its network.
+    pub(super) async fn inspect(&self, listed: Vec<Container>) -> Result<Vec<Container>, Failure> {
+        let request = self.client.get("/networks").timeout(TIMEOUT);
+        let networks: Vec<Network> = request.read().await.map_err(|error| self.failure(&error))?;
+
+        let requests: Vec<_> = listed.into_iter().map(|container| self.inspect_one(container, &networks)).collect();
+        let inspected: Vec<_> = stream::iter(requests).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        Ok(inspected.into_iter().flatten().collect())
+    }
+
+    async fn inspect_one(&self, listed: Container, networks: &[Network]) -> Result<Option<Container>, Failure> {
+        let request = self.client.get(format!("/containers/{}/json", encode_segment(&listed.id))).timeout(TIMEOUT);
+        let Some(answer) = request.send_optional().await.map_err(|error| self.failure(&error))? else {
+            return Ok(None);
+        };
+        let inspection = answer.read().context(&listed.name)?;
+        Ok(Some(listed.inspected(inspection, networks)))
+    }
+
+    /// Writes a line of JSON for each change of a container, until the connection ends.
+    pub(super) async fn follow(&self, events: &mut (impl Write + Send)) -> Failure {
+        match self.client.get("/events").param("filters", EVENTS).follow(events).await {
+            Ok(_) => Failure::new(format!("the engine {} has stopped", self.name)),
+            Err(error) => self.failure(&error),
+        }
+    }
+
+    /// The client's own messages would speak of an agent.
+    fn failure(&self, error: &ClientError) -> Failure {
+        let name = &self.name;
+        if let ClientError::Status { text, .. } | ClientError::NotJson(text) = error {
+            return Failure::new(format!("cannot read the containers of the engine {name}: {text}"));
+        }
+        Failure::new(format!("the engine {name} does not answer at {}", socket(name).display()))
+    }
+}
+
+impl Container {
+    /// The name of its service unless root chooses another one.
+    #[must_use]
+    pub fn default_service(&self) -> String {
+        service_name(self.compose.as_ref().map_or(&self.name, |compose| &compose.service))
+    }
+
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.condition != Condition::Stopped
+    }
+
+    pub(super) fn listed(engine: &str, summary: Summary) -> Self {
+        let labels = summary.labels.unwrap_or_default();
+        // A legacy link adds a name such as /web/db.
+        let mut names = summary.names.iter().flatten().map(|name| name.trim_start_matches('/'));
+        let ports = summary.ports.iter().flatten().filter(|port| port.protocol == "tcp" && port.public_port != 0);
+
+        Self {
+            engine: engine.to_owned(),
+            id: summary.id,
+            name: names.find(|name| !name.contains('/')).unwrap_or_default().to_owned(),
+            image: summary.image_id,
+            compose: compose(&labels),
+            is_one_off: labels.get("com.docker.compose.oneoff").is_some_and(|value| value == "True"),
+            labelled_service: labels.get("weft.service").cloned(),
+            addresses: summary.network_settings.unwrap_or_default().addresses(),
+            published: ports.map(|port| published(&port.ip, port.public_port, port.private_port)).collect(),
+            condition: if summary.state == "running" { Condition::Healthy } else { Condition::Stopped },
+            unsupported: labels.contains_key("com.docker.swarm.task.id").then_some(Unsupported::Swarm),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn inspected(self, inspection: Inspection, networks: &[Network]) -> Self {
+        let settings = &inspection.network_settings;
+        let mut exposed_ports = BTreeSet::new();
+        let mut all_published = BTreeSet::new();
+        for (name, bindings) in settings.ports.iter().flatten() {
+            let Some(port) = name.strip_suffix("/tcp").and_then(|port| port.parse::<u16>().ok()) else { continue };
+            exposed_ports.insert(port);
+            for binding in bindings.iter().flatten() {
+                all_published
+                    .extend(binding.host_port.parse().ok().map(|host| published(&binding.host_ip, host, port)));
+            }
+        }
+
+        let state = &inspection.state;
+        let condition = match state.health.as_ref().map(|health| health.status.as_str()) {
+            _ if state.paused => Condition::Paused,
+            _ if !state.running || state.restarting => Condition::Stopped,
+            Some("starting") => Condition::Starting,
+            Some("unhealthy") => Condition::Unhealthy,
+            _ => Condition::Healthy,
+        };
+
+        Self {
+            addresses: settings.addresses(),
+            published: all_published.into_iter().collect(),
+            condition,
+            pid: state.pid,
+            netns: (!settings.sandbox_key.is_empty()).then(|| PathBuf::from(&settings.sandbox_key)),
+            exposed_ports,
+            unsupported: self.unsupported.or_else(|| unsupported(&inspection, networks)),
+            ..self
+        }
+    }
+}
+
+/// Turns the name of a container or of a Compose service into one that a token can have.
+pub(super) fn service_name(name: &str) -> String {
+    name.to_ascii_lowercase().replace('.', "-")
+}
+
+fn compose(labels: &Labels) -> Option<Compose> {
+    // Every container of an image that Compose has built inherits the labels of the project and the service.
+    let label = |name: &str| labels.get(&format!("com.docker.compose.{name}")).cloned();
+    label("container-number").or_else(|| label("oneoff"))?;
+    Some(Compose { project: label("project")?, service: label("service")? })
+}
+
+fn published(address: &str, host_port: u16, port: u16) -> Published {
+    Published { address: address.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified()), host_port, port }
+}
+
+fn unsupported(inspection: &Inspection, networks: &[Network]) -> Option<Unsupported> {
+    let mode = inspection.host_config.network_mode.as_str();
+    match mode.split_once(':').unwrap_or((mode, "")) {
+        ("host", _) => return Some(Unsupported::HostNetwork),
+        ("none", _) => return Some(Unsupported::NoNetwork),
+        ("container", other) => return Some(Unsupported::SharedNetwork(other.to_owned())),
+        (driver @ ("slirp4netns" | "pasta" | "ns"), _) => return Some(Unsupported::Driver(driver.to_owned())),
+        _ => {}
+    }
+
+    let runtime = &inspection.host_config.runtime;
+    if ["runsc", "kata", "krun"].iter().any(|name| runtime.contains(name)) {
+        return Some(Unsupported::Runtime(runtime.clone()));
+    }
+
+    let joined: &BTreeMap<_, _> = inspection.network_settings.networks.as_ref()?;
+    let other = networks.iter().find(|network| network.driver != "bridge" && joined.contains_key(&network.name))?;
+    Some(Unsupported::Driver(other.driver.clone()))
+}

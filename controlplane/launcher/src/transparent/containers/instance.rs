@@ -1,0 +1,261 @@
+//! A container as an instance of a service: its ports, its sidecar and its registration. No IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use weft_mesh::endpoints::OUTBOUND_ONLY;
+use weft_model::ServiceName;
+use weft_model::catalog::{
+    BridgeAddress, CONTAINER_META, ConfigKey, ContainerPlaces, Meta, Proxy, ProxyMode, Published, STABLE_PORTS_META,
+    ServicePort, TransparentProxy,
+};
+use weft_model::health::CheckStatus;
+use weft_model::registration::{CheckBody, ConnectBody, SIDECAR_SUFFIX, ServiceDefinition};
+use weft_model::settings::{CALLER_ADDRESS, CallerAddress, DIRECT_CALLS, DirectCalls, Networks, TRANSPARENT_NETWORKS};
+use weft_model::time::GoDuration;
+use weft_names::namespace;
+
+use super::PROXY_USER;
+use super::engine::{Condition, Container};
+use super::links::Links;
+use crate::transparent::registered::Sidecar;
+
+/// The most ports that an instance can have.
+pub(super) const PORTS_MAX: usize = 32;
+const FIRST_LISTENER: u16 = 15100;
+const LISTENERS: u16 = 800;
+/// From here on, the kernel has probably chosen the port, and will choose another one next time.
+const FIRST_EPHEMERAL: u16 = 32768;
+
+/// The listening sockets of a namespace, each with its user.
+pub(super) type Listening = BTreeSet<(SocketAddr, u32)>;
+
+/// It outlasts a restart or a recreation of its container, so that the proxy can start from its saved configuration.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Instance {
+    pub name: String,
+    pub service: ServiceName,
+    pub phase: Phase,
+    pub(super) engine: String,
+    pub(super) container_id: String,
+    pub(in crate::transparent) netns: Option<PathBuf>,
+    pub(super) links: Links,
+    pub(super) addresses: Vec<BridgeAddress>,
+    pub(in crate::transparent) published: Vec<Published>,
+    pub(super) has_ipv6: bool,
+    /// Whether the agent has ever accepted it. Until then, a proxy would only exit.
+    pub(in crate::transparent) was_registered: bool,
+    pub(super) has_further_ports: bool,
+    image: String,
+    condition: Condition,
+    is_one_off: bool,
+    exposed_ports: BTreeSet<u16>,
+    /// The ports on which a container of this image has listened.
+    seen_ports: BTreeSet<u16>,
+    /// Each port with its public listener, oldest first.
+    pub(super) ports: Vec<(u16, u16)>,
+    pub is_proxy_listening: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// It has no network namespace.
+    #[default]
+    Stopped,
+    /// It has started, and waits at the gate for its rules.
+    Held,
+    /// It was running before root named it, and is left alone until its proxy listens.
+    MovingIn,
+    Protected,
+    /// Root no longer names it. Its rules stay until callers have stopped using TLS.
+    MovingOut,
+}
+
+/// The ID of the sidecar of a container.
+pub(super) fn sidecar_id(service: &ServiceName, container: &str) -> String {
+    format!("{service}-{container}{SIDECAR_SUFFIX}")
+}
+
+/// The ID of the instance that a sidecar belongs to, which is also that of its check.
+pub(super) fn instance_id(sidecar_id: &str) -> &str {
+    sidecar_id.strip_suffix(SIDECAR_SUFFIX).unwrap_or(sidecar_id)
+}
+
+impl Instance {
+    /// Takes over what the engine says.
+    pub(super) fn update(&mut self, container: &Container) {
+        if self.image != container.image {
+            self.seen_ports.clear();
+        }
+        self.name.clone_from(&container.name);
+        self.engine.clone_from(&container.engine);
+        self.container_id.clone_from(&container.id);
+        self.image.clone_from(&container.image);
+        self.netns.clone_from(&container.netns);
+        self.condition = container.condition;
+        self.is_one_off = container.is_one_off;
+        if container.is_running() {
+            self.addresses.clone_from(&container.addresses);
+            self.published.clone_from(&container.published);
+            self.exposed_ports.clone_from(&container.exposed_ports);
+        }
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.phase = Phase::Stopped;
+        self.condition = Condition::Stopped;
+        self.netns = None;
+        self.links.clear();
+    }
+
+    /// Chooses the ports. Many images declare none, or more than they use, so `EXPOSE` counts only until the container listens.
+    pub(super) fn observe(&mut self, listening: &Listening) {
+        let public = listening.iter().filter(|(socket, user)| *user != PROXY_USER && !socket.ip().is_loopback());
+        let open: BTreeSet<u16> = public.map(|(socket, _)| socket.port()).collect();
+        if self.seen_ports.len() > PORTS_MAX {
+            self.seen_ports.clear();
+        }
+        self.seen_ports.retain(|port| *port < FIRST_EPHEMERAL);
+        self.seen_ports.extend(open.iter().take(PORTS_MAX + 1));
+
+        let mut wanted: Vec<u16> = self.published.iter().map(|published| published.port).collect();
+        let expects_exposed = self.seen_ports.is_empty() && !self.is_one_off;
+        wanted.extend(if expects_exposed { &self.exposed_ports } else { &self.seen_ports });
+        wanted.sort_by_key(|port| !self.seen_ports.contains(port));
+        let mut distinct = BTreeSet::new();
+        wanted.retain(|port| distinct.insert(*port));
+        self.has_further_ports = open.len() > PORTS_MAX;
+        wanted.truncate(PORTS_MAX);
+
+        self.ports.retain(|(port, _)| wanted.contains(port));
+        for port in wanted {
+            if self.ports.iter().all(|(known, _)| *known != port) {
+                // The port chooses its listener, so that an older configuration of the proxy leads to no other port.
+                let mut listeners = FIRST_LISTENER + port % LISTENERS..u16::MAX;
+                let is_free = |free: &u16| !distinct.contains(free) && self.ports.iter().all(|(_, used)| used != free);
+                let listener = listeners.find(is_free);
+                self.ports.extend(listener.map(|listener| (port, listener)));
+            }
+        }
+
+        let of_proxy = |port| listening.iter().any(|(socket, user)| socket.port() == port && *user == PROXY_USER);
+        self.is_proxy_listening =
+            of_proxy(TransparentProxy::PORT) && self.default_port().is_none_or(|(_, listener)| of_proxy(listener));
+    }
+
+    /// The lowest port, preferring published ones, with its listener.
+    fn default_port(&self) -> Option<(u16, u16)> {
+        let is_published = |port| self.published.iter().any(|published| published.port == port);
+        self.ports.iter().copied().min_by_key(|&(port, _)| (!is_published(port), port))
+    }
+
+    /// The sidecar for the rules, which must not wait for the agent.
+    pub(super) fn sidecar(&self, id: &str) -> Sidecar {
+        Sidecar {
+            id: id.to_owned(),
+            service: self.service.clone(),
+            outbound_port: Some(TransparentProxy::PORT),
+            public_port: self.default_port().map_or(FIRST_LISTENER, |(_, listener)| listener),
+            ports: self.ports.iter().copied().collect(),
+            is_on_loopback: true,
+            application_address: Some(Ipv4Addr::LOCALHOST.into()),
+            is_container: true,
+            ..Sidecar::default()
+        }
+    }
+
+    pub(super) const fn health(&self) -> (CheckStatus, &'static str) {
+        match self.condition {
+            Condition::Stopped => (CheckStatus::Critical, "The container does not run"),
+            Condition::Paused => (CheckStatus::Critical, "The container is paused"),
+            Condition::Starting => (CheckStatus::Critical, "The container's health check has not passed yet"),
+            Condition::Unhealthy => (CheckStatus::Critical, "The container's health check fails"),
+            Condition::Healthy if self.is_proxy_listening => (CheckStatus::Passing, "The container runs"),
+            Condition::Healthy => (CheckStatus::Critical, "The container's proxy does not listen"),
+        }
+    }
+
+    /// Callers send TLS to these places, so a container that is open without rules has none.
+    pub(super) fn places(&self) -> ContainerPlaces {
+        let listeners: BTreeMap<_, _> = self.ports.iter().map(|&(port, listener)| (listener, port)).collect();
+        match self.phase {
+            Phase::MovingIn | Phase::MovingOut => ContainerPlaces { listeners, ..ContainerPlaces::default() },
+            Phase::Stopped | Phase::Held | Phase::Protected => {
+                let mut published = self.published.clone();
+                published.retain(|published| self.ports.iter().any(|(port, _)| *port == published.port));
+                ContainerPlaces { addresses: self.addresses.clone(), listeners, published }
+            }
+        }
+    }
+
+    pub(super) fn definition(&self, sidecar_id: &str) -> ServiceDefinition {
+        let id = namespace::split(instance_id(sidecar_id)).1.to_owned();
+        let (default, public_port) = self.default_port().unwrap_or((0, FIRST_LISTENER));
+        let named = |port: u16, number: u16| ServicePort {
+            name: format!("tcp-{port}"),
+            port: number,
+            default: port == default,
+        };
+
+        // DNS and the catalog show the machine's address, so they need the published port.
+        let places = self.places();
+        let published = places.published_for(public_port).map(|published| published.host_port);
+        let shown = published.filter(|number| self.ports.iter().all(|(port, _)| port != number)).unwrap_or(default);
+
+        let meta = Meta::from([(CONTAINER_META.to_owned(), self.name.clone())]);
+        let mut sidecar_meta = meta.clone();
+        places.write(&mut sidecar_meta);
+        sidecar_meta.insert(STABLE_PORTS_META.to_owned(), "true".to_owned());
+        if self.ports.is_empty() || self.is_one_off {
+            sidecar_meta.insert(OUTBOUND_ONLY.to_owned(), "true".to_owned());
+        }
+
+        let alias = CheckBody { name: "Container".to_owned(), alias_service: id.clone(), ..CheckBody::default() };
+        let sidecar = ServiceDefinition {
+            port: public_port,
+            ports: self.ports.iter().map(|&(port, listener)| named(port, listener)).collect(),
+            meta: sidecar_meta,
+            proxy: Some(self.proxy(default)),
+            check: Some(alias),
+            ..ServiceDefinition::default()
+        };
+
+        let ttl = GoDuration::from_secs(60);
+        ServiceDefinition {
+            name: self.service.clone(),
+            ports: self
+                .ports
+                .iter()
+                .map(|&(port, _)| named(port, if port == default { shown } else { port }))
+                .collect(),
+            meta,
+            check: Some(CheckBody { check_id: id.clone(), name: "Container".to_owned(), ttl, ..CheckBody::default() }),
+            connect: Some(ConnectBody { sidecar_service: Some(Box::new(sidecar)), ..ConnectBody::default() }),
+            id,
+            ..ServiceDefinition::default()
+        }
+    }
+
+    fn proxy(&self, local_service_port: u16) -> Proxy {
+        let config = [
+            CALLER_ADDRESS.entry(CallerAddress::Original),
+            TRANSPARENT_NETWORKS.entry(Networks::Narrow),
+            // Servers that know no containers would take the container's ports for those of the machine.
+            DIRECT_CALLS.entry(DirectCalls::Off),
+            (ConfigKey::BindAddress.as_str().to_owned(), "0.0.0.0".into()),
+            (ConfigKey::ListenIpv6.as_str().to_owned(), self.has_ipv6.into()),
+        ];
+        let transparent =
+            TransparentProxy { outbound_listener_port: TransparentProxy::PORT, ..TransparentProxy::default() };
+        Proxy {
+            mode: ProxyMode::Transparent,
+            transparent_proxy: Some(transparent),
+            local_service_port,
+            config: config.into_iter().collect(),
+            ..Proxy::default()
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! The blocks of the settings file that name containers, and which service each container is. No IO.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use weft_model::ServiceName;
+use weft_names::namespace;
+
+use super::engine::{Container, DOCKER, PODMAN, Unsupported, service_name};
+use crate::transparent::settings::{Settings, SettingsError};
+
+/// A block `compose "PROJECT"`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ComposeOwner {
+    pub engine: Option<String>,
+    /// What precedes the name of each service, such as `shop-` or the namespace `shop/`.
+    pub prefix: String,
+    /// The only names that its containers may have, without the prefix. A label can choose among them.
+    pub services: Option<Vec<String>>,
+    /// The Compose services that stay outside the mesh.
+    pub exclude: Vec<String>,
+}
+
+/// A block `container "NAME"`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ContainerOwner {
+    pub engine: Option<String>,
+    pub service: Option<String>,
+}
+
+/// Why a container that root has named gets no sidecar.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("{0}")]
+    Unsupported(Unsupported),
+    #[error("{0:?} is not among the `services` of its project")]
+    NotListed(String),
+    #[error("{0:?} is no valid name of a service")]
+    InvalidName(String),
+    #[error("the service {0} has another owner on this machine")]
+    OtherOwner(ServiceName),
+}
+
+impl Settings {
+    /// The engines of the named containers.
+    #[must_use]
+    pub fn engines(&self) -> BTreeSet<&str> {
+        let of_projects = self.compose.values().map(|owner| engine(owner.engine.as_deref()));
+        of_projects.chain(self.container.values().map(|owner| engine(owner.engine.as_deref()))).collect()
+    }
+
+    /// The service of a container; `None` if root has not named it. A block for the container overrides that of its project.
+    #[must_use]
+    pub fn service_of(&self, container: &Container) -> Option<Result<ServiceName, Refusal>> {
+        let named = self.container.get(&container.name);
+        let name = if let Some(owner) = named.filter(|owner| engine(owner.engine.as_deref()) == container.engine) {
+            Ok(owner.service.clone().unwrap_or_else(|| service_name(&container.name)))
+        } else {
+            let compose = container.compose.as_ref()?;
+            let owner = self.compose.get(&compose.project)?;
+            if engine(owner.engine.as_deref()) != container.engine || owner.exclude.contains(&compose.service) {
+                return None;
+            }
+            self.service_in_project(owner, container)
+        };
+
+        if let Some(unsupported) = &container.unsupported {
+            return Some(Err(Refusal::Unsupported(unsupported.clone())));
+        }
+        Some(name.and_then(|name| full_name(&name)))
+    }
+
+    /// Whoever writes the Compose file chooses this name, so it must not be one that root has given to others.
+    fn service_in_project(&self, owner: &ComposeOwner, container: &Container) -> Result<String, Refusal> {
+        let mut name = container.default_service();
+        if let Some(listed) = &owner.services {
+            name = container.labelled_service.clone().unwrap_or(name);
+            return if listed.contains(&name) {
+                Ok(format!("{}{name}", owner.prefix))
+            } else {
+                Err(Refusal::NotListed(name))
+            };
+        }
+
+        if name.contains('/') {
+            return Err(Refusal::InvalidName(name));
+        }
+        let service = full_name(&format!("{}{name}", owner.prefix))?;
+        let mut of_containers =
+            self.container.iter().map(|(name, owner)| owner.service.clone().unwrap_or_else(|| service_name(name)));
+        if self.owner(&service).is_some() || of_containers.any(|name| full_name(&name).as_ref() == Ok(&service)) {
+            return Err(Refusal::OtherOwner(service));
+        }
+        Ok(service.to_string())
+    }
+
+    /// Whether a container needs no sidecar of its own: it has no network, or that of a named container.
+    #[must_use]
+    pub fn needs_no_sidecar<'a>(&self, container: &Container, mut all: impl Iterator<Item = &'a Container>) -> bool {
+        if let Some(Unsupported::SharedNetwork(holder)) = &container.unsupported {
+            return all.any(|other| (other.id == *holder || other.name == *holder) && self.service_of(other).is_some());
+        }
+        container.unsupported == Some(Unsupported::NoNetwork)
+    }
+
+    pub(in crate::transparent) fn validate_containers(&self) -> Result<(), SettingsError> {
+        let is_unknown = |name: &&str| ![DOCKER, PODMAN].contains(name) && !name.starts_with('/');
+        if let Some(unknown) = self.engines().into_iter().find(is_unknown) {
+            return Err(SettingsError::UnknownEngine(unknown.to_owned()));
+        }
+
+        for (project, owner) in &self.compose {
+            if full_name(&format!("{}web", owner.prefix)).is_err() {
+                let field = format!("compose {project:?}: prefix");
+                return Err(SettingsError::InvalidName { field, found: owner.prefix.clone() });
+            }
+        }
+        for (name, owner) in &self.container {
+            if let Some(service) = &owner.service
+                && full_name(service).is_err()
+            {
+                let field = format!("container {name:?}: service");
+                return Err(SettingsError::InvalidName { field, found: service.clone() });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn engine(written: Option<&str>) -> &str {
+    written.unwrap_or(DOCKER)
+}
+
+fn full_name(text: &str) -> Result<ServiceName, Refusal> {
+    let (space, local) = text.split_once('/').unwrap_or((namespace::DEFAULT, text));
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+    if !namespace::is_valid(space) || local.is_empty() || !local.bytes().all(is_plain) {
+        return Err(Refusal::InvalidName(text.to_owned()));
+    }
+    Ok(namespace::join(space, local).into())
+}

@@ -1,0 +1,122 @@
+//! The background task that registers containers with the agent, and reports their health.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::json;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, encode_segment};
+use weft_model::ServiceName;
+use weft_model::health::CheckStatus;
+use weft_model::registration::ServiceDefinition;
+
+use super::instance::instance_id;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// How often an unchanged check is updated. This also notices that the agent has lost an instance.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+
+/// What the agent should have, by the ID of the sidecar.
+#[derive(Clone, Default)]
+pub(super) struct Orders {
+    pub(super) wanted: BTreeMap<String, Wanted>,
+    pub(super) obsolete: BTreeMap<String, ServiceName>,
+}
+
+#[derive(Clone, PartialEq)]
+pub(super) struct Wanted {
+    pub(super) definition: ServiceDefinition,
+    pub(super) health: (CheckStatus, &'static str),
+}
+
+/// The result of the last attempt for each sidecar.
+type Results = BTreeMap<String, Result<(), String>>;
+
+/// The handle of the task, which stops when it is dropped.
+pub(super) struct Registrar {
+    pub(super) orders: watch::Sender<Orders>,
+    pub(super) results: watch::Receiver<Results>,
+    _task: JoinSet<()>,
+}
+
+impl Registrar {
+    pub(super) fn start(client: Client, changed: Arc<Notify>) -> Self {
+        let (orders, received) = watch::channel(Orders::default());
+        let (published, results) = watch::channel(Results::new());
+        let mut task = JoinSet::new();
+        weft_tasks::spawn_in(&mut task, run(client, received, published, changed));
+        Self { orders, results, _task: task }
+    }
+}
+
+/// Carries out the orders of each round. What fails is tried again in the next one.
+async fn run(
+    client: Client,
+    mut orders: watch::Receiver<Orders>,
+    published: watch::Sender<Results>,
+    changed: Arc<Notify>,
+) {
+    let mut sent = BTreeMap::<String, (Wanted, Instant)>::new();
+    while orders.changed().await.is_ok() {
+        let Orders { wanted: mut due, obsolete } = orders.borrow_and_update().clone();
+        sent.retain(|id, _| due.contains_key(id));
+        due.retain(|id, wanted| sent.get(id).is_none_or(|(last, at)| last != wanted || at.elapsed() >= HEARTBEAT));
+
+        let mut requests = Vec::new();
+        for (id, wanted) in &due {
+            let is_registered = sent.remove(id).is_some_and(|(last, _)| last.definition == wanted.definition);
+            requests.push(send(&client, id, wanted, is_registered));
+        }
+        let answers = join_all(requests).await;
+
+        let mut results = Results::new();
+        for ((id, wanted), answer) in due.into_iter().zip(answers) {
+            match answer {
+                Ok(()) => drop(sent.insert(id, (wanted, Instant::now()))),
+                Err(failure) => drop(results.insert(id, Err(failure.message))),
+            }
+        }
+        results.extend(sent.keys().map(|id| (id.clone(), Ok(()))));
+        if *published.borrow() != results {
+            published.send_replace(results);
+            changed.notify_one();
+        }
+
+        for (id, service) in &obsolete {
+            // The agent lists it again after a failure.
+            let _ = deregister(&client, id, service).await;
+        }
+    }
+}
+
+async fn send(client: &Client, id: &str, wanted: &Wanted, is_registered: bool) -> Result<(), Failure> {
+    let client = client.clone().with_service_tokens().await?.for_service(wanted.definition.name.as_str())?;
+    let (status, output) = wanted.health;
+
+    if !is_registered {
+        let mut definition = wanted.definition.clone();
+        if let Some(check) = &mut definition.check {
+            status.as_str().clone_into(&mut check.status);
+        }
+        let request = client.put("/v1/agent/service/register").json(weft_codec::json::value(&definition));
+        request.timeout(TIMEOUT).send().await.context("cannot register it")?;
+    }
+
+    let request = client.put(format!("/v1/agent/check/update/{}", encode_segment(instance_id(id))));
+    let request = request.json(json!({"Status": status.as_str(), "Output": output}));
+    request.timeout(TIMEOUT).send().await.context("cannot report its health")?;
+    Ok(())
+}
+
+/// Deregisters the sidecar of a container, and its instance.
+pub async fn deregister(client: &Client, sidecar_id: &str, service: &ServiceName) -> Result<(), Failure> {
+    let client = client.clone().with_service_tokens().await?.for_service(service.as_str())?;
+    let request = client.put(format!("/v1/agent/service/deregister/{}", encode_segment(instance_id(sidecar_id))));
+    request.timeout(TIMEOUT).send_optional().await.context(sidecar_id)?;
+    Ok(())
+}

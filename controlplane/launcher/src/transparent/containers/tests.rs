@@ -1,0 +1,174 @@
+//! Follows containers from the answers of an engine to the gate, the rules and the registration.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use weft_model::catalog::{ContainerPlaces, Node};
+
+use super::engine::{Compose, Condition, Container};
+use super::inventory::Listings;
+use super::watcher::{Listing, Named};
+use super::{Inventory, Links, Listening, PROXY_USER, Phase, gate};
+use crate::nftables::tests::assert_golden;
+use crate::transparent::State;
+use crate::transparent::settings::Settings;
+
+const API: &str = "api-shop-api-1-sidecar-proxy";
+
+#[test]
+fn a_label_counts_only_as_far_as_the_file_allows() {
+    for (file, name, label, expected) in [
+        (r#"compose "shop" {}"#, "My.Api", Some("db"), "my-api"),
+        (r#"compose "shop" { prefix = "team/" }"#, "api", None, "team/api"),
+        (r#"compose "shop" { services = ["db"] }"#, "api", Some("db"), "db"),
+        (r#"compose "shop" { services = ["api"] }"#, "api", Some("db"), "\"db\" is not among"),
+        (r#"compose "shop" {}"#, "bank/api", None, "\"bank/api\" is no valid name"),
+        (r#"compose "shop" {} service "db" { users = ["1"] }"#, "db", None, "the service db has another owner"),
+        (r#"compose "shop" {} container "db" {}"#, "db", None, "the service db has another owner"),
+        (r#"compose "shop" {} container "shop-api-1" { service = "x" }"#, "api", Some("db"), "x"),
+        (r#"compose "shop" { exclude = ["api"] }"#, "api", None, "unnamed"),
+        (r#"compose "shop" { engine = "podman" }"#, "api", None, "unnamed"),
+        (r#"compose "blog" {}"#, "api", Some("db"), "unnamed"),
+    ] {
+        let compose = Some(Compose { project: "shop".to_owned(), service: name.to_owned() });
+        let container = Container { compose, labelled_service: label.map(str::to_owned), ..api(1) };
+        let found = match Settings::parse(file.as_bytes()).unwrap().service_of(&container) {
+            None => "unnamed".to_owned(),
+            Some(Ok(service)) => service.to_string(),
+            Some(Err(refusal)) => refusal.to_string(),
+        };
+        assert!(found.starts_with(expected), "{file}: {found}");
+    }
+}
+
+#[test]
+fn mistakes_and_unsupported_containers_are_named() {
+    for (file, reason) in [
+        (r#"compose "a" { engine = "lxc" }"#, "engine: expected"),
+        (r#"compose "a" { prefix = "a/b/" }"#, "compose \"a\": prefix"),
+        (r#"container "a" { service = "*" }"#, "container \"a\": service"),
+    ] {
+        assert!(Settings::parse(file.as_bytes()).unwrap_err().to_string().contains(reason), "{file}");
+    }
+
+    for (inspection, reason) in [
+        (json!({"HostConfig": {"NetworkMode": "host"}}), "the host's network"),
+        (json!({"HostConfig": {"NetworkMode": "container:vpn"}}), "of the container vpn"),
+        (json!({"HostConfig": {"Runtime": "runsc"}}), "runsc"),
+        (json!({"NetworkSettings": {"Networks": {"lan": {}}}}), "not macvlan"),
+    ] {
+        assert!(read(&Value::Null, inspection).unsupported.unwrap().to_string().contains(reason), "{reason}");
+    }
+    assert!(read(&json!({"com.docker.swarm.task.id": "1"}), json!({})).unsupported.is_some());
+
+    let of_image = json!({"com.docker.compose.project": "shop", "com.docker.compose.service": "api"});
+    assert_eq!(read(&of_image, json!({})).compose, None);
+}
+
+#[test]
+fn only_a_link_that_is_known_to_be_foreign_passes_without_rules() {
+    let unreadable = Named { links: Err("denied".to_owned()), ..named(1) };
+    for (listing, expected) in [
+        (Err("away".to_owned()), vec![]),
+        (Ok(listing(&[], vec![])), vec![]),
+        (Ok(listing(&[1, 2], vec![unreadable])), vec![]),
+        (Ok(listing(&[1, 2], vec![named(1)])), vec![2]),
+    ] {
+        let mut inventory = Inventory { released: Some(Links::new()), ..Inventory::default() };
+        apply(&mut inventory, listing, &[1, 2, 3]);
+        assert_eq!(Vec::from_iter(inventory.released.unwrap()), expected);
+    }
+}
+
+#[test]
+fn a_running_container_moves_in_and_a_restarted_one_is_held() {
+    let mut inventory = Inventory::default();
+    let mut step = |listing, links: &[u32]| {
+        apply(&mut inventory, listing, links);
+        let instance = &inventory.instances[API];
+        (instance.phase, instance.places().addresses.len(), inventory.released.as_ref().unwrap().len())
+    };
+
+    assert_eq!(step(Ok(listing(&[1], vec![named(1)])), &[1]), (Phase::MovingIn, 0, 1));
+    assert_eq!(step(Ok(listing(&[2], vec![named(2)])), &[2]), (Phase::Held, 1, 0));
+    assert_eq!(step(Err("away".to_owned()), &[2]), (Phase::Held, 1, 0));
+    assert_eq!(step(Ok(listing(&[], vec![])), &[]), (Phase::Stopped, 1, 0));
+
+    let successor = Container { id: "other".to_owned(), ..api(3) };
+    assert_eq!(step(Ok(Listing { others: vec![successor], ..listing(&[3], vec![]) }), &[3]), (Phase::Stopped, 0, 1));
+
+    // After a reboot, the index of a link means another one.
+    inventory.reboot();
+    apply(&mut inventory, Ok(listing(&[3], vec![named(3)])), &[3]);
+    assert_eq!(inventory.instances[API].phase, Phase::Held);
+}
+
+#[test]
+fn the_ports_follow_the_sockets_and_reach_the_servers() {
+    let mut instance = held().instances.remove(API).unwrap();
+    assert_eq!(instance.ports, [(80, 15180), (90, 15190)]);
+
+    let sockets = [("0.0.0.0:880", 0), ("[::]:40000", 0), ("127.0.0.11:7", 0), ("0.0.0.0:15180", PROXY_USER)];
+    instance.observe(&sockets.map(|(socket, user)| (socket.parse().unwrap(), user)).into());
+    assert_eq!(instance.ports, [(80, 15180), (880, 15181), (40000, 15100)]);
+    instance.observe(&Listening::new());
+    assert_eq!(instance.ports, [(80, 15180), (880, 15181)]);
+
+    let node = Node { name: "n1".into(), ..Node::default() };
+    let services = instance.definition(API).into_registration(&node, (1, 2), true).unwrap().services;
+    assert_eq!((services[0].service.port, services[1].service.id.as_str()), (8081, API));
+    assert_eq!(ContainerPlaces::of(&services[1].service), Some(instance.places()));
+}
+
+#[test]
+fn the_rulesets_are_as_recorded() {
+    let mut state = State { containers: held(), redirected: [API.to_owned()].into(), ..State::default() };
+    let instance = &state.containers.instances[API];
+    state.registered.sidecars.push(instance.sidecar(API));
+
+    assert_golden("container", &state.rules(instance.netns.as_deref(), Some(8500), &BTreeMap::new()).script());
+    assert_golden("container_gate", &gate::script(&[7, 9].into(), &[]));
+}
+
+fn read(labels: &Value, inspection: Value) -> Container {
+    let summary = json!({"Id": "1", "Names": ["/web/api", "/shop-api-1"], "Labels": labels, "Ports": null});
+    let network = serde_json::from_value(json!({"Name": "lan", "Driver": "macvlan"})).unwrap();
+    let listed = Container::listed("docker", serde_json::from_value(summary).unwrap());
+    listed.inspected(serde_json::from_value(inspection).unwrap(), &[network])
+}
+
+/// The container after its start with this number.
+fn api(start: u32) -> Container {
+    let labels = json!({
+        "com.docker.compose.project": "shop", "com.docker.compose.service": "api", "com.docker.compose.container-number": "1",
+    });
+    let bindings = json!([{"HostIp": "0.0.0.0", "HostPort": "8081"}, {"HostIp": "::", "HostPort": "8081"}]);
+    let settings = json!({
+        "SandboxKey": format!("/run/docker/netns/{start}"),
+        "Ports": {"80/tcp": bindings, "90/tcp": null, "53/udp": null},
+        "Networks": {"shop_default": {"IPAddress": "172.18.0.2", "IPPrefixLen": 16}},
+    });
+    let container = read(&labels, json!({"State": {"Running": true}, "NetworkSettings": settings}));
+    assert_eq!((container.condition, container.published.len()), (Condition::Healthy, 1));
+    container
+}
+
+fn named(start: u32) -> Named {
+    Named { container: api(start), links: Ok([start].into()) }
+}
+
+fn listing(links: &[u32], named: Vec<Named>) -> Listing {
+    Listing { links: links.iter().copied().collect(), named, others: Vec::new() }
+}
+
+fn apply(inventory: &mut Inventory, listing: Result<Listing, String>, links: &[u32]) {
+    let settings = Settings::parse(br#"compose "shop" {}"#).unwrap();
+    inventory.apply(&settings, &Listings::from([("docker".to_owned(), listing)]), &links.iter().copied().collect());
+}
+
+fn held() -> Inventory {
+    let mut inventory = Inventory { released: Some(Links::new()), ..Inventory::default() };
+    apply(&mut inventory, Ok(listing(&[1], vec![named(1)])), &[1]);
+    inventory.instances.get_mut(API).unwrap().observe(&Listening::new());
+    inventory
+}
