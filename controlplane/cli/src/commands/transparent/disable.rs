@@ -4,24 +4,26 @@ use std::path::Path;
 
 use tokio::time::sleep;
 use weft_base::secret_file;
+use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_launcher::transparent::{self, State};
 
 use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
-use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, require_root};
+use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, containers, require_root};
 use crate::output;
 
 /// Undoes `weft transparent enable`.
-pub(super) async fn run() -> CommandResult {
+pub(super) async fn run(env: &Env) -> CommandResult {
     require_root()?;
-    leave_mesh().await?;
+    leave_mesh(env).await?;
     secret_file::remove(Path::new(SETTINGS)).context(SETTINGS)?;
     output::finish("The machine has no rules any more. Anybody can reach its services without mutual TLS.\n")
 }
 
 /// Removes all but the settings file. The proxies stop last, when no connection is sent to them any more.
-pub(super) async fn leave_mesh() -> Result<(), Failure> {
+pub(super) async fn leave_mesh(env: &Env) -> Result<(), Failure> {
     let state_dir = Path::new(STATE_DIR);
+    let state = State::read(state_dir).ok().flatten().unwrap_or_default();
     secret_file::remove(Path::new(AGENT_FILE)).context(AGENT_FILE)?;
 
     // Tell the running unit to stop redirecting connections.
@@ -31,10 +33,10 @@ pub(super) async fn leave_mesh() -> Result<(), Failure> {
     // The reload makes callers stop calling the sidecars. If the agent is not running, it reads its files when it starts.
     let _ = reload_agent();
     sleep(SETTLING_TIME).await;
+    containers::leave(&state, env).await?;
 
     // Stop the proxies, or return them to the unit that ran them before.
     if Path::new(HAD_PROXIES_UNIT).exists() {
-        let state = State::read(state_dir).ok().flatten().unwrap_or_default();
         replace_unit(TRANSPARENT_UNIT, PROXIES_UNIT, state.settings.proxy).await?;
         secret_file::remove(Path::new(HAD_PROXIES_UNIT)).context(HAD_PROXIES_UNIT)?;
     }

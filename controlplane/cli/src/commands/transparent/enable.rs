@@ -18,6 +18,7 @@ use weft_launcher::transparent::withheld::{self, Pause};
 use weft_launcher::transparent::{self, State};
 
 use super::check::Reachability;
+use super::containers::{self, ContainerFlags, Move};
 use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
 use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, TOKEN_ADVICE, disable, require_root, status};
 use crate::commands::verify;
@@ -38,6 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[command(after_help = "\
 Examples:
   weft transparent enable
+  weft transparent enable --compose shop
   weft transparent enable --owner mail=mail.slice --owner worker=www-data
   weft transparent enable --owner cache=/run/netns/cache")]
 pub(crate) struct Enable {
@@ -45,6 +47,8 @@ pub(crate) struct Enable {
     /// network namespace; may be given several times [default: the user that listens on the service's port]
     #[arg(long, value_name = "SERVICE=OWNER", value_parser = parse_owner)]
     owner: Vec<(String, Owner)>,
+    #[command(flatten)]
+    containers: ContainerFlags,
     /// Run Envoy instead of the built-in proxy
     #[arg(long)]
     envoy: bool,
@@ -69,13 +73,14 @@ impl Enable {
         sleep(SETTLING_TIME / 2).await;
         let client = HttpFlags::default().client(env)?.with_service_tokens().await?;
         let sidecars = read_sidecars(&client).await?;
-        if sidecars.is_empty() {
+        let mut containers = self.containers.find(&previous.settings).await?;
+        if sidecars.is_empty() && containers.blocks.is_empty() && previous.settings.engines().is_empty() {
             return Err(Failure::new(
-                "the agent has no sidecar: register each service with connect { sidecar_service {} }",
+                "the agent has no sidecar: register each service with connect { sidecar_service {} }, or give --compose",
             ));
         }
 
-        let settings = self.write_settings(&sidecars)?;
+        let settings = self.write_settings(&sidecars, &mut containers, &client).await?;
         let mut moved = sidecars.clone();
         moved.retain(|sidecar| !previous.redirected.contains(&sidecar.id));
         let before = Reachability::probe(&client, &settings, &moved).await;
@@ -86,25 +91,32 @@ impl Enable {
             make_sidecars_transparent(&client).await?;
             start_unit(settings.proxy).await?;
             wait_until_redirected(&settings, &sidecars).await?;
+            containers.wait().await?;
             compare(&before, &client, &settings, &moved).await
         };
         match moving.await {
             Ok(after) => print_result(&after),
             Err(failure) => {
-                previous.restore(&moved).await.context(format!("{failure}\nThe move cannot be undone"))?;
+                previous.restore(&moved, env).await.context(format!("{failure}\nThe move cannot be undone"))?;
                 Err(Failure::new(format!("{failure}\nThe move is undone.")))
             }
         }
     }
 
     /// Adds the missing owners to the settings file. The file changes only if the result is valid.
-    fn write_settings(&self, sidecars: &[Sidecar]) -> Result<Settings, Failure> {
+    async fn write_settings(
+        &self,
+        sidecars: &[Sidecar],
+        moved: &mut Move,
+        client: &Client,
+    ) -> Result<Settings, Failure> {
         let existing = match fs::read(SETTINGS) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             result => result.context(SETTINGS)?,
         };
         let existing = weft_model::decode::text(&existing).context(SETTINGS)?;
         let mut text = self.extend_settings(&existing, sidecars, &sockets::listening("self"))?;
+        text += &moved.blocks;
         if self.firewall_sees_applications {
             text = showing_applications(&text);
         }
@@ -112,7 +124,9 @@ impl Enable {
         let settings = Settings::parse(text.as_bytes()).map_err(Failure::new)?;
         settings.users().map_err(Failure::new)?;
         transparent::preflight::check(&settings, sidecars, Path::new(STATE_DIR))?;
+        moved.check(&settings, client).await?;
 
+        containers::prepare_unit(&settings)?;
         write_readable(SETTINGS, &text)?;
         Ok(settings)
     }
@@ -179,6 +193,7 @@ fn showing_applications(text: &str) -> String {
 /// The machine before the command.
 struct Previous {
     settings_file: Option<Vec<u8>>,
+    settings: Settings,
     /// The IDs of the sidecars that were already in the mesh. An undo leaves them there.
     redirected: BTreeSet<String>,
 }
@@ -189,12 +204,17 @@ impl Previous {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
             result => Some(result.context(SETTINGS)?),
         };
-        Ok(Self { settings_file, redirected: State::read(Path::new(STATE_DIR))?.unwrap_or_default().redirected })
+        let settings = Settings::parse(settings_file.as_deref().unwrap_or_default()).context(SETTINGS)?;
+        Ok(Self {
+            settings_file,
+            settings,
+            redirected: State::read(Path::new(STATE_DIR))?.unwrap_or_default().redirected,
+        })
     }
 
-    async fn restore(&self, moved: &[Sidecar]) -> Result<(), Failure> {
-        if self.redirected.is_empty() {
-            disable::leave_mesh().await?;
+    async fn restore(&self, moved: &[Sidecar], env: &Env) -> Result<(), Failure> {
+        if self.redirected.is_empty() && self.settings.engines().is_empty() {
+            disable::leave_mesh(env).await?;
         } else {
             let ids = moved.iter().map(|sidecar| sidecar.id.clone()).collect();
             withheld::write(Path::new(STATE_DIR), &ids).context(STATE_DIR)?;
@@ -265,8 +285,11 @@ fn service_block(service: &str, owner: &Owner) -> Result<String, Failure> {
     Ok(format!("service {quoted_service} {{ {} }}\n", output::joined(fields, " ")))
 }
 
+/// The sidecars of processes. The unit itself looks after those of containers.
 async fn read_sidecars(client: &Client) -> Result<Vec<Sidecar>, Failure> {
-    Ok(Registered::read(client, &Registered::default()).await?.sidecars)
+    let mut sidecars = Registered::read(client, &Registered::default()).await?.sidecars;
+    sidecars.retain(|sidecar| !sidecar.is_container);
+    Ok(sidecars)
 }
 
 /// Turns on `transparent_sidecars` in the agent, and waits until a sidecar is transparent.
@@ -276,7 +299,8 @@ async fn make_sidecars_transparent(client: &Client) -> Result<(), Failure> {
 
     let deadline = Instant::now() + APPLY_TIMEOUT;
     while Instant::now() < deadline {
-        if read_sidecars(client).await?.iter().any(Sidecar::is_transparent) {
+        let sidecars = read_sidecars(client).await?;
+        if sidecars.is_empty() || sidecars.iter().any(Sidecar::is_transparent) {
             return Ok(());
         }
         sleep(POLL_INTERVAL).await;
@@ -363,6 +387,7 @@ mod tests {
             let listeners: Vec<_> = listening.iter().map(|&(port, user)| Listener { port, user }).collect();
             let enable = Enable {
                 owner: flags.iter().map(|flag| parse_owner(flag).unwrap()).collect(),
+                containers: ContainerFlags::default(),
                 envoy: false,
                 firewall_sees_applications: false,
             };

@@ -1,6 +1,7 @@
 //! `weft transparent`: moves all services of a machine into the mesh, without a change of their programs.
 
 mod check;
+mod containers;
 mod disable;
 mod enable;
 mod status;
@@ -22,6 +23,7 @@ use status::Status;
 
 const SETTINGS: &str = "/etc/weft-transparent.hcl";
 const STATE_DIR: &str = "/var/lib/weft-transparent";
+const PROXY_STATE_DIR: &str = "/var/lib/weft-proxy";
 /// The agent's configuration file that makes its sidecars transparent.
 const AGENT_FILE: &str = "/etc/weft.d/transparent.hcl";
 
@@ -60,7 +62,7 @@ pub(crate) struct Run {
     #[arg(long, value_name = "DIR", default_value = STATE_DIR)]
     state_dir: PathBuf,
     /// Directory for the state of the proxies, which belongs to their user
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/weft-proxy")]
+    #[arg(long, value_name = "DIR", default_value = PROXY_STATE_DIR)]
     proxy_state_dir: PathBuf,
     /// Further flags of each proxy
     #[arg(last = true, value_name = "FLAGS")]
@@ -71,7 +73,7 @@ impl Transparent {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Enable(enable) => enable.run(env).await,
-            Self::Disable => disable::run().await,
+            Self::Disable => disable::run(env).await,
             Self::Status(status) => status.run(),
             Self::Run(run) => run.run(env).await,
         }

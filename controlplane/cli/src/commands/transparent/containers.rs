@@ -1,0 +1,205 @@
+//! The steps of `weft transparent enable` and `disable` for containers.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use weft_client::env::Env;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, HttpFlags};
+use weft_launcher::transparent::containers::engine::{self, Container, DOCKER, Engine, PODMAN};
+use weft_launcher::transparent::containers::{self, Instance, Phase};
+use weft_launcher::transparent::settings::Settings;
+use weft_launcher::transparent::{self, State};
+
+use super::units::{TRANSPARENT_UNIT, systemctl};
+use super::{PROXY_STATE_DIR, SETTINGS, STATE_DIR};
+use crate::output;
+
+const PODMAN_UNIT: &str = "podman.socket";
+const MOVE_TIMEOUT: Duration = Duration::from_secs(45);
+/// How long the token of a service takes to arrive after `weft machine grant`.
+const GRANT_TIMEOUT: Duration = Duration::from_secs(12);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(super) struct ContainerFlags {
+    /// Compose project of Docker or Podman whose services join under their own names, or after a prefix such as shop- or
+    /// shop/; may be given several times
+    #[arg(long, value_name = "PROJECT[=PREFIX]")]
+    pub(super) compose: Vec<String>,
+    /// Container that joins, by default as the service of its name; may be given several times
+    #[arg(long, value_name = "NAME[=SERVICE]")]
+    pub(super) container: Vec<String>,
+}
+
+/// The containers that a command moves into the mesh.
+#[derive(Default)]
+pub(super) struct Move {
+    /// The lines for the settings file.
+    pub(super) blocks: String,
+    containers: Vec<Container>,
+}
+
+impl ContainerFlags {
+    /// Finds the engine of each project and container that the settings do not name yet.
+    pub(super) async fn find(&self, existing: &Settings) -> Result<Move, Failure> {
+        let mut found = Move::default();
+        for flag in BTreeSet::from_iter(&self.compose) {
+            let (project, prefix) = flag.split_once('=').unwrap_or((flag, ""));
+            let known = existing.compose.get(project).map(|owner| owner.prefix.as_str());
+            let is_named = |container: &Container| container.compose.as_ref().is_some_and(|of| of.project == project);
+            found.add(("compose", project), ("prefix", prefix), known, &is_named).await?;
+        }
+        for flag in BTreeSet::from_iter(&self.container) {
+            let (name, service) = flag.split_once('=').unwrap_or((flag, ""));
+            let known = existing.container.get(name).map(|owner| owner.service.as_deref().unwrap_or_default());
+            found.add(("container", name), ("service", service), known, &|container| container.name == name).await?;
+        }
+        Ok(found)
+    }
+}
+
+impl Move {
+    /// Adds a block with an optional key. `known` is the value of that key if the file has the block already.
+    async fn add(
+        &mut self,
+        (kind, name): (&str, &str),
+        (key, value): (&str, &str),
+        known: Option<&str>,
+        is_named: &(dyn Fn(&Container) -> bool + Sync),
+    ) -> Result<(), Failure> {
+        match known {
+            Some(known) if value.is_empty() || value == known => return Ok(()),
+            Some(_) => return Err(Failure::new(format!("--{kind} {name}: it has another {key}: edit {SETTINGS}"))),
+            None => {}
+        }
+
+        let (engine, containers) = search(is_named).await.context(format!("--{kind} {name}"))?;
+        let optional = if value.is_empty() { String::new() } else { format!(" {key} = {value:?}") };
+        self.blocks += &format!("{kind} {name:?} {{ engine = {engine:?}{optional} }}\n");
+        self.containers.extend(containers);
+        Ok(())
+    }
+
+    /// Fails if a container cannot join, or if the machine may not run its service. Changes nothing.
+    pub(super) async fn check(&mut self, settings: &Settings, client: &Client) -> Result<(), Failure> {
+        let all = self.containers.clone();
+        self.containers.retain(|container| !settings.needs_no_sidecar(container, all.iter()));
+
+        let mut missing = BTreeSet::new();
+        for container in &self.containers {
+            let service = settings.service_of(container).transpose().map_err(|refusal| {
+                let advice =
+                    format!("To leave a service out, write its project's block with `exclude` into {SETTINGS}.");
+                Failure::new(format!("{} cannot join: {refusal}\n{advice}", container.name))
+            })?;
+            missing.extend(service);
+        }
+
+        let deadline = Instant::now() + GRANT_TIMEOUT;
+        loop {
+            missing.retain(|service| client.for_service(service.as_str()).is_err());
+            if missing.is_empty() {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                let services = output::joined(&missing, ",");
+                return Err(Failure::new(format!(
+                    "this machine may not run {services}: on a server, run `weft machine grant NODE --service {services}`"
+                )));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until the containers that were running are in the mesh, or have stopped.
+    pub(super) async fn wait(&self) -> Result<(), Failure> {
+        let deadline = Instant::now() + MOVE_TIMEOUT;
+        let mut waiting: Vec<_> = self.containers.iter().filter(|container| container.is_running()).collect();
+        loop {
+            let inventory = State::read(Path::new(STATE_DIR))?.unwrap_or_default().containers;
+            waiting.retain(|container| {
+                let has_joined = |instance: &Instance| {
+                    instance.name == container.name && instance.phase == Phase::Protected && instance.is_proxy_listening
+                };
+                Path::new(&format!("/proc/{}", container.pid)).exists() && !inventory.instances.values().any(has_joined)
+            });
+            if waiting.is_empty() {
+                return Ok(());
+            }
+
+            if Instant::now() >= deadline {
+                let names = output::joined(waiting.iter().map(|container| &container.name), ", ");
+                let summary = format!("no proxy listens in {names}: `journalctl -u {TRANSPARENT_UNIT}` says why");
+                return Err(Failure::new(output::joined([summary].into_iter().chain(inventory.problems), "\n")));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// The first engine that has such containers, preferring running ones.
+async fn search(is_named: &(dyn Fn(&Container) -> bool + Sync)) -> Result<(&'static str, Vec<Container>), Failure> {
+    let mut notes = vec!["neither Docker nor Podman has such a container; a stopped one would do".to_owned()];
+    let mut stopped = None;
+    for name in [DOCKER, PODMAN] {
+        if name == PODMAN {
+            // This fails if Podman is not installed.
+            let _ = systemctl(&["start", PODMAN_UNIT]);
+        }
+        if !engine::is_present(name) {
+            continue;
+        }
+
+        let mut containers = Engine::new(name)?.containers().await.unwrap_or_else(|failure| {
+            notes.push(failure.message);
+            Vec::new()
+        });
+        containers.retain(is_named);
+        if containers.iter().any(Container::is_running) {
+            return Ok((name, containers));
+        }
+        if !containers.is_empty() {
+            stopped.get_or_insert((name, containers));
+        }
+    }
+
+    notes.extend(engine::rootless_engines());
+    stopped.ok_or_else(|| Failure::new(notes.join("\n")))
+}
+
+/// Gives the unit what it needs for containers: Podman's API after each boot, and a directory for their proxies.
+pub(super) fn prepare_unit(settings: &Settings) -> Result<(), Failure> {
+    if settings.engines().contains(PODMAN) {
+        systemctl(&["enable", "--quiet", "--now", PODMAN_UNIT])?;
+    }
+
+    let dir = containers::proxy_dir(Path::new(PROXY_STATE_DIR));
+    if settings.engines().is_empty() || dir.exists() {
+        return Ok(());
+    }
+    containers::create_proxy_dir(&dir).map_err(Failure::new)?;
+    // The sandbox of a running unit does not let it write there.
+    systemctl(&["try-restart", TRANSPARENT_UNIT])
+}
+
+/// Waits until a disabled unit has moved its containers out, and deregisters what it may have left.
+pub(super) async fn leave(before: &State, env: &Env) -> Result<(), Failure> {
+    let state_dir = Path::new(STATE_DIR);
+    let deadline = Instant::now() + MOVE_TIMEOUT;
+    let has_instances =
+        || State::read(state_dir).ok().flatten().is_some_and(|state| !state.containers.instances.is_empty());
+    while has_instances() && transparent::is_running(state_dir) && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+
+    for (id, instance) in &before.containers.instances {
+        let client = HttpFlags::default().client(env)?;
+        if let Err(failure) = containers::deregister(&client, id, &instance.service).await {
+            eprintln!("Warning: the agent may still have the instance of {}: {failure}", instance.name);
+        }
+    }
+    Ok(())
+}
