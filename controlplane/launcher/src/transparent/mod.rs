@@ -17,6 +17,7 @@ mod names;
 mod namespace;
 pub mod owner_probes;
 pub mod preflight;
+pub mod programs;
 mod proxies;
 pub mod registered;
 mod restart;
@@ -26,6 +27,7 @@ mod slices;
 pub mod sockets;
 mod state;
 mod stranger;
+pub mod unit_owners;
 pub mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +50,7 @@ use monitor::Monitor;
 use names::{Change, DnsCache};
 use namespace::Namespace;
 use owner_probes::{OwnerProbes, Owners};
-use rules::{Processes, Rules, Unavailable};
+use rules::{Rules, Unavailable};
 use settings::{FirewallView, ProxyProgram, Settings};
 use slices::Slices;
 pub use state::{SidecarFault, State};
@@ -329,7 +331,7 @@ impl Machine {
         let is_disabled = self.is_disabled();
         let rules_file = self.options.state_dir.join(RULES_FILE);
         // The systemd slices by which the rules recognize the processes of services.
-        let slices = self.sync_slices(faults);
+        let slices = self.slices.sync(&self.state.settings, faults);
 
         let in_mesh = self.closed_in_mesh();
         let awaits_proxies = Instant::now() < self.awaits_proxies_until;
@@ -403,23 +405,6 @@ impl Machine {
         self.dns_cache.set_retries(takes_retries, &self.state.registered.agent.dns_domains);
         self.owner_probes.serve(owners, &self.state.proxy_state_dir);
         are_all_written && !is_disabled
-    }
-
-    /// Pins the cgroups of the slices that the settings name, and releases the others. Returns the processes of each slice.
-    fn sync_slices(&mut self, faults: &mut Vec<String>) -> BTreeMap<String, Processes> {
-        let wanted: Vec<_> = self.state.settings.service.values().filter_map(|owner| owner.slice.as_ref()).collect();
-        self.slices.release_except(&wanted);
-
-        let mut slices = BTreeMap::new();
-        for name in wanted {
-            match self.slices.pin(name) {
-                Ok(processes) => {
-                    slices.insert(name.clone(), processes);
-                }
-                Err(error) => faults.push(format!("{name}: {error}")),
-            }
-        }
-        slices
     }
 
     /// Saves the state and the DNS cache if they have changed.

@@ -50,6 +50,9 @@ pub struct Owner {
     /// The name of a systemd slice.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slice: Option<String>,
+    /// The name of a systemd unit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
     /// The file of a network namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub netns: Option<PathBuf>,
@@ -122,9 +125,11 @@ pub enum SettingsError {
 pub enum OwnerError {
     #[error("slice: expected a name such as shop.slice, found {0:?}")]
     InvalidSlice(String),
-    #[error("netns: expected an absolute path, and neither users nor a slice beside it")]
+    #[error("unit: expected a name such as shop.service, found {0:?}")]
+    InvalidUnit(String),
+    #[error("netns: expected an absolute path, and no other owner beside it")]
     InvalidNamespace,
-    #[error("{owner} is already the service {other_service:?}: give each its own user or slice")]
+    #[error("{owner} is already the service {other_service:?}: give each its own user, unit or slice")]
     AlreadyTaken { owner: String, other_service: String },
     #[error("users: there is no user {0:?}")]
     UnknownUser(String),
@@ -234,26 +239,34 @@ impl Settings {
 }
 
 impl Owner {
+    /// Whether rules recognize some of the processes by their cgroup.
+    pub(super) const fn has_cgroup(&self) -> bool {
+        self.slice.is_some() || self.unit.is_some()
+    }
+
     fn validate(&self) -> Result<(), OwnerError> {
         if let Some(slice) = &self.slice
             && cgroup_path(slice).is_none()
         {
             return Err(OwnerError::InvalidSlice(slice.clone()));
         }
+        if let Some(unit) = &self.unit
+            && !super::unit_owners::is_unit_name(unit)
+        {
+            return Err(OwnerError::InvalidUnit(unit.clone()));
+        }
         if let Some(path) = &self.netns
-            && (!path.is_absolute() || !self.users.is_empty() || self.slice.is_some())
+            && (!path.is_absolute() || !self.users.is_empty() || self.has_cgroup())
         {
             return Err(OwnerError::InvalidNamespace);
         }
         Ok(())
     }
 
-    /// Each user, the slice and the namespace, as an error message names them.
+    /// Each user, the slice, the unit and the namespace, as an error message names them.
     fn descriptions(&self) -> Vec<String> {
         let mut descriptions: Vec<_> = self.users.iter().map(|user| format!("the user {user}")).collect();
-        if let Some(slice) = &self.slice {
-            descriptions.push(slice.clone());
-        }
+        descriptions.extend(self.slice.iter().chain(&self.unit).cloned());
         if let Some(path) = &self.netns {
             descriptions.push(path.display().to_string());
         }
@@ -341,6 +354,7 @@ mod tests {
             ("service \"a\" { user = \"x\" }", "user"),
             ("service \"a\" { slice = \"a\\\"/../b.slice\" }", "slice: expected"),
             ("service \"a\" { netns = \"a\" }", "netns: expected"),
+            ("service \"a\" { unit = \"../a.service\" }", "unit: expected"),
             ("excluded_networks = [\"10.0.0.0/8 }\"]", "excluded_networks"),
             ("service \"a\" { users = [\"x\"] }\nservice \"b\" { users = [\"x\"] }", "already the service \"a\""),
             (

@@ -12,7 +12,8 @@ use std::process::{ChildStdin, Command, Stdio};
 use weft_nftables::Cgroup;
 
 use super::rules::Processes;
-use super::settings::cgroup_path;
+use super::settings::{Settings, cgroup_path};
+use super::unit_owners;
 
 pub(super) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 /// The cgroup of the idle process within a slice.
@@ -32,8 +33,34 @@ struct IdleProcess {
 }
 
 impl Slices {
+    /// Pins the slices of the owners, and releases the others. Returns the processes of each slice and unit, by its name.
+    pub(super) fn sync(&mut self, settings: &Settings, faults: &mut Vec<String>) -> BTreeMap<String, Vec<Processes>> {
+        let mut processes = BTreeMap::<String, Vec<Processes>>::new();
+        let mut wanted = Vec::new();
+        for owner in settings.service.values() {
+            wanted.extend(owner.slice.iter().map(|slice| (slice, slice.clone())));
+
+            let Some(unit) = &owner.unit else { continue };
+            let own_slice = unit_owners::slice_of(unit);
+            processes.insert(unit.clone(), Vec::from_iter(unit_outside(unit, own_slice.as_deref())));
+            match own_slice {
+                Some(slice) => wanted.push((unit, slice)),
+                None => faults.push(format!("{unit} would start without its identity: run `weft transparent enable`")),
+            }
+        }
+
+        self.0.retain(|pinned, _| wanted.iter().any(|(_, slice)| slice == pinned));
+        for (owner, slice) in wanted {
+            match self.pin(&slice) {
+                Ok(pinned) => processes.entry(owner.clone()).or_default().push(pinned),
+                Err(error) => faults.push(format!("{owner}: {error}")),
+            }
+        }
+        processes
+    }
+
     /// Pins the cgroup of a slice, creating it if the slice has not started yet. Returns how rules recognize its processes.
-    pub(super) fn pin(&mut self, name: &str) -> io::Result<Processes> {
+    fn pin(&mut self, name: &str) -> io::Result<Processes> {
         let path_in_hierarchy = cgroup_path(name).ok_or(io::ErrorKind::InvalidInput)?;
         let path = format!("{}{path_in_hierarchy}", hierarchy_prefix()?);
 
@@ -68,11 +95,26 @@ impl Slices {
         }
         Ok(())
     }
+}
 
-    /// Ends the idle processes of all other slices.
-    pub(super) fn release_except(&mut self, wanted: &[&String]) {
-        self.0.retain(|name, _| wanted.contains(&name));
+/// The processes of a unit that has not started in its own slice. The search enters only slices, because users and
+/// containers can give any name to the cgroups below their own unit.
+fn unit_outside(unit: &str, own_slice: Option<&str>) -> Option<Processes> {
+    let mut slices = vec![(1, hierarchy_prefix().ok()?.to_owned())];
+    while let Some((level, prefix)) = slices.pop() {
+        let dir = Path::new(CGROUP_ROOT).join(&prefix);
+        if let Ok(found) = dir.join(unit).metadata() {
+            return Some(Processes::Cgroup { cgroup: Cgroup::new(level, prefix + unit)?, inode: found.ino() });
+        }
+
+        for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.ends_with(".slice") && Some(name.as_str()) != own_slice {
+                slices.push((level + 1, format!("{prefix}{name}/")));
+            }
+        }
     }
+    None
 }
 
 /// Where cgroup v2 is mounted below [`CGROUP_ROOT`]. On a machine that has both versions, it is in `unified/`.

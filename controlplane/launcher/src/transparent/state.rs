@@ -236,12 +236,12 @@ impl State {
         Some(SocketAddr::new(ip, bound.port()))
     }
 
-    /// The rules of the network namespace at `netns`, or of the host's. `slices` has the processes of each slice.
+    /// The rules of the network namespace at `netns`, or of the host's. `slices` has the processes of each slice and unit.
     pub(super) fn rules(
         &self,
         netns: Option<&Path>,
         http_port: Option<u16>,
-        slices: &BTreeMap<String, Processes>,
+        slices: &BTreeMap<String, Vec<Processes>>,
     ) -> Rules<'_> {
         let ports = self.agent_ports(http_port);
         let agent = match netns {
@@ -289,7 +289,7 @@ impl State {
         forwarded
     }
 
-    fn workload<'a>(&self, sidecar: &'a Sidecar, slices: &BTreeMap<String, Processes>) -> Workload<'a> {
+    fn workload<'a>(&self, sidecar: &'a Sidecar, slices: &BTreeMap<String, Vec<Processes>>) -> Workload<'a> {
         Workload {
             sidecar,
             owners: self.owning_processes(sidecar, slices),
@@ -301,7 +301,7 @@ impl State {
     }
 
     /// The processes that get the identity of a sidecar.
-    fn owning_processes(&self, sidecar: &Sidecar, slices: &BTreeMap<String, Processes>) -> Vec<Processes> {
+    fn owning_processes(&self, sidecar: &Sidecar, slices: &BTreeMap<String, Vec<Processes>>) -> Vec<Processes> {
         if sidecar.is_container {
             return vec![Processes::All];
         }
@@ -316,8 +316,8 @@ impl State {
         if !uids.is_empty() {
             processes.push(Processes::Users(uids));
         }
-        if let Some(slice) = owner.slice.as_ref().and_then(|name| slices.get(name)) {
-            processes.push(slice.clone());
+        for name in owner.slice.iter().chain(&owner.unit) {
+            processes.extend(slices.get(name).into_iter().flatten().cloned());
         }
         if owner.netns.is_some() {
             processes.push(Processes::All);

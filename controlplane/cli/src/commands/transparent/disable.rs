@@ -6,6 +6,7 @@ use tokio::time::sleep;
 use weft_base::secret_file;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
+use weft_launcher::transparent::settings::Settings;
 use weft_launcher::transparent::{self, State};
 
 use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
@@ -16,6 +17,7 @@ use crate::output;
 pub(super) async fn run(env: &Env) -> CommandResult {
     require_root()?;
     leave_mesh(env).await?;
+    transparent::unit_owners::sync_drop_ins(&Settings::default())?;
     secret_file::remove(Path::new(SETTINGS)).context(SETTINGS)?;
     output::finish("The machine has no rules any more. Anybody can reach its services without mutual TLS.\n")
 }

@@ -40,10 +40,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 Examples:
   weft transparent enable
   weft transparent enable --compose shop
-  weft transparent enable --owner mail=mail.slice --owner worker=www-data
+  weft transparent enable --owner mail=opensmtpd.service --owner worker=www-data
   weft transparent enable --owner cache=/run/netns/cache")]
 pub(crate) struct Enable {
-    /// Processes that have the identity of a service: users separated by commas, a slice of systemd, or the file of a
+    /// Processes that have the identity of a service: users separated by commas, a unit or slice of systemd, or the file of a
     /// network namespace; may be given several times [default: the user that listens on the service's port]
     #[arg(long, value_name = "SERVICE=OWNER", value_parser = parse_owner)]
     owner: Vec<(String, Owner)>,
@@ -127,6 +127,7 @@ impl Enable {
         moved.check(&settings, client).await?;
 
         containers::prepare_unit(&settings)?;
+        transparent::unit_owners::sync_drop_ins(&settings)?;
         write_readable(SETTINGS, &text)?;
         Ok(settings)
     }
@@ -142,10 +143,17 @@ impl Enable {
         let existing = Settings::parse(existing_text.as_bytes()).context(SETTINGS)?;
 
         let mut added = self.owners_from_flags(&existing, sidecars)?;
+        let mut unknown = Vec::new();
         for sidecar in sidecars {
             if existing.owner(&sidecar.service).is_none() && added.owner(&sidecar.service).is_none() {
-                added.service.insert(sidecar.service.to_string(), owner_from_listeners(sidecar, listeners)?);
+                match owner_from_listeners(sidecar, listeners) {
+                    Ok(owner) => drop(added.service.insert(sidecar.service.to_string(), owner)),
+                    Err(failure) => unknown.push(failure),
+                }
             }
+        }
+        if !unknown.is_empty() {
+            return Err(Failure::new(output::joined(unknown, "\n")));
         }
 
         let mut text = if existing_text.is_empty() {
@@ -221,6 +229,7 @@ impl Previous {
             sleep(SETTLING_TIME).await;
         }
 
+        transparent::unit_owners::sync_drop_ins(&self.settings)?;
         match &self.settings_file {
             Some(content) => write_readable(SETTINGS, &weft_model::decode::text(content).context(SETTINGS)?),
             None => secret_file::remove(Path::new(SETTINGS)).context(SETTINGS),
@@ -368,6 +377,7 @@ fn parse_owner(text: &str) -> Result<(String, Owner), &'static str> {
     let owner = match owner {
         path if path.starts_with('/') => Owner { netns: Some(path.into()), ..Owner::default() },
         slice if slice.ends_with(".slice") => Owner { slice: Some(slice.to_owned()), ..Owner::default() },
+        unit if unit.ends_with(".service") => Owner { unit: Some(unit.to_owned()), ..Owner::default() },
         users => Owner { users: users.split(',').map(str::to_owned).collect(), ..Owner::default() },
     };
     Ok((service.to_owned(), owner))

@@ -77,9 +77,9 @@ pub(super) fn print(state_dir: &Path) -> CommandResult {
     Ok(DONE)
 }
 
-fn owner_column(owner: Owner) -> String {
+pub(super) fn owner_column(owner: Owner) -> String {
     let netns = owner.netns.map(|path| path.display().to_string());
-    output::joined(owner.users.into_iter().chain(owner.slice).chain(netns), ",")
+    output::joined(owner.users.into_iter().chain(owner.slice).chain(owner.unit).chain(netns), ",")
 }
 
 /// The unit's saved state, and what the kernel shows right now.

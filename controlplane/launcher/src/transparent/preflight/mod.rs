@@ -69,6 +69,11 @@ pub fn check(settings: &Settings, sidecars: &[Sidecar], state_dir: &Path) -> Res
     )))
 }
 
+/// The tables of the host's firewall that refuse packets.
+pub fn firewalls() -> Result<BTreeSet<String>, Failure> {
+    Ok(read_ruleset(&Namespace::host())?.refusing_tables())
+}
+
 /// The services of one network namespace.
 fn describe(namespace: &Namespace, state: &State, sidecars: &[Sidecar]) -> io::Result<Host> {
     let listening = namespace.enter(listening_ports::read).unwrap_or_default();
@@ -90,7 +95,7 @@ fn describe(namespace: &Namespace, state: &State, sidecars: &[Sidecar]) -> io::R
         let Some(owner) = state.settings.owner(&sidecar.service) else { continue };
         let uids = owner.users.iter().filter_map(|name| state.users.ids.get(name));
         host.owners.extend(uids.map(|&uid| Sender::Owner(uid)));
-        if owner.slice.is_some() || owner.netns.is_some() {
+        if owner.has_cgroup() || owner.netns.is_some() {
             host.owners.push(Sender::Unknown);
         }
     }

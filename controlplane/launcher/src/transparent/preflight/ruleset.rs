@@ -99,6 +99,17 @@ pub(super) struct Trace<'a> {
 }
 
 impl Ruleset {
+    /// The names of the tables that refuse packets.
+    pub(super) fn refusing_tables(&self) -> BTreeSet<String> {
+        let refuses =
+            |chain: &&Chain| chain.rules.iter().chain(&chain.policy).any(|rule| rule.action == Action::Refuse);
+        let name = |chain: &Chain| match &chain.table {
+            Table::Nft { family, name } => format!("nftables {family} {name}"),
+            Table::Iptables { program, name } => format!("{program} {name}"),
+        };
+        self.0.values().filter(refuses).map(name).collect()
+    }
+
     pub(super) fn new(chains: Vec<Chain>) -> Self {
         Self(chains.into_iter().map(|chain| ((chain.table.clone(), chain.name.clone()), chain)).collect())
     }

@@ -154,7 +154,7 @@ pub(super) fn features(settings: &Settings, firewall_sees: FirewallView) -> Vec<
         features.extend([Feature::Labels, Feature::Socket]);
         features.extend(IpVersion::BOTH.map(Feature::Dup));
     }
-    if settings.service.values().any(|owner| owner.slice.is_some()) {
+    if settings.service.values().any(super::settings::Owner::has_cgroup) {
         features.push(Feature::Cgroups);
     }
     if !settings.engines().is_empty() {

@@ -48,7 +48,7 @@ fn machine(more_settings: &str, sidecars: Vec<Sidecar>) -> State {
 
 fn script(state: &State, netns: Option<&Path>) -> Script {
     let cgroup = Cgroup::new(2, "apps.slice/apps-mail.slice".to_owned()).unwrap();
-    let slices = BTreeMap::from([("apps-mail.slice".to_owned(), Processes::Cgroup { cgroup, inode: 4711 })]);
+    let slices = BTreeMap::from([("apps-mail.slice".to_owned(), vec![Processes::Cgroup { cgroup, inode: 4711 }])]);
     state.rules(netns, Some(8500), &slices).script()
 }
 
