@@ -43,8 +43,8 @@ finish() {
 }
 trap finish EXIT
 
-# Prints a block of the manual's page.
-step() { sed -n "/^<!-- step: $1 -->/,/^\`\`\`\$/p" "$root/docs/book/move-a-stack.md" | sed '1,2d;$d'; }
+# Prints a block of a page of the manual: step NAME [PAGE]
+step() { sed -n "/^<!-- step: $1 -->/,/^\`\`\`\$/p" "$root/docs/book/${2:-move-a-stack}.md" | sed '1,2d;$d'; }
 admin() { on server env WEFT_HTTP_TOKEN_FILE=/etc/weft.d/management.token sh -ec "cd /root; $1"; }
 
 # A new network namespace for each boot, so that no rule survives it.
@@ -85,15 +85,20 @@ prepare() {
     ip link add lan up type bridge
 }
 
-# Boots a new machine, and installs the package: create HOST
-create() {
+# Makes the files of a new machine: new_disk HOST
+new_disk() {
     local host=$1
     mkdir -p "$work/$host"/{upper,scratch,root}
     mount -t overlay overlay -o "lowerdir=$work/base,upperdir=$work/$host/upper,workdir=$work/$host/scratch" "$work/$host/root"
     echo "$host" >"$work/$host/root/etc/hostname"
     md5sum <<<"$host" | cut -c 1-32 >"$work/$host/root/etc/machine-id"
-    boot "$host"
-    on "$host" sh -c 'dpkg -i /srv/weft_*.deb' >/dev/null
+}
+
+# Boots a new machine, and installs the package: create HOST
+create() {
+    new_disk "$1"
+    boot "$1"
+    on "$1" sh -c 'dpkg -i /srv/weft_*.deb' >/dev/null
 }
 
 # service NAME PORT...
