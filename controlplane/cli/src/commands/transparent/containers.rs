@@ -20,7 +20,7 @@ use crate::output;
 const PODMAN_UNIT: &str = "podman.socket";
 const MOVE_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long the token of a service takes to arrive after `weft machine grant`.
-const GRANT_TIMEOUT: Duration = Duration::from_secs(12);
+pub(super) const GRANT_TIMEOUT: Duration = Duration::from_secs(12);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, clap::Args)]

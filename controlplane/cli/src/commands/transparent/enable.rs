@@ -19,6 +19,7 @@ use weft_launcher::transparent::{self, State};
 
 use super::check::Reachability;
 use super::containers::{self, ContainerFlags, Move};
+use super::plan::{self, Selection};
 use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
 use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, TOKEN_ADVICE, disable, require_root, status};
 use crate::commands::verify;
@@ -35,20 +36,27 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The command needs root and the Debian package. It writes /etc/weft-transparent.hcl and /etc/weft.d/transparent.hcl,
 /// reloads the agent, and starts weft-transparent.service. Run it again to add services.
 /// It probes their ports before and after, and undoes the move if a working port has broken or a closed one has opened.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
+#[command(group = clap::ArgGroup::new("planning").args(["skip", "name"]).multiple(true).requires("plan"))]
 #[command(after_help = "\
 Examples:
   weft transparent enable
+  weft transparent enable --plan
   weft transparent enable --compose shop
   weft transparent enable --owner mail=opensmtpd.service --owner worker=www-data
   weft transparent enable --owner cache=/run/netns/cache")]
 pub(crate) struct Enable {
+    /// Take over the services and owners that `weft transparent plan` proposes
+    #[arg(long)]
+    plan: bool,
+    #[command(flatten)]
+    pub(super) selection: Selection,
     /// Processes that have the identity of a service: users separated by commas, a unit or slice of systemd, or the file of a
     /// network namespace; may be given several times [default: the user that listens on the service's port]
     #[arg(long, value_name = "SERVICE=OWNER", value_parser = parse_owner)]
-    owner: Vec<(String, Owner)>,
+    pub(super) owner: Vec<(String, Owner)>,
     #[command(flatten)]
-    containers: ContainerFlags,
+    pub(super) containers: ContainerFlags,
     /// Run Envoy instead of the built-in proxy
     #[arg(long)]
     envoy: bool,
@@ -58,12 +66,17 @@ pub(crate) struct Enable {
 }
 
 impl Enable {
-    /// Writes the settings, makes the agent's sidecars transparent, starts the unit, and checks the result.
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         require_root()?;
         systemctl(&["cat", TRANSPARENT_UNIT])
             .context("this needs weft's Debian package; without it, use `weft transparent run`")?;
 
+        let after = if self.plan { plan::take_over(self, env).await? } else { self.move_in(env).await? };
+        print_result(&after)
+    }
+
+    /// Writes the settings, makes the agent's sidecars transparent, starts the unit, and checks the result.
+    pub(super) async fn move_in(&self, env: &Env) -> Result<Reachability, Failure> {
         let state_dir = Path::new(STATE_DIR);
         let pause = Pause::begin(state_dir).context(STATE_DIR)?;
         let previous = Previous::read()?;
@@ -76,7 +89,7 @@ impl Enable {
         let mut containers = self.containers.find(&previous.settings).await?;
         if sidecars.is_empty() && containers.blocks.is_empty() && previous.settings.engines().is_empty() {
             return Err(Failure::new(
-                "the agent has no sidecar: register each service with connect { sidecar_service {} }, or give --compose",
+                "the agent has no sidecar: register each service with connect { sidecar_service {} }, or give --plan or --compose",
             ));
         }
 
@@ -95,7 +108,7 @@ impl Enable {
             compare(&before, &client, &settings, &moved).await
         };
         match moving.await {
-            Ok(after) => print_result(&after),
+            Ok(after) => Ok(after),
             Err(failure) => {
                 previous.restore(&moved, env).await.context(format!("{failure}\nThe move cannot be undone"))?;
                 Err(Failure::new(format!("{failure}\nThe move is undone.")))
@@ -287,7 +300,7 @@ fn owner_from_listeners(sidecar: &Sidecar, listeners: &[Listener]) -> Result<Own
 }
 
 /// Formats a line such as `service "db" { users = ["postgres"] }`. JSON strings and lists are valid HCL.
-fn service_block(service: &str, owner: &Owner) -> Result<String, Failure> {
+pub(super) fn service_block(service: &str, owner: &Owner) -> Result<String, Failure> {
     let quoted_service = serde_json::Value::from(service);
     let owner = weft_codec::json::to_value(owner).map_err(Failure::new)?;
     let fields = owner.as_object().into_iter().flatten().map(|(key, value)| format!("{key} = {value}"));
@@ -360,7 +373,7 @@ async fn wait_until_redirected(settings: &Settings, sidecars: &[Sidecar]) -> Res
 }
 
 /// Replaces a file atomically, and lets the agent's user read it regardless of this process's umask.
-fn write_readable(path: &str, text: &str) -> Result<(), Failure> {
+pub(super) fn write_readable(path: &str, text: &str) -> Result<(), Failure> {
     let temporary = format!("{path}.tmp");
     fs::write(&temporary, text).context(path)?;
     fs::set_permissions(&temporary, fs::Permissions::from_mode(0o644)).context(path)?;
@@ -368,7 +381,7 @@ fn write_readable(path: &str, text: &str) -> Result<(), Failure> {
 }
 
 /// Parses `SERVICE=OWNER`.
-fn parse_owner(text: &str) -> Result<(String, Owner), &'static str> {
+pub(super) fn parse_owner(text: &str) -> Result<(String, Owner), &'static str> {
     let (service, owner) = text
         .split_once('=')
         .filter(|(service, owner)| !service.is_empty() && !owner.is_empty())
@@ -395,12 +408,8 @@ mod tests {
         let former = "# mine\nservice \"web\" { users = [\"a\"] }";
         let with = |flags: &[&str], listening: &[(u16, u32)]| {
             let listeners: Vec<_> = listening.iter().map(|&(port, user)| Listener { port, user }).collect();
-            let enable = Enable {
-                owner: flags.iter().map(|flag| parse_owner(flag).unwrap()).collect(),
-                containers: ContainerFlags::default(),
-                envoy: false,
-                firewall_sees_applications: false,
-            };
+            let enable =
+                Enable { owner: flags.iter().map(|flag| parse_owner(flag).unwrap()).collect(), ..Enable::default() };
             enable.extend_settings(former, &sidecars, &listeners).map_err(|failure| failure.to_string())
         };
         let added = "service \"db\" { users = [\"54321\"] }\nservice \"mail\" { slice = \"mail.slice\" }";

@@ -4,6 +4,7 @@ mod check;
 mod containers;
 mod disable;
 mod enable;
+mod plan;
 mod status;
 mod units;
 
@@ -37,6 +38,7 @@ const SETTLING_TIME: Duration = Duration::from_secs(2);
 /// Move the services of this machine into the mesh, without a change of their programs
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Transparent {
+    Plan(plan::Plan),
     Enable(Enable),
     /// Remove the rules, the proxies and the settings of `weft transparent enable`
     #[command(after_help = "Examples:\n  weft transparent disable")]
@@ -72,6 +74,7 @@ pub(crate) struct Run {
 impl Transparent {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
+            Self::Plan(plan) => plan.run(env).await,
             Self::Enable(enable) => enable.run(env).await,
             Self::Disable => disable::run(env).await,
             Self::Status(status) => status.run(),
