@@ -127,6 +127,7 @@ impl Import<'_> {
             },
             expires,
             created,
+            person: String::new(),
         };
 
         if body.secret_id == Token::ANONYMOUS_SECRET {
