@@ -40,7 +40,7 @@ async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
     let report = until_enforced(&dc1).await;
     assert_eq!(report["Revocations"].as_array().unwrap().len(), keys.len());
     assert_eq!(report["KeepConnections"], keys.len());
-    let envoys = ["api", "db", "front"].map(|service| format!("{service}-sidecar-proxy on s2 in dc2"));
+    let envoys = ["api", "db"].map(|service| format!("{service}-sidecar-proxy on s2 in dc2"));
     assert_eq!(report["KeepConnectionsAt"], json!(envoys));
     assert_eq!(report["AcceptRevokedServers"], json!(["front-sidecar-proxy on s2 in dc2"]));
     assert!(api.call(&mut of_deleted[0]).await.is_err() && shop.call(&mut of_deleted[1]).await.is_err());
