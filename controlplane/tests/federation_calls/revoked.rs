@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use weft_testkit::{
-    Backend, Datacenter, Federation, Handshake, Identity, Protocol, ProxyKind, SECOND, Scratch, Sidecar, Upstream,
-    binary, free_port, until_ok,
+    Backend, Clock, Datacenter, Federation, Handshake, Identity, Protocol, ProxyKind, SECOND, Scratch, Sidecar,
+    Upstream, binary, free_port, until, until_ok,
 };
 
 const ROOT: &str = "8f6a1c52-4a3e-4c0b-9d55-6f1f0a7b3c21";
@@ -133,6 +133,29 @@ async fn an_envoy_without_lua_refuses_a_revoked_proxy_and_commands_name_that() {
         // The next proxy admits its own service, and never learns of the revocation.
         assert_eq!(dc1.weft("intention create --replace web web").await.0, 0);
     }
+}
+
+#[tokio::test]
+async fn a_revocation_keeps_its_services_when_the_certificate_of_a_link_expires() {
+    let Some(clock) = Clock::in_own_process() else { return };
+    let federation = Federation::new().await;
+    let acl = format!(r#"acl {{ enabled = true, tokens {{ initial_management = "{ROOT}", default = "{ROOT}" }} }}"#);
+    let dc1 = federation.datacenter(1, &acl);
+    let dc2 = federation.datacenter(2, &format!("{acl}\nretry_join_wan = [\"{}\"]", dc1.address));
+    dc1.wait_federated(2).await;
+    dc2.wait_federated(2).await;
+    let key = Key::issue(&dc2, false).await;
+
+    // The first certificates of the servers expire after 48 hours.
+    clock.set_offset(25 * 3600);
+    for server in [&dc1.server, &dc2.server] {
+        let has_renewed = async || server.process.log().contains("renewed the certificate of the server port");
+        until("the server renews its certificate", 5 * SECOND, has_renewed).await;
+    }
+    clock.set_offset(50 * 3600);
+
+    key.delete(&dc1).await;
+    assert_eq!(dc1.server.get(REVOCATIONS).await["Revocations"][0]["Services"], json!(["web"]));
 }
 
 async fn until_enforced(datacenter: &Datacenter) -> Value {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -110,6 +110,8 @@ pub struct Connection {
     /// The IP address at which the server was reached.
     pub ip: Option<std::net::IpAddr>,
     pub since: Instant,
+    /// The same moment by the system clock, by which certificates expire.
+    opened_at: SystemTime,
     /// The server's certificate.
     pub certificate: Option<CertificateDer<'static>>,
     sender: SendRequest<Body>,
@@ -277,6 +279,15 @@ impl Servers {
         }
     }
 
+    /// Retires the open connection if it has reached this age.
+    pub fn retire_at_age(&self, age_max: Duration) {
+        if let Some(connection) = self.open()
+            && connection.opened_at.elapsed().is_ok_and(|age| age >= age_max)
+        {
+            self.retire(&connection);
+        }
+    }
+
     /// Closes a connection whose server is unusable, so that the streams on it are opened again over another
     /// connection.
     pub fn close(&self, connection: &Arc<Connection>) {
@@ -350,8 +361,15 @@ impl Servers {
         let (sender, driver) = handshake.map_err(|error| RequestError::Unreachable(format!("{address}: {error}")))?;
 
         let driver = driver.abort_handle();
-        let connection =
-            Connection { address: address.to_owned(), ip, since: Instant::now(), certificate, sender, driver };
+        let connection = Connection {
+            address: address.to_owned(),
+            ip,
+            since: Instant::now(),
+            opened_at: SystemTime::now(),
+            certificate,
+            sender,
+            driver,
+        };
         self.update_known(&self.0.greeting.greet(&connection).await?);
         Ok(connection)
     }

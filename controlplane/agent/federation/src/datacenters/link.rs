@@ -30,6 +30,9 @@ use super::registry::Registry;
 /// How often connected servers introduce themselves again. This is also the longest pause between attempts to connect.
 const INTERVAL: Duration = Duration::from_secs(2);
 
+/// The other side verifies a connection's certificate for each message, so a connection is replaced long before that expires.
+const AGE_MAX: Duration = Duration::from_secs(6 * 3600);
+
 /// The largest numbers of forwarded requests that are under way to one datacenter: those that block, those
 /// whose body is still arriving, and the others.
 const UPLOADS_MAX: usize = 64;
@@ -112,6 +115,7 @@ impl Link {
     }
 
     async fn introduce(&self) -> Result<(), RequestError> {
+        self.servers.retire_at_age(AGE_MAX);
         let connection = self.servers.connection().await?;
         let begun = Instant::now();
         let at = weft_host::now();
@@ -160,6 +164,7 @@ impl Link {
         token: &Secret,
         within: Duration,
     ) -> Result<A, String> {
+        self.servers.retire_at_age(AGE_MAX);
         let asking = async { self.servers.connection_if_reachable().await?.ask(call, question, token, within).await };
         let answer = timeout(within, asking).await.map_err(|_| format!("no answer within {within:?}"))?;
         answer.map_err(|error| error.to_string())
@@ -171,6 +176,7 @@ impl Link {
         path: &'static str,
         question: &impl Serialize,
     ) -> Result<(Body, Arc<Connection>), String> {
+        self.servers.retire_at_age(AGE_MAX);
         let connection = self.servers.connection_if_reachable().await.map_err(|error| error.to_string())?;
         let body = weft_codec::json::to_vec(question).map_err(|error| error.to_string())?;
         let request = Request::post(format!("https://server{path}")).body(Body::from(body));
