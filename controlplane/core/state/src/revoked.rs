@@ -107,6 +107,14 @@ pub(crate) fn rows_of_list(list: &BTreeMap<String, Revocation>) -> Vec<(Holder, 
     rows
 }
 
+/// Whether the holder of a row may still have open connections or streams at Envoy.
+#[must_use]
+pub fn keeps_connections(row: &RevokedHolder) -> bool {
+    // A row with services and without a time comes from the list of a CA, whose write has closed all connections.
+    let was_listed = row.at == Timestamp::default() && !row.services.is_empty();
+    row.closes != Closes::All && !was_listed
+}
+
 /// The roots of a mesh, in the form of [`RevokedHolder::roots`].
 #[derive(Default)]
 pub(crate) struct KnownRoots {
@@ -152,7 +160,7 @@ impl State {
     pub fn revocations_keeping_connections(&self) -> usize {
         let roots = KnownRoots::of(self);
         let rows = self.revoked_holders.rows.values();
-        rows.filter(|row| row.closes != Closes::All && !row.services.is_empty() && !roots.have_ended(row)).count()
+        rows.filter(|row| keeps_connections(row) && !row.services.is_empty() && !roots.have_ended(row)).count()
     }
 
     #[must_use]

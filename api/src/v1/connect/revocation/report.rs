@@ -7,10 +7,11 @@ use tokio::time::{Instant, timeout_at};
 use weft_host::{Change, DatacenterError, StreamsQuery, UnconfirmedReason};
 use weft_model::ca::Revocation;
 use weft_model::catalog::{Service, ServiceKind};
-use weft_model::revocation::{Closes, Holder};
+use weft_model::revocation::Holder;
 use weft_model::{Topic, rfc3339};
 use weft_policy::observed::proxies::SyncState;
 use weft_state::holders::revocations_id;
+use weft_state::revoked::keeps_connections;
 use weft_state::{State, StateView};
 
 use super::ca_list::held;
@@ -299,7 +300,7 @@ async fn here(call: &ApiCall) -> Result<LocalCertificates, ApiError> {
         certificates.revoked_proxies.insert(format!("{id} on {node}"), accepts_revoked);
     }
 
-    let keeps_connections = state.revocations_keeping_connections() > 0;
+    let has_kept = state.revocations_keeping_connections() > 0;
     for (node, service) in view.registrations() {
         let streams = by_proxy.remove(&(node, &service.id)).unwrap_or_default();
         let name = format!("{} on {node}", service.id);
@@ -313,7 +314,7 @@ async fn here(call: &ApiCall) -> Result<LocalCertificates, ApiError> {
             .extend(obstacle.map(|why| format!("{name}: {why}, and does not check for revocations")));
 
         let is_envoy = streams.iter().any(|stream| stream.agent.starts_with("envoy"));
-        if is_envoy && keeps_connections && admits(&call.host.mesh, &state, service, |row| row.closes != Closes::All) {
+        if is_envoy && has_kept && admits(&call.host.mesh, &state, service, keeps_connections) {
             certificates.keep_connections_at.push(name.clone());
         }
         if is_envoy && calls_services(&view, service) {
