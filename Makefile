@@ -60,8 +60,8 @@ install: setup ## build and install the optimized binary, completions, man pages
 	@scripts/build-optimized.sh weft
 	@$(ENV); scripts/install.sh "$$CARGO_TARGET_DIR/release/weft" "$(DESTDIR)$(or $(PREFIX),/usr/local)"
 
-manual: setup ## build the site of the manual, with search, and print the path of its first page
-	@$(ENV); scripts/manual.sh "$$WEFT_CACHE/manual"; echo "built $$WEFT_CACHE/manual/index.html"
+manual: build ## build the site of the manual, with search, and print the path of its first page
+	@$(ENV); scripts/manual.sh "$$CARGO_TARGET_DIR/debug/weft" "$$WEFT_CACHE/manual"; echo "built $$WEFT_CACHE/manual/index.html"
 
 demo: setup ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
 	@$(ENV); $(BUILD) --bin weft --no-default-features

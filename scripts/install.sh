@@ -14,7 +14,7 @@ install -m 755 "$binary" "$made/bin/weft"
 "$binary" completion zsh >"$share/zsh/site-functions/_weft"
 "$binary" completion fish >"$share/fish/vendor_completions.d/weft.fish"
 "$binary" man "$share/man/man1"
-"$(dirname "$0")/manual.sh" "$share/doc/weft/manual"
+"$(dirname "$0")/manual.sh" "$binary" "$share/doc/weft/manual"
 
 as_root=()
 if ! { mkdir -p "$prefix" && [ -w "$prefix" ]; } 2>/dev/null; then

@@ -1,8 +1,14 @@
 #!/usr/bin/env bash
-# Builds the site of the manual with mdBook.
-# usage: manual.sh FOLDER
+# Builds the site of the manual with mdBook. The API reference comes from the binary's OpenAPI document.
+# usage: manual.sh BINARY FOLDER
 set -euo pipefail
-folder=$(realpath -m "$1")
+binary=$(realpath "$1")
+folder=$(realpath -m "$2")
 cd "$(dirname "$0")/.."
 
-MDBOOK_LOG=warn "$(scripts/cargo-tool.sh mdbook)" build docs --dest-dir "$folder"
+sources=$(mktemp -d)
+trap 'rm -rf "$sources"' EXIT
+cp -r docs/. "$sources"
+"$binary" schema openapi | scripts/api-pages.py "$sources/book"
+
+MDBOOK_LOG=warn "$(scripts/cargo-tool.sh mdbook)" build "$sources" --dest-dir "$folder"
