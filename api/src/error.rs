@@ -12,7 +12,7 @@ use weft_model::problem::{MissingPermission, ProblemCause};
 use weft_model::{ApplyError, Datacenter, ErrorCode, Faults};
 use weft_state::ProposeError;
 
-use crate::problem::{messages, statuses};
+use crate::problem::{fields, messages, statuses};
 
 /// The largest number of faults of a document that an error lists.
 const FAULTS_MAX: usize = 100;
@@ -99,7 +99,7 @@ impl ApiError {
         let causes = faults.0.iter().take(FAULTS_MAX).map(|fault| ProblemCause {
             detail: shortened(fault.to_string()),
             code: self.kind.name().to_owned(),
-            field: known_field(fault.place()),
+            field: known_field(&fields::of(fault)),
             operation: None,
         });
         self.details.causes = causes.collect();

@@ -51,6 +51,17 @@ const MESSAGES: &[(&str, ErrorCode, &str)] = &[
     ("Must provide node", ErrorCode::Invalid, "Node"),
     ("Must provide address", ErrorCode::Invalid, "Address"),
     ("Must provide service name", ErrorCode::Invalid, "Service.Service"),
+    ("Invalid service address", ErrorCode::Invalid, "Address"),
+    ("Invalid Service Meta", ErrorCode::Invalid, "Meta"),
+    ("Invalid Weights", ErrorCode::Invalid, "Weights"),
+    ("Invalid Partition", ErrorCode::Invalid, "Partition"),
+    ("Invalid check: Interval", ErrorCode::Invalid, "Interval"),
+    ("Invalid check: TTL", ErrorCode::Invalid, "TTL"),
+    ("Invalid upstream", ErrorCode::Invalid, "Proxy.Upstreams"),
+    ("upstreams cannot", ErrorCode::Invalid, "Proxy.Upstreams"),
+    ("The Proxy.DestinationServiceName", ErrorCode::Invalid, "Proxy.DestinationServiceName"),
+    ("A Proxy cannot also be", ErrorCode::Invalid, "Connect.Native"),
+    ("A SidecarService", ErrorCode::Invalid, "Connect.SidecarService"),
     ("Bad node ID", ErrorCode::Invalid, "ID"),
     ("Bad check status", ErrorCode::Invalid, "Status"),
     ("Missing service registration", ErrorCode::MissingService, "ServiceID"),
@@ -83,13 +94,22 @@ const MESSAGES: &[(&str, ErrorCode, &str)] = &[
 
 /// The error for a caller's mistake. A message without a row or a phrase gets the code `otherwise`.
 pub(crate) fn error(message: String, otherwise: ErrorCode) -> ApiError {
-    let lowercase = message.to_ascii_lowercase();
-    if let Some((_, code, field)) = MESSAGES.iter().find(|(pattern, ..)| begins_like(&lowercase, pattern)) {
-        return ApiError::of(*code, message).field(field);
+    if let Some((_, code, field)) = row(&message) {
+        return ApiError::of(code, message).field(field);
     }
 
     let of_phrase = ErrorCode::of(&message).filter(|code| statuses::of(*code) == http::StatusCode::BAD_REQUEST);
     ApiError::of(of_phrase.unwrap_or(otherwise), message)
+}
+
+/// The field that a message is about; empty if that is not known.
+pub(crate) fn field(message: &str) -> &'static str {
+    row(message).map_or("", |(_, _, field)| field)
+}
+
+fn row(message: &str) -> Option<(&'static str, ErrorCode, &'static str)> {
+    let lowercase = message.to_ascii_lowercase();
+    MESSAGES.iter().copied().find(|(pattern, ..)| begins_like(&lowercase, pattern))
 }
 
 fn begins_like(message: &str, pattern: &str) -> bool {

@@ -6,6 +6,7 @@
 //!
 //! `Accept` travels with a forwarded request, so the agent that refuses a request also writes its problem.
 
+pub(crate) mod fields;
 pub(crate) mod messages;
 pub(crate) mod statuses;
 
@@ -110,6 +111,7 @@ fn problem(error: ApiError) -> Problem {
     let code = error.kind;
     let status = statuses::of(code);
     let Details { field, permission, causes } = *error.details;
+    let field = field.or_else(|| (code == ErrorCode::UnknownKind).then(|| "Kind".to_owned()));
 
     let detail = match error.text.trim() {
         "" => status.canonical_reason().unwrap_or_default(),

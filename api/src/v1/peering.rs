@@ -57,7 +57,8 @@ pub(crate) async fn establish(call: ApiCall) -> ApiResult {
         if is_missing {
             return Err(ApiError::bad_request(format!(
                 "{field} is required in the payload when establishing a peering."
-            )));
+            ))
+            .field(field));
         }
     }
     validate(&name, &partition, &meta)?;

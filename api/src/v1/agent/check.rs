@@ -34,7 +34,7 @@ pub(crate) async fn register_check(call: ApiCall) -> ApiResult {
     if body.name.is_empty() {
         return Err(ApiError::bad_request("Missing check name").field("Name"));
     }
-    body.validate().map_err(ApiError::bad_request)?;
+    body.validate().map_err(|why| ApiError::rejected(why).plain_status(http::StatusCode::BAD_REQUEST))?;
     refuse_script(&call, &body)?;
 
     let check_namespace = call.scope.or_field(&body.namespace)?;

@@ -86,16 +86,18 @@ pub(crate) async fn authorize(call: ApiCall) -> ApiResult {
     let bad = |text: &str| ApiError::bad_request(format!("Bad request: {text}"));
     let request: AuthorizeRequest = call.decode_as("Bad request: Request decode failed")?;
     if request.target.is_empty() {
-        return Err(bad("Target service must be specified"));
+        return Err(bad("Target service must be specified").field("Target"));
     }
 
-    let id: SpiffeId =
-        request.client_cert_uri.parse().map_err(|_| bad("ClientCertURI not a valid Connect identifier"))?;
+    let id: SpiffeId = request
+        .client_cert_uri
+        .parse()
+        .map_err(|_| bad("ClientCertURI not a valid Connect identifier").field("ClientCertURI"))?;
     let source = match id.identity() {
         Identity::Service { service, .. } => ServiceName::from(service),
-        Identity::Signing => return Err(bad("ClientCertURI not a valid Connect identifier")),
+        Identity::Signing => return Err(bad("ClientCertURI not a valid Connect identifier").field("ClientCertURI")),
         Identity::Agent { .. } | Identity::Server { .. } | Identity::MeshGateway { .. } => {
-            return Err(bad("ClientCertURI not a valid Service identifier"));
+            return Err(bad("ClientCertURI not a valid Service identifier").field("ClientCertURI"));
         }
     };
 

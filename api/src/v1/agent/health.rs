@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::HeaderName;
+use weft_model::ServiceId;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Service};
 use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX};
-use weft_model::{ErrorCode, ServiceId};
 use weft_state::StateView;
 
 use super::local;
@@ -52,7 +52,7 @@ pub(crate) fn health_by_name(call: &ApiCall, view: &StateView<'_>) -> ApiResult 
 }
 
 fn name<'a>(call: &'a ApiCall, missing: &str) -> Result<&'a str, ApiError> {
-    call.path_name("").map_err(|_| ApiError::of(ErrorCode::Invalid, missing))
+    call.path_name("").map_err(|_| ApiError::invalid(call.path_field(), missing))
 }
 
 fn health(service: Indexed<Service>, checks: &[Indexed<Check>]) -> ServiceHealth {

@@ -77,7 +77,7 @@ pub(crate) async fn create(call: ApiCall) -> ApiResult {
 
 /// Returns an intention.
 pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
-    let id = id(call).map_err(|text| ApiError::bad_request(format!("Bad request: {text}")))?;
+    let id = id(call).map_err(|text| ApiError::bad_request(format!("Bad request: {text}")).field("intention_id"))?;
     let intention = find(view, id).ok_or_else(|| ApiError::not_found("Intention not found"))?;
     authorize::read(call, view, [intention.source.as_str(), intention.destination.as_str()])?;
     super::intention::answer(call, One(intention))

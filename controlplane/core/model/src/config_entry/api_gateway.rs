@@ -133,7 +133,7 @@ impl Entry for ApiGateway {
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         if self.listeners.is_empty() {
-            faults.say("api gateway must have at least one listener");
+            faults.say_at("Listeners", "api gateway must have at least one listener");
         }
 
         let mut backends = BTreeSet::new();
@@ -149,7 +149,7 @@ impl Entry for ApiGateway {
             listener.validate(&format!("Listeners[{position}]"), faults);
             for earlier in &self.listeners[..position] {
                 if earlier.name == listener.name {
-                    faults.say(format!("multiple listeners with the name, {:?}", listener.name));
+                    faults.say_at("Listeners", format!("multiple listeners with the name, {:?}", listener.name));
                 }
 
                 // Listeners that accept the same connections become one, so their settings must agree.
@@ -157,11 +157,14 @@ impl Entry for ApiGateway {
                     && earlier.hostname == listener.hostname
                     && earlier.tls.client_ca_certificates == listener.tls.client_ca_certificates;
                 if earlier.connections() == listener.connections() && !can_merge {
-                    faults.say(format!(
-                        "listeners {:?} and {:?} cannot be merged: with another Protocol, Hostname or \
+                    faults.say_at(
+                        "Listeners",
+                        format!(
+                            "listeners {:?} and {:?} cannot be merged: with another Protocol, Hostname or \
                          TLS.ClientCACertificates on the same port, each needs its own TLS.ServerName",
-                        earlier.name, listener.name
-                    ));
+                            earlier.name, listener.name
+                        ),
+                    );
                 }
             }
         }
@@ -178,25 +181,34 @@ impl ApiGatewayListener {
     fn validate(&self, place: &str, faults: &mut Faults) {
         let is_name_byte = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if self.name.is_empty() || self.name.len() > 63 || !self.name.bytes().all(is_name_byte) {
-            faults.say(format!("listener name {:?} must be only lower case letters, digits and '-'", self.name));
+            faults.say_at(
+                "Listeners",
+                format!("listener name {:?} must be only lower case letters, digits and '-'", self.name),
+            );
         }
 
         if !matches!(self.protocol.as_str(), "http" | "tcp") {
-            faults.say(format!("unsupported listener protocol {:?}, must be one of 'tcp', or 'http'", self.protocol));
+            faults.say_at(
+                "Listeners",
+                format!("unsupported listener protocol {:?}, must be one of 'tcp', or 'http'", self.protocol),
+            );
         }
         if self.protocol == "tcp" && !self.hostname.is_empty() {
-            faults.say("hostname specification is not supported when using TCP");
+            faults.say_at("Listeners", "hostname specification is not supported when using TCP");
         }
         if self.port == 0 {
-            faults.say("listener port 0 not in the range 1-65535");
+            faults.say_at("Listeners", "listener port 0 not in the range 1-65535");
         }
 
         let labels = self.hostname.strip_prefix("*.").unwrap_or(&self.hostname);
         if self.hostname != "*" && labels.contains('*') {
-            faults.say(format!(
-                "host {:?} is not valid, a wildcard specifier is only allowed as the left-most label",
-                self.hostname
-            ));
+            faults.say_at(
+                "Listeners",
+                format!(
+                    "host {:?} is not valid, a wildcard specifier is only allowed as the left-most label",
+                    self.hostname
+                ),
+            );
         }
 
         self.validate_certificates(place, faults);
@@ -211,7 +223,7 @@ impl ApiGatewayListener {
                 faults.add(format!("{place}.Kind"), not_one_of(&certificate.kind, &CERTIFICATES));
             }
             if certificate.name.is_empty() && certificate.kind != BUILTIN_CA {
-                faults.say("certificate reference must have a name");
+                faults.say_at("Listeners", "certificate reference must have a name");
             }
         }
     }

@@ -34,7 +34,8 @@ impl Entry for ClusterDefaults {
 
     fn validate(&self, faults: &mut Faults) {
         if self.name != CLUSTER_DEFAULTS_NAME {
-            faults.say(format!("invalid name ({:?}), only {CLUSTER_DEFAULTS_NAME:?} is supported", self.name));
+            faults
+                .say_at("Name", format!("invalid name ({:?}), only {CLUSTER_DEFAULTS_NAME:?} is supported", self.name));
         }
 
         for key in self.settings.keys() {

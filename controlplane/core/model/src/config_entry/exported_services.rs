@@ -55,10 +55,10 @@ impl Entry for ExportedServices {
         for (position, service) in self.services.iter().enumerate() {
             let place = format!("Services[{position}]");
             if service.name.is_empty() {
-                faults.say(format!("{place}: service name cannot be empty"));
+                faults.say_at("Services", format!("{place}: service name cannot be empty"));
             }
             if service.name == "consul" {
-                faults.say(format!("{place}: exporting the \"consul\" service is not allowed"));
+                faults.say_at("Services", format!("{place}: exporting the \"consul\" service is not allowed"));
             }
             for (at, consumer) in service.consumers.iter().enumerate() {
                 consumer.validate(&format!("{place}.Consumers[{at}]"), faults);
@@ -70,10 +70,10 @@ impl Entry for ExportedServices {
 impl Consumer {
     fn validate(&self, place: &str, faults: &mut Faults) {
         if self.peer == "*" {
-            faults.say(format!("{place}: exporting to all peers (wildcard) is not supported"));
+            faults.say_at("Services", format!("{place}: exporting to all peers (wildcard) is not supported"));
         }
         if self.peer.is_empty() {
-            faults.say(format!("{place}: Peer is required"));
+            faults.say_at("Services", format!("{place}: Peer is required"));
         }
         for (field, value) in [("Partition", &self.partition), ("SamenessGroup", &self.sameness_group)] {
             if !value.is_empty() {

@@ -232,7 +232,7 @@ impl Entry for HttpRoute {
         validate_name(&self.name, faults);
         validate_parents(&self.parents, faults);
         for hostname in self.hostnames.iter().filter(|hostname| hostname.is_empty() || hostname.contains('*')) {
-            faults.say(format!("host {hostname:?} must not be a wildcard"));
+            faults.say_at("Hostnames", format!("host {hostname:?} must not be a wildcard"));
         }
         for (position, rule) in self.rules.iter().enumerate() {
             let place = format!("Rule[{position}]");
@@ -242,7 +242,7 @@ impl Entry for HttpRoute {
             }
             for (at, service) in rule.services.iter().enumerate() {
                 if service.name.is_empty() {
-                    faults.say(format!("{place}, Service[{at}], service name is required"));
+                    faults.say_at("Rules", format!("{place}, Service[{at}], service name is required"));
                 }
                 service.filters.validate(&format!("{place}, Service[{at}]"), faults);
             }
@@ -269,17 +269,20 @@ impl HttpRouteFilters {
 impl HttpRouteMatch {
     fn validate(&self, place: &str, faults: &mut Faults) {
         if !METHODS.contains(&self.method.as_str()) {
-            faults.say(format!("{place} contains an invalid method {:?}", self.method));
+            faults.say_at("Rules", format!("{place} contains an invalid method {:?}", self.method));
         }
 
         let path = &self.path;
         if !PATHS.contains(&path.kind.as_str()) {
-            faults.say(format!("{place}, Path: Match {}", not_one_of(&path.kind, &PATHS)));
+            faults.say_at("Rules", format!("{place}, Path: Match {}", not_one_of(&path.kind, &PATHS)));
         }
         if path.kind == "regex" {
             validate_regex(&format!("{place}, Path: Value"), &path.value, faults);
         } else if !path.value.starts_with('/') {
-            faults.say(format!("{place}, Path: {} value doesn't start with '/': {:?}", path.kind, path.value));
+            faults.say_at(
+                "Rules",
+                format!("{place}, Path: {} value doesn't start with '/': {:?}", path.kind, path.value),
+            );
         }
 
         let named_matches = [("Headers", &self.headers, &HEADERS[..]), ("Query", &self.query, &QUERIES[..])];
@@ -287,10 +290,10 @@ impl HttpRouteMatch {
             for (position, named) in list.iter().enumerate() {
                 let place = format!("{place}, {field}[{position}]");
                 if named.name.is_empty() {
-                    faults.say(format!("{place}, missing required Name field"));
+                    faults.say_at("Rules", format!("{place}, missing required Name field"));
                 }
                 if !known_kinds.contains(&named.kind.as_str()) {
-                    faults.say(format!("{place}: Match {}", not_one_of(&named.kind, known_kinds)));
+                    faults.say_at("Rules", format!("{place}: Match {}", not_one_of(&named.kind, known_kinds)));
                 }
                 if named.kind == "regex" {
                     validate_regex(&format!("{place}: Value"), &named.value, faults);

@@ -153,7 +153,7 @@ impl Entry for IngressGateway {
         let mut ports = BTreeSet::new();
         for (position, listener) in self.listeners.iter().enumerate() {
             if !ports.insert(listener.port) {
-                faults.say(format!("port {} declared on two listeners", listener.port));
+                faults.say_at("Listeners", format!("port {} declared on two listeners", listener.port));
             }
             if listener.port == 0 {
                 faults.add(format!("Listeners[{position}].Port"), "must be between 1 and 65535");
@@ -189,16 +189,17 @@ impl IngressListener {
         let port = self.port;
         let protocol = self.protocol.as_str();
         if !PROTOCOLS.contains(&protocol) {
-            faults.say(format!(
-                "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
-            ));
+            faults.say_at(
+                "Listeners",
+                format!("protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"),
+            );
         }
 
         if self.services.is_empty() {
-            faults.say(format!("No service declared for listener with port {port}"));
+            faults.say_at("Listeners", format!("No service declared for listener with port {port}"));
         }
         if protocol == "tcp" && self.services.len() > 1 {
-            faults.say(format!(
+            faults.say_at("Listeners", format!(
                 "Multiple services per listener are only supported for L7 protocols, 'http', 'http2', and 'grpc' (listener on port {port})"
             ));
         }
@@ -206,10 +207,10 @@ impl IngressListener {
         let mut names = BTreeSet::new();
         for service in &self.services {
             if !names.insert(&service.name) {
-                faults.say(format!(
-                    "Service {:?} cannot be added multiple times (listener on port {port})",
-                    service.name
-                ));
+                faults.say_at(
+                    "Listeners",
+                    format!("Service {:?} cannot be added multiple times (listener on port {port})", service.name),
+                );
             }
             service.validate(self, tls, faults);
         }
@@ -217,7 +218,10 @@ impl IngressListener {
         let mut hosts: Vec<&String> = self.services.iter().flat_map(|service| service.hosts.iter().flatten()).collect();
         hosts.sort_unstable();
         if hosts.windows(2).any(|pair| pair[0] == pair[1]) {
-            faults.say(format!("Hosts must be unique within a specific listener (listener on port {port})"));
+            faults.say_at(
+                "Listeners",
+                format!("Hosts must be unique within a specific listener (listener on port {port})"),
+            );
         }
     }
 }
@@ -229,27 +233,31 @@ impl IngressService {
         let hosts: Vec<&String> = self.hosts.iter().flatten().collect();
 
         if self.name.is_empty() {
-            faults.say(format!("Service name cannot be blank {on}"));
+            faults.say_at("Listeners", format!("Service name cannot be blank {on}"));
         }
         if namespace::is_wildcard(&self.name) && listener.protocol != "http" {
-            faults.say(format!("Wildcard service name is only valid for protocol = 'http' {on}"));
+            faults.say_at("Listeners", format!("Wildcard service name is only valid for protocol = 'http' {on}"));
         }
         if namespace::is_wildcard(&self.name) && !hosts.is_empty() {
-            faults.say(format!("Associating hosts to a wildcard service is not supported {on}"));
+            faults.say_at("Listeners", format!("Associating hosts to a wildcard service is not supported {on}"));
         }
 
         if listener.protocol == "tcp" && !hosts.is_empty() {
-            faults.say(format!("Associating hosts to a service is not supported for the tcp protocol {on}"));
+            faults.say_at(
+                "Listeners",
+                format!("Associating hosts to a service is not supported for the tcp protocol {on}"),
+            );
         }
         for host in hosts {
             if host == "*" && tls {
-                faults.say("Host '*' is not allowed when TLS is enabled, all hosts must be valid DNS records to add as a DNSSAN");
+                faults.say_at("Listeners", "Host '*' is not allowed when TLS is enabled, all hosts must be valid DNS records to add as a DNSSAN");
             }
             let labels = host.strip_prefix("*.").unwrap_or(host);
             if host != "*" && (labels.is_empty() || labels.contains('*')) {
-                faults.say(format!(
-                    "Host {host:?} is not valid, a wildcard specifier is only allowed as the leftmost label"
-                ));
+                faults.say_at(
+                    "Listeners",
+                    format!("Host {host:?} is not valid, a wildcard specifier is only allowed as the leftmost label"),
+                );
             }
         }
     }

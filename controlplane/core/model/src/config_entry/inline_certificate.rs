@@ -46,10 +46,10 @@ impl Entry for InlineCertificate {
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         if !has_block(&self.certificate, |label| label == "CERTIFICATE") {
-            faults.say("failed to parse certificate PEM");
+            faults.say_at("Certificate", "failed to parse certificate PEM");
         }
         if !has_block(self.private_key.reveal(), |label| label.ends_with("PRIVATE KEY")) {
-            faults.say("failed to parse private key PEM");
+            faults.say_at("PrivateKey", "failed to parse private key PEM");
         }
     }
 }

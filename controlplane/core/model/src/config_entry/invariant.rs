@@ -200,7 +200,10 @@ impl Entry for Invariant {
 
         let count = self.never.len() + self.always.len();
         if !(1..=ASSERTIONS_MAX).contains(&count) {
-            return faults.say(format!("Never and Always must have 1 to {ASSERTIONS_MAX} items together, not {count}"));
+            return faults.say_at(
+                "Never",
+                format!("Never and Always must have 1 to {ASSERTIONS_MAX} items together, not {count}"),
+            );
         }
         if self.except_grants && self.never.is_empty() {
             faults.add("ExceptGrants", "has no effect without Never");

@@ -279,16 +279,16 @@ impl Entry for JwtProvider {
             }
         }
         match &self.key_set {
-            None => faults.say("JSONWebKeySet is required"),
+            None => faults.say_at("JSONWebKeySet", "JSONWebKeySet is required"),
             Some(KeySet { local: Some(local), remote: None }) => local.validate(faults),
             Some(KeySet { local: None, remote: Some(remote) }) => remote.validate(faults),
-            Some(_) => faults.say("must specify exactly one of Local or Remote JSON Web key set"),
+            Some(_) => faults.say_at("JSONWebKeySet", "must specify exactly one of Local or Remote JSON Web key set"),
         }
         for (position, location) in self.locations.iter().enumerate() {
             location.validate(&format!("Locations[{position}]"), faults);
         }
         if self.forwarding.as_ref().is_some_and(|forwarding| forwarding.header_name.is_empty()) {
-            faults.say("Header name required for forwarding config");
+            faults.say_at("Forwarding.HeaderName", "Header name required for forwarding config");
         }
     }
 }
@@ -302,10 +302,10 @@ impl LocalKeySet {
 
     fn validate(&self, faults: &mut Faults) {
         if self.jwks.is_empty() == self.filename.is_empty() {
-            faults.say("must specify exactly one of String or filename for local keyset");
+            faults.say_at("JSONWebKeySet.Local", "must specify exactly one of String or filename for local keyset");
         }
         if self.decoded().is_none() {
-            faults.say("JWKS must be a valid base64-encoded string");
+            faults.say_at("JSONWebKeySet.Local.JWKS", "JWKS must be a valid base64-encoded string");
         }
     }
 }
@@ -313,9 +313,9 @@ impl LocalKeySet {
 impl RemoteKeySet {
     fn validate(&self, faults: &mut Faults) {
         if self.uri.is_empty() {
-            faults.say("Remote JWKS URI is required");
+            faults.say_at("JSONWebKeySet.Remote.URI", "Remote JWKS URI is required");
         } else if !(self.uri.starts_with("https://") || self.uri.starts_with("http://")) {
-            faults.say(format!("Remote JWKS URI is invalid: {:?}", self.uri));
+            faults.say_at("JSONWebKeySet.Remote.URI", format!("Remote JWKS URI is invalid: {:?}", self.uri));
         }
 
         let Some(cluster) = &self.jwks_cluster else { return };
@@ -326,7 +326,8 @@ impl RemoteKeySet {
 
         let Some(tls) = &cluster.tls_certificates else { return };
         if tls.ca_certificate_provider_instance.is_some() == tls.trusted_ca.is_some() {
-            faults.say(
+            faults.say_at(
+                "JSONWebKeySet.Remote.JWKSCluster",
                 "must specify exactly one of: CaCertificateProviderInstance or TrustedCA for JKWS' TLSCertificates",
             );
         }
@@ -334,7 +335,7 @@ impl RemoteKeySet {
             let sources =
                 [&trusted.filename, &trusted.environment_variable, &trusted.inline_string, &trusted.inline_bytes];
             if sources.iter().filter(|source| !source.is_empty()).count() != 1 {
-                faults.say("must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' TrustedCA");
+                faults.say_at("JSONWebKeySet.Remote.JWKSCluster", "must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' TrustedCA");
             }
         }
     }

@@ -130,22 +130,26 @@ impl LoadBalancer {
     pub(super) fn validate(&self, faults: &mut Faults) {
         let policy = &self.policy;
         if policy.is_unknown() {
-            faults.say(format!("Bad LoadBalancer policy: {}", not_one_of(policy.as_str(), LoadBalancerPolicy::NAMES)));
+            faults.say_at(
+                "LoadBalancer.Policy",
+                format!("Bad LoadBalancer policy: {}", not_one_of(policy.as_str(), LoadBalancerPolicy::NAMES)),
+            );
         }
 
         // Each block of settings belongs to certain policies.
         if *policy != LoadBalancerPolicy::RingHash && self.ring_hash_config.is_some() {
-            faults.say(format!("Bad LoadBalancer configuration. RingHashConfig specified for incompatible load balancing policy {policy:?}"));
+            faults.say_at("LoadBalancer.RingHashConfig", format!("Bad LoadBalancer configuration. RingHashConfig specified for incompatible load balancing policy {policy:?}"));
         }
         if *policy != LoadBalancerPolicy::LeastRequest && self.least_request_config.is_some() {
-            faults.say(format!("Bad LoadBalancer configuration. LeastRequestConfig specified for incompatible load balancing policy {policy:?}"));
+            faults.say_at("LoadBalancer.LeastRequestConfig", format!("Bad LoadBalancer configuration. LeastRequestConfig specified for incompatible load balancing policy {policy:?}"));
         }
         if !self.hash_policies.is_empty()
             && !matches!(policy, LoadBalancerPolicy::RingHash | LoadBalancerPolicy::Maglev)
         {
-            faults.say(format!(
-                "Bad LoadBalancer configuration: HashPolicies specified for non-hash-based Policy: {policy:?}"
-            ));
+            faults.say_at(
+                "LoadBalancer.HashPolicies",
+                format!("Bad LoadBalancer configuration: HashPolicies specified for non-hash-based Policy: {policy:?}"),
+            );
         }
 
         if let Some(ring) = &self.ring_hash_config {
@@ -198,29 +202,44 @@ impl HashPolicy {
     fn validate(&self, prefix: &str, faults: &mut Faults) {
         let field = &self.field;
         if self.field_value.chars().any(char::is_control) {
-            faults.say(format!("{prefix}FieldValue cannot contain line breaks and other control characters"));
+            faults.say_at(
+                "LoadBalancer.HashPolicies",
+                format!("{prefix}FieldValue cannot contain line breaks and other control characters"),
+            );
         }
         if field.is_unknown() {
-            faults.say(format!("{prefix}{}", not_one_of(field.as_str(), HashField::NAMES)));
+            faults.say_at(
+                "LoadBalancer.HashPolicies",
+                format!("{prefix}{}", not_one_of(field.as_str(), HashField::NAMES)),
+            );
         }
 
         match (self.source_ip, field.is_empty()) {
-            (true, false) => {
-                faults.say(format!("{prefix}A single hash policy cannot hash both a source address and a {field:?}"))
+            (true, false) => faults.say_at(
+                "LoadBalancer.HashPolicies",
+                format!("{prefix}A single hash policy cannot hash both a source address and a {field:?}"),
+            ),
+            (false, true) => {
+                faults.say_at("LoadBalancer.HashPolicies", format!("{prefix}one of Field and SourceIP is required"))
             }
-            (false, true) => faults.say(format!("{prefix}one of Field and SourceIP is required")),
             (false, false) if self.field_value.is_empty() => {
-                faults.say(format!("{prefix}Field {field:?} was specified without a FieldValue"));
+                faults.say_at(
+                    "LoadBalancer.HashPolicies",
+                    format!("{prefix}Field {field:?} was specified without a FieldValue"),
+                );
             }
             (true, true) | (false, false) => {}
         }
 
         if let Some(cookie) = &self.cookie_config {
             if *field != HashField::Cookie {
-                faults.say(format!("{prefix}cookie_config provided for {field:?}"));
+                faults.say_at("LoadBalancer.HashPolicies", format!("{prefix}cookie_config provided for {field:?}"));
             }
             if cookie.session && !cookie.ttl.is_zero() {
-                faults.say(format!("{prefix}a session cookie cannot have an associated TTL"));
+                faults.say_at(
+                    "LoadBalancer.HashPolicies",
+                    format!("{prefix}a session cookie cannot have an associated TTL"),
+                );
             }
         }
     }

@@ -168,7 +168,7 @@ impl Entry for Mesh {
 
     fn validate(&self, faults: &mut Faults) {
         if !matches!(self.name.as_str(), "" | MESH_NAME) {
-            faults.say(format!("invalid name ({:?}), only {MESH_NAME:?} is supported", self.name));
+            faults.say_at("Name", format!("invalid name ({:?}), only {MESH_NAME:?} is supported", self.name));
         }
         if let Some(tls) = &self.tls {
             validate_direction("TLS.Incoming", tls.incoming.as_ref(), faults);

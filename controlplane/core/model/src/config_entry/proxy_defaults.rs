@@ -99,7 +99,7 @@ impl Entry for ProxyDefaults {
 
     fn validate(&self, faults: &mut Faults) {
         if self.name != PROXY_DEFAULTS_NAME {
-            faults.say(format!("invalid name ({:?}), only {PROXY_DEFAULTS_NAME:?} is supported", self.name));
+            faults.say_at("Name", format!("invalid name ({:?}), only {PROXY_DEFAULTS_NAME:?} is supported", self.name));
         }
         shared::validate_mutual_tls_mode(&self.mutual_tls_mode, faults);
         shared::validate_mesh_gateway(&self.mesh_gateway, faults);
@@ -121,16 +121,20 @@ impl AccessLogs {
     fn validate(&self, faults: &mut Faults) {
         match self.sink.as_str() {
             "" | "stdout" | "stderr" if self.path.is_empty() => {}
-            "" | "stdout" | "stderr" => faults.say("path is only valid for file type access logs"),
-            "file" if self.path.is_empty() => faults.say("path must be specified when using file type access logs"),
+            "" | "stdout" | "stderr" => {
+                faults.say_at("AccessLogs.Path", "path is only valid for file type access logs")
+            }
+            "file" if self.path.is_empty() => {
+                faults.say_at("AccessLogs.Path", "path must be specified when using file type access logs")
+            }
             "file" => {}
-            other => faults.say(format!("invalid access log type: {other}")),
+            other => faults.say_at("AccessLogs.Type", format!("invalid access log type: {other}")),
         }
         if !self.json_format.is_empty() && !self.text_format.is_empty() {
-            faults.say("cannot specify both access log JSONFormat and TextFormat");
+            faults.say_at("AccessLogs.TextFormat", "cannot specify both access log JSONFormat and TextFormat");
         }
         if !self.json_format.is_empty() && serde_json::from_str::<Value>(&self.json_format).is_err() {
-            faults.say("invalid access log json for JSON format");
+            faults.say_at("AccessLogs.JSONFormat", "invalid access log json for JSON format");
         }
     }
 }

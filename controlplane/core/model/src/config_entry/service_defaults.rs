@@ -154,16 +154,18 @@ impl Entry for ServiceDefaults {
 
     fn validate(&self, faults: &mut Faults) {
         if self.name.is_empty() {
-            faults.say("Name is required");
+            faults.say_at("Name", "Name is required");
         }
         if namespace::is_wildcard(&self.name) {
-            faults.say("Wildcard name (\"*\") is not supported for service-defaults");
+            faults.say_at("Name", "Wildcard name (\"*\") is not supported for service-defaults");
         }
 
         shared::validate_mutual_tls_mode(&self.mutual_tls_mode, faults);
         if !matches!(self.balance_inbound_connections.as_str(), "" | "exact_balance") {
-            faults
-                .say(format!("invalid value for balance_inbound_connections: {:?}", self.balance_inbound_connections));
+            faults.say_at(
+                "BalanceInboundConnections",
+                format!("invalid value for balance_inbound_connections: {:?}", self.balance_inbound_connections),
+            );
         }
         shared::validate_mesh_gateway(&self.mesh_gateway, faults);
         shared::validate_header_size("MaxRequestHeadersKB", self.max_request_headers_kb, faults);
@@ -225,7 +227,7 @@ impl Destination {
 
     fn validate(&self, has_upstream_config: bool, faults: &mut Faults) {
         if has_upstream_config {
-            faults.say("UpstreamConfig and Destination are mutually exclusive for service defaults");
+            faults.say_at("Destination", "UpstreamConfig and Destination are mutually exclusive for service defaults");
         }
         self.validate_addresses(faults);
         self.validate_ports(faults);

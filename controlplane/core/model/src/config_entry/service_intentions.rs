@@ -211,13 +211,13 @@ impl Entry for ServiceIntentions {
             jwt.validate("JWT", faults);
         }
         if self.name.is_empty() {
-            faults.say("Name is required");
+            faults.say_at("Name", "Name is required");
         }
         if self.name.has_partial_wildcard() {
             faults.add("Name", "wildcard character '*' cannot be used with partial values");
         }
         if self.sources.is_empty() {
-            faults.say("At least one source is required");
+            faults.say_at("Sources", "At least one source is required");
         }
         let mut earlier = BTreeSet::new();
         for (position, source) in self.sources.iter().enumerate() {

@@ -161,7 +161,7 @@ impl Entry for ServiceResolver {
         }
         for (subset, failover) in &self.failover {
             if subset != "*" && !self.subsets.contains_key(subset) {
-                faults.say(format!("Bad Failover[{subset:?}]: not a valid subset"));
+                faults.say_at("Failover", format!("Bad Failover[{subset:?}]: not a valid subset"));
             }
             failover.validate(&format!("Bad Failover[{subset:?}]"), faults);
         }
@@ -240,29 +240,29 @@ impl ServiceResolver {
         for (subset, Subset { filter, .. }) in &self.subsets {
             let fits = subset.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
             if subset.is_empty() || subset.len() > 63 || !fits || subset.starts_with('-') || subset.ends_with('-') {
-                faults.say(format!(
+                faults.say_at("Subsets", format!(
                     "Subset {subset:?} is invalid: must be 1 to 63 lower case letters, digits or '-', and not begin or end with '-'"
                 ));
             }
             if !filter.is_empty()
                 && let Err(why) = filter::check_syntax(filter)
             {
-                faults.say(format!("Filter for subset {subset:?} is not a valid expression: {why}"));
+                faults.say_at("Subsets", format!("Filter for subset {subset:?} is not a valid expression: {why}"));
             }
         }
 
         if !self.knows(&self.default_subset) {
-            faults.say(format!("DefaultSubset {:?} is not a valid subset", self.default_subset));
+            faults.say_at("DefaultSubset", format!("DefaultSubset {:?} is not a valid subset", self.default_subset));
         }
     }
 
     /// Checks that a redirect has a target, and no fields that contradict each other.
     fn validate_redirect(&self, redirect: &Redirect, faults: &mut Faults) {
         if *redirect == Redirect::default() {
-            faults.say("Redirect is empty");
+            faults.say_at("Redirect", "Redirect is empty");
         }
         if !self.failover.is_empty() {
-            faults.say("Redirect and Failover cannot both be set");
+            faults.say_at("Redirect", "Redirect and Failover cannot both be set");
         }
         validate_partition("Redirect", &redirect.partition, faults);
 
@@ -275,7 +275,7 @@ impl ServiceResolver {
             ];
             for (field, value) in need_service {
                 if !value.is_empty() {
-                    faults.say(format!("Redirect.{field} defined without Redirect.Service"));
+                    faults.say_at("Redirect.Service", format!("Redirect.{field} defined without Redirect.Service"));
                 }
             }
         }
@@ -288,16 +288,19 @@ impl ServiceResolver {
             ];
             for (field, value) in exclude_peer {
                 if !value.is_empty() {
-                    faults.say(format!("Redirect.Peer cannot be set with Redirect.{field}"));
+                    faults.say_at("Redirect.Peer", format!("Redirect.Peer cannot be set with Redirect.{field}"));
                 }
             }
         }
 
         if redirect.service == self.name && !self.knows(&redirect.service_subset) {
-            faults.say(format!(
-                "Redirect.ServiceSubset {:?} is not a valid subset of {:?}",
-                redirect.service_subset, self.name
-            ));
+            faults.say_at(
+                "Redirect.ServiceSubset",
+                format!(
+                    "Redirect.ServiceSubset {:?} is not a valid subset of {:?}",
+                    redirect.service_subset, self.name
+                ),
+            );
         }
     }
 }
@@ -307,21 +310,28 @@ impl ResolverFailover {
         let own = [&self.service, &self.service_subset, &self.namespace].iter().any(|field| !field.is_empty());
         let named = own || !self.datacenters.is_empty();
         if !named && self.targets.is_empty() {
-            faults
-                .say(format!("{place}: one of Service, ServiceSubset, Namespace, Targets, or Datacenters is required"));
+            faults.say_at(
+                "Failover",
+                format!("{place}: one of Service, ServiceSubset, Namespace, Targets, or Datacenters is required"),
+            );
         }
         if named && !self.targets.is_empty() {
-            faults
-                .say(format!("{place}: Targets cannot be set with Datacenters, Service, ServiceSubset, or Namespace"));
+            faults.say_at(
+                "Failover",
+                format!("{place}: Targets cannot be set with Datacenters, Service, ServiceSubset, or Namespace"),
+            );
         }
         if self.datacenters.iter().any(String::is_empty) {
-            faults.say(format!("{place}.Datacenters: found empty datacenter"));
+            faults.say_at("Failover", format!("{place}.Datacenters: found empty datacenter"));
         }
         for (position, target) in self.targets.iter().enumerate() {
             validate_partition(&format!("{place}.Targets[{position}]"), &target.partition, faults);
             let elsewhere = !target.service_subset.is_empty() || !target.datacenter.is_empty();
             if !target.peer.is_empty() && elsewhere {
-                faults.say(format!("{place}.Targets[{position}].Peer cannot be set with ServiceSubset or Datacenter"));
+                faults.say_at(
+                    "Failover",
+                    format!("{place}.Targets[{position}].Peer cannot be set with ServiceSubset or Datacenter"),
+                );
             }
         }
     }

@@ -116,7 +116,7 @@ impl Entry for ServiceSplitter {
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         if self.splits.is_empty() {
-            faults.say("no splits configured");
+            faults.say_at("Splits", "no splits configured");
             return;
         }
 
@@ -128,10 +128,13 @@ impl Entry for ServiceSplitter {
             // Splits with the same destination can differ in their headers.
             let is_plain = split.request_headers.is_none() && split.response_headers.is_none();
             if is_plain && !destinations.insert((service, &split.service_subset)) {
-                faults.say(format!(
-                    "split destination occurs more than once: service={:?}, subset={:?}, namespace={:?}",
-                    service, split.service_subset, split.namespace
-                ));
+                faults.say_at(
+                    "Splits",
+                    format!(
+                        "split destination occurs more than once: service={:?}, subset={:?}, namespace={:?}",
+                        service, split.service_subset, split.namespace
+                    ),
+                );
             }
         }
 
@@ -143,7 +146,7 @@ impl Entry for ServiceSplitter {
         let sum: u32 = self.splits.iter().map(Split::hundredths).sum();
         if sum != 10_000 {
             let weight = f64::from(sum) / 100.0;
-            faults.say(format!("the sum of all split weights must be 100, not {weight:.6}"));
+            faults.say_at("Splits", format!("the sum of all split weights must be 100, not {weight:.6}"));
         }
     }
 

@@ -141,7 +141,7 @@ pub(super) fn validate_tls_versions(place: &str, min: &str, max: &str, suites: &
 /// Checks that a config entry's name is set and contains no wildcard.
 pub(super) fn validate_name(name: &str, faults: &mut Faults) {
     if name.is_empty() {
-        faults.say("Name is required");
+        faults.say_at("Name", "Name is required");
     } else if name.contains('*') {
         faults.add("Name", "cannot contain the wildcard '*'");
     }

@@ -55,10 +55,10 @@ impl Entry for TcpRoute {
 
 pub(super) fn validate_services(place: &str, services: &[TcpRouteService], faults: &mut Faults) {
     if services.len() > 1 && services.iter().any(|service| service.weight == 0) {
-        faults.say("tcp-route currently only supports one service, unless each has a Weight");
+        faults.say_at("Services", "tcp-route currently only supports one service, unless each has a Weight");
     }
     if services.iter().any(|service| service.name.is_empty()) {
-        faults.say("Service name is required");
+        faults.say_at("Services", "Service name is required");
     }
     if services.len() > SERVICES_MAX || services.iter().any(|service| service.weight > WEIGHT_MAX) {
         faults.add(place, format!("must be at most {SERVICES_MAX}, each with a Weight of at most {WEIGHT_MAX}"));
@@ -75,13 +75,13 @@ pub(super) fn name_parents(parents: &mut [ResourceReference]) {
 pub(super) fn validate_parents(parents: &[ResourceReference], faults: &mut Faults) {
     for (position, parent) in parents.iter().enumerate() {
         if parent.kind != "api-gateway" {
-            faults.say(format!("unsupported parent kind: {:?}, must be 'api-gateway'", parent.kind));
+            faults.say_at("Parents", format!("unsupported parent kind: {:?}, must be 'api-gateway'", parent.kind));
         }
         if parent.name.is_empty() {
-            faults.say("route parents must have a name");
+            faults.say_at("Parents", "route parents must have a name");
         }
         if parents[..position].contains(parent) {
-            faults.say("route parents must be unique");
+            faults.say_at("Parents", "route parents must be unique");
         }
     }
 }

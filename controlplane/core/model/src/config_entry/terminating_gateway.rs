@@ -52,19 +52,25 @@ impl Entry for TerminatingGateway {
         let mut names = BTreeSet::new();
         for service in &self.services {
             if service.name.is_empty() {
-                faults.say("Service name cannot be blank.");
+                faults.say_at("Services", "Service name cannot be blank.");
             }
             if !names.insert(&service.name) {
-                faults.say(format!("Service {:?} was specified more than once within a namespace", service.name));
+                faults.say_at(
+                    "Services",
+                    format!("Service {:?} was specified more than once within a namespace", service.name),
+                );
             }
             // A CA file without a client certificate and key is valid: it means TLS without client authentication.
             let pair = [&service.cert_file, &service.key_file];
             let whole = !service.ca_file.is_empty() && pair.iter().all(|file| !file.is_empty());
             if pair.iter().any(|file| !file.is_empty()) && !whole {
-                faults.say(format!(
-                    "Service {:?} must have a CertFile, CAFile, and KeyFile specified for TLS origination",
-                    service.name
-                ));
+                faults.say_at(
+                    "Services",
+                    format!(
+                        "Service {:?} must have a CertFile, CAFile, and KeyFile specified for TLS origination",
+                        service.name
+                    ),
+                );
             }
         }
     }
