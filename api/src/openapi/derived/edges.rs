@@ -14,10 +14,11 @@ use crate::wire::config_entry::Entry;
 use crate::wire::go_types;
 
 /// The objects that `namespace/answers.rs` and `config_entry/namespaces.rs` give a `Namespace` and a `Partition`.
-const IN_NAMESPACES: &str = "AclAuthMethod AclBindingRule AclPolicy AclRole AclToken AgentService BoundApiGateway \
-    CatalogService Check ExportedService GatewayServiceName HttpRouteService ImportedService IngressService LinkedService \
-    NodeDump Node Neighbour QueryResult ResolvedExport ResolverFailover ResourceReference Service ServiceQuery ServiceQueryShown \
-    ServiceSummary TcpRouteService UpstreamDefaults";
+const IN_NAMESPACES: &str = "\
+    AclAuthMethod AclBindingRule AclPolicy AclRole AclToken AgentService BoundApiGateway CatalogService Check \
+    ExportedService GatewayServiceName HttpRouteService ImportedService IngressService Leaf LinkedService Neighbour \
+    Node NodeDump QueryResult ResolvedExport ResolverFailover ResourceReference RouteMirror Service ServiceImpact \
+    ServiceQuery ServiceQueryShown ServiceSummary TcpRouteService UpstreamDefaults";
 
 /// The objects that `OfPeer` marks.
 const OF_PEERS: [&str; 4] = ["CatalogService", "Check", "Node", "Service"];
@@ -62,6 +63,8 @@ pub(super) fn add(schemas: &mut Schemas) {
         add_field(named(schemas, name), "PeerName", peer);
     }
     add_indexes(named(schemas, "PreparedQueryRequest"));
+    // The catalog shows an upstream with the fields of its registration, but with null for an empty map.
+    named(schemas, "Upstream")["properties"]["Config"]["type"] = json!(["object", "null"]);
 
     add_shown_fields(schemas);
     add_kinds(schemas);

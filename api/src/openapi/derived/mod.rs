@@ -78,8 +78,10 @@ fn components() -> Schemas {
             let whole = answer.clone();
             drop_nulls(&mut answer, &whole);
         }
-        // The defaults of an answer's type are for commands that talk to older servers.
-        each(&mut answer, &mut |inner| drop(take(inner, "default")));
+        // These only tell how commands read the answer.
+        for keyword in ["default", "readOnly"] {
+            each(&mut answer, &mut |inner| drop(take(inner, keyword)));
+        }
         schemas.insert(name, answer);
     }
 

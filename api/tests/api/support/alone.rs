@@ -115,7 +115,10 @@ impl Taps for Alone {
 
 impl ProxyLedger for Alone {
     fn proxies(&self) -> Value {
-        json!([{"ID": "web-sidecar-proxy"}])
+        json!([{
+            "stream": 1, "node": "web-sidecar-proxy", "node_name": "n1", "cluster": "web", "agent": "", "peer": "",
+            "protocol": "delta", "connected_at_ms": 0, "offered_index": 0, "types": {}, "notices": [], "health": null,
+        }])
     }
 
     fn closing(&self, _: Arc<State>, _: Arc<State>) -> BoxFuture<'_, (Vec<ServiceImpact>, bool)> {
