@@ -39,10 +39,17 @@ spec:
             properties:
               name:
                 type: string
+                description: The name of the service.
               protocol:
                 type: string
+                description: >-
+                  The service's protocol in lower case. Empty means that of `proxy-defaults`,
+                  else `tcp`.
               mode:
                 type: string
+                description: >-
+                  Whether applications call the proxy's listeners, or the proxy intercepts all of
+                  their connections.
                 enum:
                 - ""
                 - direct
@@ -54,22 +61,30 @@ spec:
                     type: integer
                     minimum: 0
                     maximum: 65535
+                    description: The port to which outgoing connections are redirected; 15001 by default.
                   dialedDirectly:
                     type: boolean
+                    description: Lets transparent proxies call single instances at their own addresses.
                   tproxy:
                     type: boolean
+                    description: Whether the connections of the application arrive by TPROXY. Not part of Consul.
+                description: "The settings for transparent proxies: `TransparentProxy` of a service registration, `service-defaults` or `proxy-defaults`."
               mutualTLSMode:
                 type: string
+                description: "The mutual TLS mode: `strict`, `permissive`, or empty if it is not set."
               meshGateway:
                 type: object
                 properties:
                   mode:
                     type: string
+                    description: The mesh gateway to which a proxy sends its calls to another datacenter.
+                description: "`MeshGateway`: the gateways through which traffic to other datacenters goes."
               expose:
                 type: object
                 properties:
                   checks:
                     type: boolean
+                    description: Also exposes the paths of the service's HTTP and gRPC checks.
                   paths:
                     type: array
                     items:
@@ -79,16 +94,23 @@ spec:
                           type: integer
                           minimum: 0
                           maximum: 65535
+                          description: The port on which the proxy serves the path without TLS.
                         path:
                           type: string
+                          description: The exact path, such as `/metrics`.
                         localPathPort:
                           type: integer
                           minimum: 0
                           maximum: 65535
+                          description: The application's port that serves the path.
                         protocol:
                           type: string
+                          description: "`http`, the default, or `http2`."
+                      description: An HTTP path that can be called through Consul's proxies without mutual TLS.
+                description: "`Expose`: HTTP paths that can be called through the sidecar without mutual TLS."
               externalSNI:
                 type: string
+                description: Has no effect.
               upstreamConfig:
                 type: object
                 properties:
@@ -99,203 +121,288 @@ spec:
                       properties:
                         name:
                           type: string
+                          description: The upstream service; only in an override.
                         peer:
                           type: string
+                          description: "The cluster peer of the upstream; empty: this cluster and its federation."
                         protocol:
                           type: string
+                          description: "`tcp`, `http`, `http2` or `grpc`; by default the upstream's own."
                         connectTimeoutMs:
                           type: integer
                           minimum: 0
+                          description: The timeout for connecting to the upstream, in milliseconds. 0 means 5000.
                         limits:
                           type: object
                           properties:
                             maxConnections:
                               type: integer
                               minimum: 0
+                              description: The largest number of connections from one proxy to the service.
                             maxPendingRequests:
                               type: integer
                               minimum: 0
+                              description: The largest number of requests that wait for a connection.
                             maxConcurrentRequests:
                               type: integer
                               minimum: 0
+                              description: The largest number of requests in flight.
+                          description: "`Limits`: Envoy's circuit breaker thresholds."
                         passiveHealthCheck:
                           type: object
                           properties:
                             interval:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: The time between two sweeps that eject instances and take them back.
                             maxFailures:
                               type: integer
                               minimum: 0
+                              description: The number of consecutive failures after which an instance is ejected.
                             enforcingConsecutive5xx:
                               type: integer
                               minimum: 0
+                              description: The probability of that ejection, in percent.
                             maxEjectionPercent:
                               type: integer
                               minimum: 0
+                              description: The largest share of the instances that may be ejected.
                             baseEjectionTime:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: The time of a first ejection. Repeated ones last longer.
                             gatewayFailures:
                               type: integer
                               minimum: 0
+                              description: >-
+                                The number of consecutive responses with the status 502, 503 or 504, or without
+                                a response, that lead to an ejection.
                             failurePercent:
                               type: integer
                               minimum: 0
+                              description: The percentage of failed requests in an interval that leads to an ejection.
                             maxEjectionTime:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: The longest ejection.
+                          description: "`PassiveHealthCheck`: Envoy's outlier detection. The fields from `GatewayFailures` on are not part of Consul."
                         activeHealthCheck:
                           type: object
                           properties:
                             http:
                               type: string
+                              description: The path that answers with the status 200 while the instance is healthy.
                             grpc:
                               type: string
+                              description: "The service for which gRPC's health service reports `SERVING`; empty: the server as a whole."
                             tcp:
                               type: boolean
+                              description: Whether it is enough that the instance accepts a connection.
                             interval:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: The time between two probes.
                             timeout:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: How long a probe may take.
+                          description: How the sidecars of the caller check the instances. Not part of Consul.
                         retryBudget:
                           type: object
                           properties:
                             percent:
                               type: number
+                              description: "No value: 20."
                             minConcurrency:
                               type: integer
                               minimum: 0
+                              description: "The number of retries at the same time that are always allowed; no value: 10."
+                          description: How many requests may be retried at the same time. Not part of Consul.
                         pool:
                           type: object
                           properties:
                             idleTimeout:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: How long a connection without requests is kept.
                             maxAge:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: How long after its beginning a connection gets new requests.
                             maxRequests:
                               type: integer
                               minimum: 0
+                              description: The number of requests after which a connection is closed.
                             keepalive:
                               type: object
                               properties:
                                 time:
                                   x-kubernetes-preserve-unknown-fields: true
+                                  description: How long a connection is idle before the first probe.
                                 interval:
                                   x-kubernetes-preserve-unknown-fields: true
+                                  description: The time between two probes.
                                 probes:
                                   type: integer
                                   minimum: 0
+                                  description: The number of unanswered probes after which the connection is closed.
+                              description: "`Keepalive`: the probes of TCP that find dead connections. 0 means the default."
+                          description: How long connections are kept. Not part of Consul.
                         meshGateway:
                           type: object
                           properties:
                             mode:
                               type: string
+                              description: The mesh gateway to which a proxy sends its calls to another datacenter.
+                          description: "`MeshGateway`: the gateways through which traffic to other datacenters goes."
                         balanceOutboundConnections:
                           type: string
+                          description: "`exact_balance` spreads outgoing connections evenly over the proxy's threads."
                         envoyListenerJSON:
                           type: string
+                          description: An Envoy listener that replaces the generated one.
                         envoyClusterJSON:
                           type: string
+                          description: An Envoy cluster that replaces the generated one.
                         namespace:
                           type: string
+                      description: The settings for one upstream of a service, or for all.
                   defaults:
                     type: object
                     properties:
                       name:
                         type: string
+                        description: The upstream service; only in an override.
                       peer:
                         type: string
+                        description: "The cluster peer of the upstream; empty: this cluster and its federation."
                       protocol:
                         type: string
+                        description: "`tcp`, `http`, `http2` or `grpc`; by default the upstream's own."
                       connectTimeoutMs:
                         type: integer
                         minimum: 0
+                        description: The timeout for connecting to the upstream, in milliseconds. 0 means 5000.
                       limits:
                         type: object
                         properties:
                           maxConnections:
                             type: integer
                             minimum: 0
+                            description: The largest number of connections from one proxy to the service.
                           maxPendingRequests:
                             type: integer
                             minimum: 0
+                            description: The largest number of requests that wait for a connection.
                           maxConcurrentRequests:
                             type: integer
                             minimum: 0
+                            description: The largest number of requests in flight.
+                        description: "`Limits`: Envoy's circuit breaker thresholds."
                       passiveHealthCheck:
                         type: object
                         properties:
                           interval:
                             x-kubernetes-preserve-unknown-fields: true
+                            description: The time between two sweeps that eject instances and take them back.
                           maxFailures:
                             type: integer
                             minimum: 0
+                            description: The number of consecutive failures after which an instance is ejected.
                           enforcingConsecutive5xx:
                             type: integer
                             minimum: 0
+                            description: The probability of that ejection, in percent.
                           maxEjectionPercent:
                             type: integer
                             minimum: 0
+                            description: The largest share of the instances that may be ejected.
                           baseEjectionTime:
                             x-kubernetes-preserve-unknown-fields: true
+                            description: The time of a first ejection. Repeated ones last longer.
                           gatewayFailures:
                             type: integer
                             minimum: 0
+                            description: >-
+                              The number of consecutive responses with the status 502, 503 or 504, or without
+                              a response, that lead to an ejection.
                           failurePercent:
                             type: integer
                             minimum: 0
+                            description: The percentage of failed requests in an interval that leads to an ejection.
                           maxEjectionTime:
                             x-kubernetes-preserve-unknown-fields: true
+                            description: The longest ejection.
+                        description: "`PassiveHealthCheck`: Envoy's outlier detection. The fields from `GatewayFailures` on are not part of Consul."
                       activeHealthCheck:
                         type: object
                         properties:
                           http:
                             type: string
+                            description: The path that answers with the status 200 while the instance is healthy.
                           grpc:
                             type: string
+                            description: "The service for which gRPC's health service reports `SERVING`; empty: the server as a whole."
                           tcp:
                             type: boolean
+                            description: Whether it is enough that the instance accepts a connection.
                           interval:
                             x-kubernetes-preserve-unknown-fields: true
+                            description: The time between two probes.
                           timeout:
                             x-kubernetes-preserve-unknown-fields: true
+                            description: How long a probe may take.
+                        description: How the sidecars of the caller check the instances. Not part of Consul.
                       retryBudget:
                         type: object
                         properties:
                           percent:
                             type: number
+                            description: "No value: 20."
                           minConcurrency:
                             type: integer
                             minimum: 0
+                            description: "The number of retries at the same time that are always allowed; no value: 10."
+                        description: How many requests may be retried at the same time. Not part of Consul.
                       pool:
                         type: object
                         properties:
                           idleTimeout:
                             x-kubernetes-preserve-unknown-fields: true
+                            description: How long a connection without requests is kept.
                           maxAge:
                             x-kubernetes-preserve-unknown-fields: true
+                            description: How long after its beginning a connection gets new requests.
                           maxRequests:
                             type: integer
                             minimum: 0
+                            description: The number of requests after which a connection is closed.
                           keepalive:
                             type: object
                             properties:
                               time:
                                 x-kubernetes-preserve-unknown-fields: true
+                                description: How long a connection is idle before the first probe.
                               interval:
                                 x-kubernetes-preserve-unknown-fields: true
+                                description: The time between two probes.
                               probes:
                                 type: integer
                                 minimum: 0
+                                description: The number of unanswered probes after which the connection is closed.
+                            description: "`Keepalive`: the probes of TCP that find dead connections. 0 means the default."
+                        description: How long connections are kept. Not part of Consul.
                       meshGateway:
                         type: object
                         properties:
                           mode:
                             type: string
+                            description: The mesh gateway to which a proxy sends its calls to another datacenter.
+                        description: "`MeshGateway`: the gateways through which traffic to other datacenters goes."
                       balanceOutboundConnections:
                         type: string
+                        description: "`exact_balance` spreads outgoing connections evenly over the proxy's threads."
                       envoyListenerJSON:
                         type: string
+                        description: An Envoy listener that replaces the generated one.
                       envoyClusterJSON:
                         type: string
+                        description: An Envoy cluster that replaces the generated one.
+                    description: The settings for one upstream of a service, or for all.
+                description: "`UpstreamConfig`: defaults for all upstreams of a service, and overrides for single ones."
               destination:
                 type: object
                 properties:
@@ -303,37 +410,52 @@ spec:
                     type: array
                     items:
                       type: string
+                    description: The host names, IP addresses or networks.
                   port:
                     type: integer
                     minimum: 0
                     maximum: 65535
+                    description: The port of the hosts.
                   ports:
                     type: array
                     items:
                       type: integer
                       minimum: 0
                       maximum: 65535
+                    description: Several ports, in place of `Port`. Not part of Consul.
                   direct:
                     type: boolean
+                    description: >-
+                      Whether the sidecars of callers connect themselves, and enforce the intentions.
+                      Not part of Consul.
+                description: "`Destination`: the addresses of a service outside the mesh."
               outside:
                 type: string
+                description: "`deny`: its transparent proxies reach no host outside the mesh but the allowed destinations. Not part of Consul."
                 enum:
                 - allow
                 - deny
               maxInboundConnections:
                 type: integer
                 minimum: 0
+                description: >-
+                  The maximum number of concurrent connections to a service instance. 0 means
+                  unlimited.
               localConnectTimeoutMs:
                 type: integer
                 minimum: 0
+                description: How long the sidecar's connection to its application may take, in milliseconds.
               localRequestTimeoutMs:
                 type: integer
                 minimum: 0
+                description: How long the application may take for a request, in milliseconds.
               balanceInboundConnections:
                 type: string
+                description: "`exact_balance` spreads incoming connections evenly over the proxy's threads."
               maxRequestHeadersKB:
                 type: integer
                 minimum: 0
+                description: The size limit of a request's headers in KiB.
               rateLimits:
                 type: object
                 properties:
@@ -343,9 +465,13 @@ spec:
                       requestsPerSecond:
                         type: integer
                         minimum: 0
+                        description: "0: only the limits in `routes` apply."
                       requestsMaxBurst:
                         type: integer
                         minimum: 0
+                        description: >-
+                          The number of requests that are accepted at once after a pause. 0 means
+                          `RequestsPerSecond`.
                       routes:
                         type: array
                         items:
@@ -353,16 +479,26 @@ spec:
                           properties:
                             pathExact:
                               type: string
+                              description: Matches this path.
                             pathPrefix:
                               type: string
+                              description: Matches the paths that begin with this text.
                             pathRegex:
                               type: string
+                              description: Matches the whole path against this RE2 expression.
                             requestsPerSecond:
                               type: integer
                               minimum: 0
+                              description: The sustained rate.
                             requestsMaxBurst:
                               type: integer
                               minimum: 0
+                              description: The number of requests that may arrive at once; by default the rate.
+                          description: The limit for the requests with a path.
+                        description: >-
+                          The limits for single paths. The first one that matches replaces the limit for
+                          all requests.
+                    description: The limit for all requests, and those for some paths.
                   callers:
                     type: array
                     items:
@@ -370,12 +506,17 @@ spec:
                       properties:
                         name:
                           type: string
+                          description: "`*`: each service that has no limit of its own in the list."
                         requestsPerSecond:
                           type: integer
                           minimum: 0
+                          description: The sustained rate.
                         requestsMaxBurst:
                           type: integer
                           minimum: 0
+                          description: The number of requests that may arrive at once; by default the rate.
+                      description: The limit for a calling service.
+                    description: The limits for calling services.
                   headers:
                     type: array
                     items:
@@ -383,49 +524,78 @@ spec:
                       properties:
                         name:
                           type: string
+                          description: The header whose values each get this limit.
                         requestsPerSecond:
                           type: integer
                           minimum: 0
+                          description: The sustained rate.
                         requestsMaxBurst:
                           type: integer
                           minimum: 0
+                          description: The number of requests that may arrive at once; by default the rate.
+                      description: >-
+                        The limit for the requests with the same value of a header. Requests without
+                        the header are not limited.
+                    description: The limits for each value of a header.
                   shared:
                     type: object
                     properties:
                       requestsPerSecond:
                         type: integer
                         minimum: 0
+                        description: The number of requests that are accepted in any second.
+                    description: The limit for the requests to all instances together.
+                description: The number of requests that the service accepts. Part of Consul Enterprise.
               extAuthz:
                 type: object
                 properties:
                   service:
                     type: string
+                    description: >-
+                      A service of the mesh. It is called with gRPC if that is its protocol,
+                      otherwise with HTTP.
                   timeout:
                     x-kubernetes-preserve-unknown-fields: true
+                    description: 0 means 200 ms.
                   failOpen:
                     type: boolean
+                    description: Allow requests while the authorization service does not respond.
                   headers:
                     type: array
                     items:
                       type: string
+                    description: >-
+                      The headers of an HTTP response with which the authorization service replaces
+                      those of the request.
+                description: The service that decides about requests. Not part of Consul.
               maxConnectionAge:
                 x-kubernetes-preserve-unknown-fields: true
+                description: How long a connection of a caller gets new requests. Not part of Consul.
               preserveHeaderCase:
                 type: boolean
+                description: >-
+                  Whether HTTP/1.1 headers keep the upper and lower case of their names. Not part
+                  of Consul.
               http2BetweenSidecars:
                 type: boolean
+                description: Whether sidecars call this `http` service with HTTP/2. Not part of Consul.
               portProtocols:
                 type: object
                 additionalProperties:
                   type: string
+                description: The protocols of single ports, by the name of the port. Not part of Consul.
               envoyExtensions:
                 type: array
                 items:
                   x-kubernetes-preserve-unknown-fields: true
+                description: >-
+                  The extensions, each an object with `Name`, `Required` and `Arguments`. They
+                  are stored as written.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry service-defaults.
           status:
             type: object
@@ -491,6 +661,7 @@ spec:
                 properties:
                   name:
                     type: string
+                    description: The called service, or `*` for all.
                   namespace:
                     type: string
               sources:
@@ -500,8 +671,10 @@ spec:
                   properties:
                     name:
                       type: string
+                      description: The calling service, or `*` for all.
                     action:
                       type: string
+                      description: Whether an intention or permission allows or denies calls.
                       enum:
                       - allow
                       - deny
@@ -512,6 +685,7 @@ spec:
                         properties:
                           action:
                             type: string
+                            description: Whether matching requests are allowed or denied. Validation refuses no value.
                             enum:
                             - allow
                             - deny
@@ -520,10 +694,13 @@ spec:
                             properties:
                               pathExact:
                                 type: string
+                                description: Matches this path.
                               pathPrefix:
                                 type: string
+                                description: Matches the paths that begin with this text.
                               pathRegex:
                                 type: string
+                                description: Matches the whole path against this RE2 expression.
                               header:
                                 type: array
                                 items:
@@ -531,26 +708,42 @@ spec:
                                   properties:
                                     name:
                                       type: string
+                                      description: The name of the header.
                                     present:
                                       type: boolean
+                                      description: Matches any value.
                                     exact:
                                       type: string
+                                      description: Matches this value.
                                     prefix:
                                       type: string
+                                      description: Matches the values that begin with this text.
                                     suffix:
                                       type: string
+                                      description: Matches the values that end with this text.
                                     contains:
                                       type: string
+                                      description: Matches the values that contain this text.
                                     regex:
                                       type: string
+                                      description: Matches the whole value against this RE2 expression.
                                     invert:
                                       type: boolean
+                                      description: Negates the match.
                                     ignoreCase:
                                       type: boolean
+                                      description: Compares the value without regard to case.
+                                  description: >-
+                                    The condition of an intention's permission for a header. Exactly one of the
+                                    match fields must be set.
                               methods:
                                 type: array
                                 items:
                                   type: string
+                                description: Matches these HTTP methods; by default all.
+                            description: >-
+                              The conditions of an intention's permission for a request. It must match the
+                              path, if one is set, all headers, and one of the methods, if any are set.
                           jwt:
                             type: object
                             properties:
@@ -561,6 +754,7 @@ spec:
                                   properties:
                                     name:
                                       type: string
+                                      description: The name of a `jwt-provider` entry.
                                     verifyClaims:
                                       type: array
                                       items:
@@ -570,27 +764,54 @@ spec:
                                             type: array
                                             items:
                                               type: string
+                                            description: The name of the claim, followed by the names of nested claims.
                                           value:
                                             type: string
+                                            description: The value that the claim must have.
+                                        description: The value that the claim at a path in a JWT must have.
+                                  description: A `jwt-provider`, with claims that its JWTs must contain.
+                            description: The tokens of the requests that this permission matches.
                           audit:
                             type: boolean
+                            description: >-
+                              The permission has no effect, but sidecars count the requests that it would
+                              refuse. Not part of Consul.
+                        description: >-
+                          A permission of an L7 intention. The first permission that matches a request
+                          decides whether it is allowed.
                     audit:
                       type: boolean
+                      description: >-
+                        The intention has no effect, but sidecars count the requests that it would
+                        refuse. Not part of Consul.
                     precedence:
                       type: integer
                       minimum: 0
+                      description: >-
+                        The intention's precedence, which is computed from the names of source and
+                        destination. Values from clients are ignored.
                     type:
                       type: string
+                      description: The type of the source, always `consul`.
                     description:
                       type: string
+                      description: A note for people.
                     peer:
                       type: string
+                      description: The cluster peer of the calling service.
                     samenessGroup:
                       type: string
+                      description: Not supported.
                     partition:
                       type: string
+                      description: The only partition is `default`.
                     namespace:
                       type: string
+                      description: The namespace; by default that of the enclosing object or of the request.
+                  description: >-
+                    The source service of an intention, with the action or permissions for its
+                    calls.
+                description: The sources of the intentions, sorted by descending precedence.
               jwt:
                 type: object
                 properties:
@@ -601,6 +822,7 @@ spec:
                       properties:
                         name:
                           type: string
+                          description: The name of a `jwt-provider` entry.
                         verifyClaims:
                           type: array
                           items:
@@ -610,12 +832,18 @@ spec:
                                 type: array
                                 items:
                                   type: string
+                                description: The name of the claim, followed by the names of nested claims.
                               value:
                                 type: string
+                                description: The value that the claim must have.
+                            description: The value that the claim at a path in a JWT must have.
+                      description: A `jwt-provider`, with claims that its JWTs must contain.
+                description: The tokens that allowed requests of all sources need in addition.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry service-intentions.
           status:
             type: object
@@ -678,6 +906,7 @@ spec:
             properties:
               name:
                 type: string
+                description: The name of the service.
               routes:
                 type: array
                 items:
@@ -685,6 +914,9 @@ spec:
                   properties:
                     name:
                       type: string
+                      description: >-
+                        The name of the route in access logs and in `weft explain`. Consul's routes
+                        have no name.
                     match:
                       type: object
                       properties:
@@ -693,12 +925,16 @@ spec:
                           properties:
                             pathExact:
                               type: string
+                              description: Matches this path.
                             pathPrefix:
                               type: string
+                              description: Matches the paths that begin with this text.
                             pathRegex:
                               type: string
+                              description: Matches the whole path against this RE2 expression.
                             caseInsensitive:
                               type: boolean
+                              description: Compares the path without regard to case.
                             header:
                               type: array
                               items:
@@ -706,25 +942,36 @@ spec:
                                 properties:
                                   name:
                                     type: string
+                                    description: The name of the header.
                                   present:
                                     type: boolean
+                                    description: Matches any value.
                                   exact:
                                     type: string
+                                    description: Matches this value.
                                   prefix:
                                     type: string
+                                    description: Matches the values that begin with this text.
                                   suffix:
                                     type: string
+                                    description: Matches the values that end with this text.
                                   regex:
                                     type: string
+                                    description: Matches the whole value against this RE2 expression.
                                   invert:
                                     type: boolean
+                                    description: Negates the match.
                                   range:
                                     type: object
                                     properties:
                                       start:
                                         type: integer
+                                        description: The smallest number that matches.
                                       end:
                                         type: integer
+                                        description: The first number that no longer matches.
+                                    description: The value is a number in this range. Not part of Consul.
+                                description: The condition of a `service-router`'s route for a header.
                             queryParam:
                               type: array
                               items:
@@ -732,22 +979,32 @@ spec:
                                 properties:
                                   name:
                                     type: string
+                                    description: The name of the query parameter.
                                   present:
                                     type: boolean
+                                    description: Matches any value.
                                   exact:
                                     type: string
+                                    description: Matches this value.
                                   regex:
                                     type: string
+                                    description: Matches the whole value against this RE2 expression.
+                                description: The condition of a `service-router`'s route for a query parameter.
                             methods:
                               type: array
                               items:
                                 type: string
+                              description: Matches these HTTP methods; by default all.
                             pathSegments:
                               type: string
+                              description: "A prefix of whole path segments: `/api` matches `/api/x`, but not `/apix`."
                             hosts:
                               type: array
                               items:
                                 type: string
+                              description: >-
+                                The host of the request without its port; `*.example.com` matches all names
+                                below `example.com`.
                             cookie:
                               type: array
                               items:
@@ -755,56 +1012,83 @@ spec:
                                 properties:
                                   name:
                                     type: string
+                                    description: The name of the cookie.
                                   present:
                                     type: boolean
+                                    description: Matches any value.
                                   exact:
                                     type: string
+                                    description: Matches this value.
                                   regex:
                                     type: string
+                                    description: Matches the whole value against this RE2 expression.
+                                description: The condition of a `service-router`'s route for a cookie.
                             grpc:
                               type: object
                               properties:
                                 service:
                                   type: string
+                                  description: "The service with its package: `shop.Cart`."
                                 method:
                                   type: string
+                                  description: "Empty: all methods of the service."
+                              description: The gRPC method of a `service-router`'s route.
                             percent:
                               type: number
+                              description: >-
+                                The share of the matching requests, chosen at random. The others go on to the
+                                next route.
                             callers:
                               type: array
                               items:
                                 type: string
+                              description: "The calling services; empty: all."
+                          description: >-
+                            The conditions of a `service-router`'s route for a request, all of which must
+                            hold. The fields from `PathSegments` on are not part of Consul.
+                      description: The requests that a route of a `service-router` applies to.
                     destination:
                       type: object
                       properties:
                         service:
                           type: string
+                          description: Empty means the service of the router.
                         serviceSubset:
                           type: string
+                          description: A subset of the service; by default its default subset.
                         namespace:
                           type: string
+                          description: The namespace; by default that of the enclosing object or of the request.
                         partition:
                           type: string
+                          description: The only partition is `default`.
                         prefixRewrite:
                           type: string
+                          description: The text that replaces the matched prefix of the path.
                         requestTimeout:
                           x-kubernetes-preserve-unknown-fields: true
+                          description: The longest time of a request, including its retries.
                         idleTimeout:
                           x-kubernetes-preserve-unknown-fields: true
+                          description: How long a request may go without any data.
                         numRetries:
                           type: integer
                           minimum: 0
+                          description: The largest number of retries of a request.
                         retryOnConnectFailure:
                           type: boolean
+                          description: Retries a request whose connection has failed.
                         retryOn:
                           type: array
                           items:
                             type: string
+                          description: The conditions for a retry, such as `5xx` or `reset`.
                         retryOnStatusCodes:
                           type: array
                           items:
                             type: integer
                             minimum: 0
+                          description: The HTTP statuses after which a request is retried.
                         requestHeaders:
                           type: object
                           properties:
@@ -812,14 +1096,18 @@ spec:
                               type: object
                               additionalProperties:
                                 type: string
+                              description: Headers to append to those of the same name.
                             set:
                               type: object
                               additionalProperties:
                                 type: string
+                              description: Headers that replace those of the same name.
                             remove:
                               type: array
                               items:
                                 type: string
+                              description: The names of the headers to remove.
+                          description: Changes of the headers of requests or responses.
                         responseHeaders:
                           type: object
                           properties:
@@ -827,23 +1115,31 @@ spec:
                               type: object
                               additionalProperties:
                                 type: string
+                              description: Headers to append to those of the same name.
                             set:
                               type: object
                               additionalProperties:
                                 type: string
+                              description: Headers that replace those of the same name.
                             remove:
                               type: array
                               items:
                                 type: string
+                              description: The names of the headers to remove.
+                          description: Changes of the headers of requests or responses.
                         hostRewrite:
                           type: string
+                          description: The host that the target receives.
                         regexRewrite:
                           type: object
                           properties:
                             pattern:
                               type: string
+                              description: The RE2 expression for the parts of the path to replace.
                             substitution:
                               type: string
+                              description: The new text, with `\1` for the first group.
+                          description: Replaces each match of a regular expression in the path.
                         mirror:
                           type: array
                           items:
@@ -851,10 +1147,15 @@ spec:
                             properties:
                               service:
                                 type: string
+                                description: The service that gets the copies.
                               serviceSubset:
                                 type: string
+                                description: A subset of the service; by default its default subset.
                               percent:
                                 type: number
+                                description: "No value: all requests."
+                            description: A service that gets a copy of a share of the requests.
+                          description: Services that get a copy of the requests; their responses are dropped.
                         fault:
                           type: object
                           properties:
@@ -863,69 +1164,103 @@ spec:
                               properties:
                                 duration:
                                   x-kubernetes-preserve-unknown-fields: true
+                                  description: How long a request is held back.
                                 percent:
                                   type: number
+                                  description: "No value: all requests."
+                              description: An injected delay.
                             abort:
                               type: object
                               properties:
                                 status:
                                   type: integer
                                   minimum: 0
+                                  description: The HTTP status of the response.
                                 percent:
                                   type: number
+                                  description: "No value: all requests."
+                              description: An injected error response.
+                          description: Delays or aborts requests, to test how their callers react.
                         perTryTimeout:
                           x-kubernetes-preserve-unknown-fields: true
+                          description: The timeout of each try.
                         retryBackOff:
                           type: object
                           properties:
                             base:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: The base of the exponentially growing pause between retries.
                             max:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: The longest pause between retries.
+                          description: "The pause before a retry: random, and longer with each retry."
                         retryMethods:
                           type: array
                           items:
                             type: string
+                          description: "The methods whose requests may be sent again; empty: the idempotent methods."
                         hedgeAfter:
                           x-kubernetes-preserve-unknown-fields: true
+                          description: >-
+                            How long a request may take until it is also sent to another instance. The
+                            first response counts.
                         noTimeout:
                           type: boolean
+                          description: >-
+                            Removes the timeout of the whole request, which `RequestTimeout = "0s"` does
+                            not do.
+                      description: >-
+                        The target of the requests that match a route, with timeouts, retries and
+                        header changes. The fields from `HostRewrite` on are not part of Consul.
                     redirect:
                       type: object
                       properties:
                         scheme:
                           type: string
+                          description: "`http` or `https`."
                         host:
                           type: string
+                          description: The new host; by default that of the request.
                         port:
                           type: integer
                           minimum: 0
                           maximum: 65535
+                          description: The new port.
                         path:
                           type: string
+                          description: The new path.
                         pathPrefix:
                           type: string
+                          description: Replaces the matched prefix of the path.
                         stripQuery:
                           type: boolean
+                          description: Removes the query.
                         status:
                           type: integer
                           minimum: 0
+                          description: 301, 302, 303, 307 or 308; 0 means 301.
                         headers:
                           type: object
                           additionalProperties:
                             type: string
+                          description: Further headers of the response.
+                      description: Redirects matching requests. Consul has no redirects.
                     respond:
                       type: object
                       properties:
                         status:
                           type: integer
                           minimum: 0
+                          description: The HTTP status of the response.
                         body:
                           type: string
+                          description: The body of the response.
                         headers:
                           type: object
                           additionalProperties:
                             type: string
+                          description: The headers of the response.
+                      description: Answers matching requests. Consul has no such answers.
                     cors:
                       type: object
                       properties:
@@ -933,26 +1268,39 @@ spec:
                           type: array
                           items:
                             type: string
+                          description: >-
+                            Each is `SCHEME://HOST` or `SCHEME://HOST:PORT`. The host may be `*`, or begin
+                            with `*.`.
                         allowMethods:
                           type: array
                           items:
                             type: string
+                          description: The methods that a page may use.
                         allowHeaders:
                           type: array
                           items:
                             type: string
+                          description: The request headers that a page may send.
                         exposeHeaders:
                           type: array
                           items:
                             type: string
+                          description: The response headers that a page may read.
                         allowCredentials:
                           type: boolean
+                          description: Lets a page send cookies and other credentials.
                         maxAge:
                           x-kubernetes-preserve-unknown-fields: true
+                          description: How long a browser may cache the response to a preflight request.
+                      description: >-
+                        What the scripts of other origins may send and read. In each list, `*` stands
+                        for all.
+                  description: "A route of a `service-router`: sends matching requests to a destination, redirects them or answers them."
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry service-router.
           status:
             type: object
@@ -1015,6 +1363,7 @@ spec:
             properties:
               name:
                 type: string
+                description: The name of the service.
               splits:
                 type: array
                 items:
@@ -1022,14 +1371,21 @@ spec:
                   properties:
                     weight:
                       type: number
+                      description: The share of the requests in percent, with at most two decimals.
                     service:
                       type: string
+                      description: >-
+                        The service that gets this share of the requests. Empty means the service of
+                        the splitter.
                     serviceSubset:
                       type: string
+                      description: A subset of the service; by default its default subset.
                     namespace:
                       type: string
+                      description: The namespace; by default that of the enclosing object or of the request.
                     partition:
                       type: string
+                      description: The only partition is `default`.
                     requestHeaders:
                       type: object
                       properties:
@@ -1037,14 +1393,18 @@ spec:
                           type: object
                           additionalProperties:
                             type: string
+                          description: Headers to append to those of the same name.
                         set:
                           type: object
                           additionalProperties:
                             type: string
+                          description: Headers that replace those of the same name.
                         remove:
                           type: array
                           items:
                             type: string
+                          description: The names of the headers to remove.
+                      description: Changes of the headers of requests or responses.
                     responseHeaders:
                       type: object
                       properties:
@@ -1052,36 +1412,50 @@ spec:
                           type: object
                           additionalProperties:
                             type: string
+                          description: Headers to append to those of the same name.
                         set:
                           type: object
                           additionalProperties:
                             type: string
+                          description: Headers that replace those of the same name.
                         remove:
                           type: array
                           items:
                             type: string
+                          description: The names of the headers to remove.
+                      description: Changes of the headers of requests or responses.
+                  description: A target of a `service-splitter`, with its share of the requests.
               sticky:
                 type: object
                 properties:
                   header:
                     type: string
+                    description: Hashes the value of this header.
                   cookie:
                     type: object
                     properties:
                       name:
                         type: string
+                        description: The name of the cookie.
                       ttl:
                         x-kubernetes-preserve-unknown-fields: true
+                        description: "0: the cookie ends with the browser's session."
                       path:
                         type: string
+                        description: "Empty: `/`."
+                    description: The caller's proxy sets a cookie that names the split.
                   queryParameter:
                     type: string
+                    description: Hashes the value of this query parameter.
                   sourceIP:
                     type: boolean
+                    description: Hashes the caller's IP address.
+                description: Keeps a caller on the split that its first request got. Not part of Consul.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry service-splitter.
           status:
             type: object
@@ -1144,8 +1518,10 @@ spec:
             properties:
               name:
                 type: string
+                description: The name of the service.
               defaultSubset:
                 type: string
+                description: The subset for the calls that name none.
               subsets:
                 type: object
                 additionalProperties:
@@ -1153,23 +1529,34 @@ spec:
                   properties:
                     filter:
                       type: string
+                      description: The filter expression that selects the instances; by default all.
                     onlyPassing:
                       type: boolean
+                      description: Leaves out the instances with a warning.
+                  description: A subset of a service's instances, selected by a filter.
+                description: The subsets of the instances, by name.
               redirect:
                 type: object
                 properties:
                   service:
                     type: string
+                    description: The service that gets the calls; by default that of the entry.
                   serviceSubset:
                     type: string
+                    description: A subset of the service; by default its default subset.
                   namespace:
                     type: string
+                    description: The namespace; by default that of the enclosing object or of the request.
                   partition:
                     type: string
+                    description: The only partition is `default`.
                   datacenter:
                     type: string
+                    description: The datacenter of the service.
                   peer:
                     type: string
+                    description: The cluster peer that exports the service.
+                description: Sends all requests for a service to another target.
               failover:
                 type: object
                 additionalProperties:
@@ -1177,14 +1564,18 @@ spec:
                   properties:
                     service:
                       type: string
+                      description: The service that gets the calls; by default that of the entry.
                     serviceSubset:
                       type: string
+                      description: A subset of the service; by default its default subset.
                     namespace:
                       type: string
+                      description: The namespace; by default that of the enclosing object or of the request.
                     datacenters:
                       type: array
                       items:
                         type: string
+                      description: The datacenters to try, in this order.
                     targets:
                       type: array
                       items:
@@ -1192,40 +1583,61 @@ spec:
                         properties:
                           service:
                             type: string
+                            description: The service that gets the calls; by default that of the entry.
                           serviceSubset:
                             type: string
+                            description: A subset of the service; by default its default subset.
                           namespace:
                             type: string
+                            description: The namespace; by default that of the enclosing object or of the request.
                           partition:
                             type: string
+                            description: The only partition is `default`.
                           datacenter:
                             type: string
+                            description: The datacenter of the service.
                           peer:
                             type: string
+                            description: The cluster peer that exports the service.
+                        description: A failover target of a service. Targets are tried in the order of the list.
+                  description: The targets that receive requests if a service has no healthy instances.
+                description: >-
+                  The failover of each subset of the service. The key `*` applies to subsets
+                  without their own.
               connectTimeout:
                 x-kubernetes-preserve-unknown-fields: true
+                description: How long a connection to an instance may take; 5s by default.
               requestTimeout:
                 x-kubernetes-preserve-unknown-fields: true
+                description: The longest time of a request, including its retries.
               loadBalancer:
                 type: object
                 properties:
                   policy:
                     type: string
+                    description: The algorithm that chooses an instance for a request.
                   ringHashConfig:
                     type: object
                     properties:
                       minimumRingSize:
                         type: integer
                         minimum: 0
+                        description: The smallest number of entries in the ring.
                       maximumRingSize:
                         type: integer
                         minimum: 0
+                        description: The largest number of entries in the ring.
+                    description: The size limits of the hash ring in load balancing.
                   leastRequestConfig:
                     type: object
                     properties:
                       choiceCount:
                         type: integer
                         minimum: 0
+                        description: The number of random instances of which the least busy one is taken.
+                    description: >-
+                      The number of random service instances among which load balancing chooses the
+                      one with the fewest requests.
                   hashPolicies:
                     type: array
                     items:
@@ -1233,40 +1645,59 @@ spec:
                       properties:
                         field:
                           type: string
+                          description: The kind of request field that a hash policy reads.
                         fieldValue:
                           type: string
+                          description: The name of the header, cookie or query parameter.
                         cookieConfig:
                           type: object
                           properties:
                             session:
                               type: boolean
+                              description: Sets a cookie that ends with the browser's session.
                             ttl:
                               x-kubernetes-preserve-unknown-fields: true
+                              description: The lifetime of the cookie.
                             path:
                               type: string
+                              description: The path attribute of the cookie.
+                          description: The cookie for load balancing that the proxy generates if the request has none.
                         sourceIP:
                           type: boolean
+                          description: Hashes the caller's IP address.
                         terminal:
                           type: boolean
+                          description: Skips the later policies if this one yields a hash.
+                      description: The part of a request that is hashed to choose a service instance.
                   slowStart:
                     type: object
                     properties:
                       window:
                         x-kubernetes-preserve-unknown-fields: true
+                        description: The time until the instance gets its full share.
                       minPercent:
                         type: number
+                        description: "The share at the beginning, in percent of the full one; no value: 10."
+                    description: New instances get fewer requests at first. Not part of Consul.
                   panicThreshold:
                     type: integer
                     minimum: 0
+                    description: >-
+                      If fewer than this percentage of the instances are healthy, requests go to all
+                      instances. Not part of Consul.
+                description: "The load balancing settings: `LoadBalancer` of a `service-resolver`."
               prioritizeByLocality:
                 type: object
                 properties:
                   mode:
                     type: string
+                    description: Whether proxies prefer nearby instances.
+                description: Whether proxies prefer the nearest instances. Part of Consul Enterprise.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry service-resolver.
           status:
             type: object
@@ -1329,11 +1760,16 @@ spec:
             properties:
               name:
                 type: string
+                description: Always `global`.
               config:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+                description: Free-form proxy settings, of which the mesh crate reads those that it supports.
               mode:
                 type: string
+                description: >-
+                  Whether applications call the proxy's listeners, or the proxy intercepts all of
+                  their connections.
                 enum:
                 - ""
                 - direct
@@ -1345,22 +1781,30 @@ spec:
                     type: integer
                     minimum: 0
                     maximum: 65535
+                    description: The port to which outgoing connections are redirected; 15001 by default.
                   dialedDirectly:
                     type: boolean
+                    description: Lets transparent proxies call single instances at their own addresses.
                   tproxy:
                     type: boolean
+                    description: Whether the connections of the application arrive by TPROXY. Not part of Consul.
+                description: "The settings for transparent proxies: `TransparentProxy` of a service registration, `service-defaults` or `proxy-defaults`."
               mutualTLSMode:
                 type: string
+                description: Whether a sidecar also accepts connections without mutual TLS.
               meshGateway:
                 type: object
                 properties:
                   mode:
                     type: string
+                    description: The mesh gateway to which a proxy sends its calls to another datacenter.
+                description: "`MeshGateway`: the gateways through which traffic to other datacenters goes."
               expose:
                 type: object
                 properties:
                   checks:
                     type: boolean
+                    description: Also exposes the paths of the service's HTTP and gRPC checks.
                   paths:
                     type: array
                     items:
@@ -1370,41 +1814,60 @@ spec:
                           type: integer
                           minimum: 0
                           maximum: 65535
+                          description: The port on which the proxy serves the path without TLS.
                         path:
                           type: string
+                          description: The exact path, such as `/metrics`.
                         localPathPort:
                           type: integer
                           minimum: 0
                           maximum: 65535
+                          description: The application's port that serves the path.
                         protocol:
                           type: string
+                          description: "`http`, the default, or `http2`."
+                      description: An HTTP path that can be called through Consul's proxies without mutual TLS.
+                description: "`Expose`: HTTP paths that can be called through the sidecar without mutual TLS."
               accessLogs:
                 type: object
                 properties:
                   enabled:
                     type: boolean
+                    description: Turns the access log on.
                   disableListenerLogs:
                     type: boolean
+                    description: Omits the connections that match no filter chain.
                   type:
                     type: string
+                    description: "Where Envoy writes its access logs: `file`, `stderr` or `stdout`. Empty means `stdout`."
                   path:
                     type: string
+                    description: The file of the log, for the type `file`.
                   jsonFormat:
                     type: string
+                    description: The format of a line as a JSON object, with Envoy's command operators.
                   textFormat:
                     type: string
+                    description: The format of a line as text, with Envoy's command operators.
+                description: The access log, as in `proxy-defaults`.
               envoyExtensions:
                 type: array
                 items:
                   x-kubernetes-preserve-unknown-fields: true
+                description: >-
+                  The extensions, each an object with `Name`, `Required` and `Arguments`. They
+                  are stored as written.
               failoverPolicy:
                 x-kubernetes-preserve-unknown-fields: true
+                description: Has no effect.
               prioritizeByLocality:
                 x-kubernetes-preserve-unknown-fields: true
+                description: An object whose `Mode` is `none` or `failover`, as in a `service-resolver`.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry proxy-defaults.
           status:
             type: object
@@ -1467,22 +1930,31 @@ spec:
             properties:
               name:
                 type: string
+                description: "`mesh`, if it is given."
               transparentProxy:
                 type: object
                 properties:
                   meshDestinationsOnly:
                     type: boolean
+                    description: Lets transparent proxies call only destinations of the mesh.
+                description: The settings of the whole mesh for transparent proxies.
               outside:
                 type: string
+                description: "`deny`: transparent proxies reach no host outside the mesh but the allowed destinations. Not part of Consul."
                 enum:
                 - allow
                 - deny
               allowEnablingPermissiveMutualTLS:
                 type: boolean
+                description: Lets entries set `MutualTLSMode` to `permissive`.
               validateClusters:
                 type: boolean
+                description: Has no effect.
               consulDefaults:
                 type: boolean
+                description: >-
+                  Whether proxies have Consul's defaults where those of weft differ. Not part of
+                  Consul.
               tls:
                 type: object
                 properties:
@@ -1491,30 +1963,47 @@ spec:
                     properties:
                       tlsMinVersion:
                         type: string
+                        description: The oldest accepted version of TLS.
                       tlsMaxVersion:
                         type: string
+                        description: The newest accepted version of TLS.
                       cipherSuites:
                         type: array
                         items:
                           type: string
+                        description: The accepted cipher suites of TLS 1.2 and older.
+                    description: >-
+                      The TLS settings of either incoming or outgoing connections in the mesh. Empty
+                      versions mean TLS 1.3 only.
                   outgoing:
                     type: object
                     properties:
                       tlsMinVersion:
                         type: string
+                        description: The oldest accepted version of TLS.
                       tlsMaxVersion:
                         type: string
+                        description: The newest accepted version of TLS.
                       cipherSuites:
                         type: array
                         items:
                           type: string
+                        description: The accepted cipher suites of TLS 1.2 and older.
+                    description: >-
+                      The TLS settings of either incoming or outgoing connections in the mesh. Empty
+                      versions mean TLS 1.3 only.
+                description: >-
+                  The TLS versions and cipher suites of incoming and outgoing connections in the
+                  mesh.
               http:
                 type: object
                 properties:
                   sanitizeXForwardedClientCert:
                     type: boolean
+                    description: Removes the header `x-forwarded-client-cert` from requests.
                   allowLongResponses:
                     type: boolean
+                    description: "Whether the default timeout of a route ends when the response begins. No value: the cluster's default applies. Not part of Consul."
                   incoming:
                     type: object
                     properties:
@@ -1523,21 +2012,31 @@ spec:
                         properties:
                           insecureDisablePathNormalization:
                             type: boolean
+                            description: Turns off the normalization of paths by RFC 3986.
                           mergeSlashes:
                             type: boolean
+                            description: Replaces consecutive slashes in a path by one.
                           pathWithEscapedSlashesAction:
                             type: string
+                            description: What a proxy does with a request whose path has an escaped slash or backslash.
                           headersWithUnderscoresAction:
                             type: string
+                            description: What a proxy does with a request that has an underscore in a header name.
+                        description: How proxies normalize HTTP requests before they match them against intentions.
+                    description: The settings of the whole mesh for incoming HTTP requests.
+                description: The settings of the whole mesh for HTTP requests.
               peering:
                 type: object
                 properties:
                   peerThroughMeshGateways:
                     type: boolean
+                    description: Connects to the servers of peers through mesh gateways.
+                description: The settings of the whole mesh for cluster peering.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry mesh.
           status:
             type: object
@@ -1600,26 +2099,35 @@ spec:
             properties:
               name:
                 type: string
+                description: The service name of the gateway.
               tls:
                 type: object
                 properties:
                   enabled:
                     type: boolean
+                    description: Terminates TLS with a certificate of the mesh's CA.
                   sds:
                     type: object
                     properties:
                       clusterName:
                         type: string
+                        description: The cluster of the SDS server in Envoy's bootstrap.
                       certResource:
                         type: string
+                        description: The name of the certificate at the SDS server.
+                    description: The SDS server from which an ingress gateway's Envoy gets its certificate.
                   tlsMinVersion:
                     type: string
+                    description: The oldest accepted version of TLS.
                   tlsMaxVersion:
                     type: string
+                    description: The newest accepted version of TLS.
                   cipherSuites:
                     type: array
                     items:
                       type: string
+                    description: The accepted cipher suites of TLS 1.2 and older.
+                description: The TLS settings of an ingress gateway for clients outside the mesh.
               listeners:
                 type: array
                 items:
@@ -1629,28 +2137,38 @@ spec:
                       type: integer
                       minimum: 0
                       maximum: 65535
+                      description: The port on which the gateway listens.
                     protocol:
                       type: string
+                      description: The protocol of the listener and of its services.
                     tls:
                       type: object
                       properties:
                         enabled:
                           type: boolean
+                          description: Terminates TLS with a certificate of the mesh's CA.
                         sds:
                           type: object
                           properties:
                             clusterName:
                               type: string
+                              description: The cluster of the SDS server in Envoy's bootstrap.
                             certResource:
                               type: string
+                              description: The name of the certificate at the SDS server.
+                          description: The SDS server from which an ingress gateway's Envoy gets its certificate.
                         tlsMinVersion:
                           type: string
+                          description: The oldest accepted version of TLS.
                         tlsMaxVersion:
                           type: string
+                          description: The newest accepted version of TLS.
                         cipherSuites:
                           type: array
                           items:
                             type: string
+                          description: The accepted cipher suites of TLS 1.2 and older.
+                      description: The TLS settings of an ingress gateway for clients outside the mesh.
                     services:
                       type: array
                       items:
@@ -1658,10 +2176,14 @@ spec:
                         properties:
                           name:
                             type: string
+                            description: The name of the service, or `*` for all.
                           hosts:
                             type: array
                             items:
                               type: string
+                            description: >-
+                              The host names under which the ingress gateway exposes the service. Empty means
+                              its name in the gateway's own domain, in Consul `<service>.ingress.*`.
                           tls:
                             type: object
                             properties:
@@ -1670,8 +2192,12 @@ spec:
                                 properties:
                                   clusterName:
                                     type: string
+                                    description: The cluster of the SDS server in Envoy's bootstrap.
                                   certResource:
                                     type: string
+                                    description: The name of the certificate at the SDS server.
+                                description: The SDS server from which an ingress gateway's Envoy gets its certificate.
+                            description: The TLS settings of a service that an ingress gateway exposes.
                           requestHeaders:
                             type: object
                             properties:
@@ -1679,14 +2205,18 @@ spec:
                                 type: object
                                 additionalProperties:
                                   type: string
+                                description: Headers to append to those of the same name.
                               set:
                                 type: object
                                 additionalProperties:
                                   type: string
+                                description: Headers that replace those of the same name.
                               remove:
                                 type: array
                                 items:
                                   type: string
+                                description: The names of the headers to remove.
+                            description: Changes of the headers of requests or responses.
                           responseHeaders:
                             type: object
                             properties:
@@ -1694,89 +2224,127 @@ spec:
                                 type: object
                                 additionalProperties:
                                   type: string
+                                description: Headers to append to those of the same name.
                               set:
                                 type: object
                                 additionalProperties:
                                   type: string
+                                description: Headers that replace those of the same name.
                               remove:
                                 type: array
                                 items:
                                   type: string
+                                description: The names of the headers to remove.
+                            description: Changes of the headers of requests or responses.
                           maxConnections:
                             type: integer
                             minimum: 0
+                            description: The largest number of connections from one proxy to the service.
                           maxPendingRequests:
                             type: integer
                             minimum: 0
+                            description: The largest number of requests that wait for a connection.
                           maxConcurrentRequests:
                             type: integer
                             minimum: 0
+                            description: The largest number of requests in flight.
                           passiveHealthCheck:
                             type: object
                             properties:
                               interval:
                                 x-kubernetes-preserve-unknown-fields: true
+                                description: The time between two sweeps that eject instances and take them back.
                               maxFailures:
                                 type: integer
                                 minimum: 0
+                                description: The number of consecutive failures after which an instance is ejected.
                               enforcingConsecutive5xx:
                                 type: integer
                                 minimum: 0
+                                description: The probability of that ejection, in percent.
                               maxEjectionPercent:
                                 type: integer
                                 minimum: 0
+                                description: The largest share of the instances that may be ejected.
                               baseEjectionTime:
                                 x-kubernetes-preserve-unknown-fields: true
+                                description: The time of a first ejection. Repeated ones last longer.
                               gatewayFailures:
                                 type: integer
                                 minimum: 0
+                                description: >-
+                                  The number of consecutive responses with the status 502, 503 or 504, or without
+                                  a response, that lead to an ejection.
                               failurePercent:
                                 type: integer
                                 minimum: 0
+                                description: The percentage of failed requests in an interval that leads to an ejection.
                               maxEjectionTime:
                                 x-kubernetes-preserve-unknown-fields: true
+                                description: The longest ejection.
+                            description: "`PassiveHealthCheck`: Envoy's outlier detection. The fields from `GatewayFailures` on are not part of Consul."
                           namespace:
                             type: string
+                        description: A service that a listener of an ingress gateway exposes.
+                  description: A listener of an ingress gateway.
               defaults:
                 type: object
                 properties:
                   maxConnections:
                     type: integer
                     minimum: 0
+                    description: The largest number of connections from one proxy to the service.
                   maxPendingRequests:
                     type: integer
                     minimum: 0
+                    description: The largest number of requests that wait for a connection.
                   maxConcurrentRequests:
                     type: integer
                     minimum: 0
+                    description: The largest number of requests in flight.
                   passiveHealthCheck:
                     type: object
                     properties:
                       interval:
                         x-kubernetes-preserve-unknown-fields: true
+                        description: The time between two sweeps that eject instances and take them back.
                       maxFailures:
                         type: integer
                         minimum: 0
+                        description: The number of consecutive failures after which an instance is ejected.
                       enforcingConsecutive5xx:
                         type: integer
                         minimum: 0
+                        description: The probability of that ejection, in percent.
                       maxEjectionPercent:
                         type: integer
                         minimum: 0
+                        description: The largest share of the instances that may be ejected.
                       baseEjectionTime:
                         x-kubernetes-preserve-unknown-fields: true
+                        description: The time of a first ejection. Repeated ones last longer.
                       gatewayFailures:
                         type: integer
                         minimum: 0
+                        description: >-
+                          The number of consecutive responses with the status 502, 503 or 504, or without
+                          a response, that lead to an ejection.
                       failurePercent:
                         type: integer
                         minimum: 0
+                        description: The percentage of failed requests in an interval that leads to an ejection.
                       maxEjectionTime:
                         x-kubernetes-preserve-unknown-fields: true
+                        description: The longest ejection.
+                    description: "`PassiveHealthCheck`: Envoy's outlier detection. The fields from `GatewayFailures` on are not part of Consul."
+                description: >-
+                  The default limits and passive health checks for the services of an ingress
+                  gateway.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry ingress-gateway.
           status:
             type: object
@@ -1839,6 +2407,7 @@ spec:
             properties:
               name:
                 type: string
+                description: The service name of the gateway.
               services:
                 type: array
                 items:
@@ -1846,22 +2415,32 @@ spec:
                   properties:
                     name:
                       type: string
+                      description: The name of the service, or `*` for all.
                     caFile:
                       type: string
+                      description: The file with the CAs that verify the service. It turns TLS on.
                     certFile:
                       type: string
+                      description: The file with the gateway's client certificate.
                     keyFile:
                       type: string
+                      description: The file with the key of that certificate.
                     sni:
                       type: string
+                      description: The server name that the gateway sends.
                     disableAutoHostRewrite:
                       type: boolean
+                      description: Keeps the `Host` header of the caller.
                     namespace:
                       type: string
+                  description: >-
+                    A service behind a terminating gateway, or `*` for all others. An entry with
+                    the service's name takes precedence over `*`.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry terminating-gateway.
           status:
             type: object
@@ -1924,6 +2503,7 @@ spec:
             properties:
               name:
                 type: string
+                description: Always `default`.
               services:
                 type: array
                 items:
@@ -1931,6 +2511,7 @@ spec:
                   properties:
                     name:
                       type: string
+                      description: The name of the service, or `*` for all.
                     namespace:
                       type: string
                     consumers:
@@ -1940,16 +2521,25 @@ spec:
                         properties:
                           peer:
                             type: string
-                          peerName:
-                            type: string
+                            description: The name of the cluster peer.
                           partition:
                             type: string
+                            description: The only partition is `default`.
                           samenessGroup:
                             type: string
+                            description: Not supported.
+                          peerName:
+                            type: string
+                            description: The former name of `Peer`.
+                        description: >-
+                          A cluster peer that can call an exported service. Partitions and sameness
+                          groups are not supported.
+                  description: A service, or `*` for all services, with the peers that can call it.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry exported-services.
           status:
             type: object
@@ -2012,6 +2602,7 @@ spec:
             properties:
               name:
                 type: string
+                description: The name by which intentions refer to the provider.
               jsonWebKeySet:
                 type: object
                 properties:
@@ -2020,40 +2611,56 @@ spec:
                     properties:
                       jwks:
                         type: string
+                        description: The JSON Web Key Set, encoded in base64.
                       filename:
                         type: string
+                        description: The path of a file on the proxy's machine.
+                    description: >-
+                      A JSON Web Key Set that is stored in the config entry or in a file on the
+                      proxy's host.
                   remote:
                     type: object
                     properties:
                       uri:
                         type: string
+                        description: The URL of the key set.
                       requestTimeoutMs:
                         type: integer
                         minimum: 0
+                        description: How long a fetch may take, in milliseconds.
                       cacheDuration:
                         x-kubernetes-preserve-unknown-fields: true
+                        description: How long fetched keys are used.
                       fetchAsynchronously:
                         type: boolean
+                        description: Fetches the keys before the first request needs them.
                       useSNI:
                         type: boolean
+                        description: Sends the host of the URL as the TLS server name.
                       retryPolicy:
                         type: object
                         properties:
                           numRetries:
                             type: integer
                             minimum: 0
+                            description: The largest number of retries of a fetch.
                           retryPolicyBackOff:
                             type: object
                             properties:
                               baseInterval:
                                 x-kubernetes-preserve-unknown-fields: true
+                                description: The base of the exponentially growing pause between retries.
                               maxInterval:
                                 x-kubernetes-preserve-unknown-fields: true
+                                description: The longest pause between retries.
+                            description: How long proxies wait between two attempts to fetch the JSON Web Key Set.
+                        description: How proxies retry a failed fetch of the JSON Web Key Set.
                       jwksCluster:
                         type: object
                         properties:
                           discoveryType:
                             type: string
+                            description: How Envoy resolves the server of the keys.
                           tlsCertificates:
                             type: object
                             properties:
@@ -2062,27 +2669,46 @@ spec:
                                 properties:
                                   instanceName:
                                     type: string
+                                    description: The name of the provider in Envoy's bootstrap.
                                   certificateName:
                                     type: string
+                                    description: The name of the certificate at that provider.
+                                description: A certificate provider instance in Envoy's bootstrap configuration.
                               trustedCA:
                                 type: object
                                 properties:
                                   filename:
                                     type: string
+                                    description: The path of a file on the proxy's machine.
                                   environmentVariable:
                                     type: string
+                                    description: A variable of the proxy that has the certificates.
                                   inlineString:
                                     type: string
+                                    description: The certificates, in PEM.
                                   inlineBytes:
                                     type: string
+                                    description: The certificates, in PEM and then in base64.
+                                description: >-
+                                  The source of the root certificates for fetching the JSON Web Key Set. Exactly
+                                  one field must be set.
+                            description: >-
+                              The root certificates with which Envoy verifies the server of the JSON Web Key
+                              Set.
                           connectTimeout:
                             x-kubernetes-preserve-unknown-fields: true
+                            description: How long a connection to the server of the keys may take.
+                        description: The Envoy cluster from which proxies fetch the JSON Web Key Set.
+                    description: A JSON Web Key Set that proxies fetch from a URI.
+                description: "The JSON Web Key Set of a `jwt-provider`: either local or remote."
               issuer:
                 type: string
+                description: The value that the claim `iss` must have.
               audiences:
                 type: array
                 items:
                   type: string
+                description: The accepted values of the claim `aud`; by default any.
               locations:
                 type: array
                 items:
@@ -2093,36 +2719,51 @@ spec:
                       properties:
                         name:
                           type: string
+                          description: The name of the header.
                         valuePrefix:
                           type: string
+                          description: The text before the token, such as `Bearer`.
                         forward:
                           type: boolean
+                          description: Passes the header on to the application.
+                      description: A header that contains the JWT.
                     queryParam:
                       type: object
                       properties:
                         name:
                           type: string
+                          description: The name of the query parameter or cookie.
+                      description: A query parameter or cookie that contains the JWT.
                     cookie:
                       type: object
                       properties:
                         name:
                           type: string
+                          description: The name of the query parameter or cookie.
+                      description: A query parameter or cookie that contains the JWT.
+                  description: The location of the JWT in requests. Exactly one field must be set.
               forwarding:
                 type: object
                 properties:
                   headerName:
                     type: string
+                    description: The header that gets the token's payload, in base64url.
                   padForwardPayloadHeader:
                     type: boolean
+                    description: Pads the base64url text.
+                description: The header in which the proxy forwards the payload of the verified JWT.
               clockSkewSeconds:
                 type: integer
                 minimum: 0
+                description: The tolerated clock difference when the expiration times of JWTs are checked.
               cacheConfig:
                 type: object
                 properties:
                   size:
                     type: integer
                     minimum: 0
+                    description: The number of verified tokens that a proxy remembers.
+                description: A proxy's cache of verified JWTs.
               claimHeaders:
                 type: array
                 items:
@@ -2130,12 +2771,17 @@ spec:
                   properties:
                     claim:
                       type: string
+                      description: The name of the claim. A dot separates the names of nested claims.
                     header:
                       type: string
+                      description: The header that gets the claim's value.
+                  description: A claim of the verified JWT, and the header in which the proxy forwards it.
+                description: Claims that the application receives in headers. Not part of Consul.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry jwt-provider.
           status:
             type: object
@@ -2198,6 +2844,7 @@ spec:
             properties:
               name:
                 type: string
+                description: The name of the invariant.
               never:
                 type: array
                 items:
@@ -2205,22 +2852,29 @@ spec:
                   properties:
                     from:
                       type: string
+                      description: The caller, or `*` for all.
                     except:
                       type: array
                       items:
                         type: string
+                      description: The services that count neither as callers nor as links of a chain.
                     exceptNetworks:
                       type: array
                       items:
                         type: string
+                      description: The networks that `network-intentions` may allow to make these calls.
                     to:
                       type: string
+                      description: The called service.
                     pathExact:
                       type: string
+                      description: Matches this path.
                     pathPrefix:
                       type: string
+                      description: Matches the paths that begin with this text.
                     pathRegex:
                       type: string
+                      description: Matches the whole path against this RE2 expression.
                     header:
                       type: array
                       items:
@@ -2228,26 +2882,39 @@ spec:
                         properties:
                           name:
                             type: string
+                            description: The name of the header.
                           present:
                             type: boolean
+                            description: Matches any value.
                           exact:
                             type: string
+                            description: Matches this value.
                           prefix:
                             type: string
+                            description: Matches the values that begin with this text.
                           suffix:
                             type: string
+                            description: Matches the values that end with this text.
                           contains:
                             type: string
+                            description: Matches the values that contain this text.
                           regex:
                             type: string
+                            description: Matches the whole value against this RE2 expression.
                           invert:
                             type: boolean
+                            description: Negates the match.
                           ignoreCase:
                             type: boolean
+                            description: Compares the value without regard to case.
+                        description: >-
+                          The condition of an intention's permission for a header. Exactly one of the
+                          match fields must be set.
                     methods:
                       type: array
                       items:
                         type: string
+                      description: Matches these HTTP methods; by default all.
                     jwt:
                       type: object
                       properties:
@@ -2258,6 +2925,7 @@ spec:
                             properties:
                               name:
                                 type: string
+                                description: The name of a `jwt-provider` entry.
                               verifyClaims:
                                 type: array
                                 items:
@@ -2267,8 +2935,16 @@ spec:
                                       type: array
                                       items:
                                         type: string
+                                      description: The name of the claim, followed by the names of nested claims.
                                     value:
                                       type: string
+                                      description: The value that the claim must have.
+                                  description: The value that the claim at a path in a JWT must have.
+                            description: A `jwt-provider`, with claims that its JWTs must contain.
+                      description: Requests need a valid JWT of one of these providers.
+                  description: >-
+                    A set of calls to one service. The conditions for requests are those of an
+                    intention's permission; without any, the set has all requests.
               always:
                 type: array
                 items:
@@ -2276,22 +2952,29 @@ spec:
                   properties:
                     from:
                       type: string
+                      description: The caller, or `*` for all.
                     except:
                       type: array
                       items:
                         type: string
+                      description: The services that count neither as callers nor as links of a chain.
                     exceptNetworks:
                       type: array
                       items:
                         type: string
+                      description: The networks that `network-intentions` may allow to make these calls.
                     to:
                       type: string
+                      description: The called service.
                     pathExact:
                       type: string
+                      description: Matches this path.
                     pathPrefix:
                       type: string
+                      description: Matches the paths that begin with this text.
                     pathRegex:
                       type: string
+                      description: Matches the whole path against this RE2 expression.
                     header:
                       type: array
                       items:
@@ -2299,26 +2982,39 @@ spec:
                         properties:
                           name:
                             type: string
+                            description: The name of the header.
                           present:
                             type: boolean
+                            description: Matches any value.
                           exact:
                             type: string
+                            description: Matches this value.
                           prefix:
                             type: string
+                            description: Matches the values that begin with this text.
                           suffix:
                             type: string
+                            description: Matches the values that end with this text.
                           contains:
                             type: string
+                            description: Matches the values that contain this text.
                           regex:
                             type: string
+                            description: Matches the whole value against this RE2 expression.
                           invert:
                             type: boolean
+                            description: Negates the match.
                           ignoreCase:
                             type: boolean
+                            description: Compares the value without regard to case.
+                        description: >-
+                          The condition of an intention's permission for a header. Exactly one of the
+                          match fields must be set.
                     methods:
                       type: array
                       items:
                         type: string
+                      description: Matches these HTTP methods; by default all.
                     jwt:
                       type: object
                       properties:
@@ -2329,6 +3025,7 @@ spec:
                             properties:
                               name:
                                 type: string
+                                description: The name of a `jwt-provider` entry.
                               verifyClaims:
                                 type: array
                                 items:
@@ -2338,16 +3035,27 @@ spec:
                                       type: array
                                       items:
                                         type: string
+                                      description: The name of the claim, followed by the names of nested claims.
                                     value:
                                       type: string
+                                      description: The value that the claim must have.
+                                  description: The value that the claim at a path in a JWT must have.
+                            description: A `jwt-provider`, with claims that its JWTs must contain.
+                      description: Requests need a valid JWT of one of these providers.
+                  description: >-
+                    A set of calls to one service. The conditions for requests are those of an
+                    intention's permission; without any, the set has all requests.
               through:
                 type: boolean
+                description: Whether `never` also covers chains of calls through other services.
               exceptGrants:
                 type: boolean
+                description: Whether grants with a reason may allow the calls of `never`.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry invariant.
           status:
             type: object
@@ -2416,14 +3124,21 @@ spec:
             properties:
               name:
                 type: string
+                description: The name of the service.
               from:
                 type: string
+                description: "The old version: a subset of the service, or else a service."
               to:
                 type: string
+                description: "The new version: a subset of the service, or else a service."
               release:
                 type: string
+                description: Any text, such as the tag of an image. Another text starts the canary again.
               mirror:
                 type: number
+                description: >-
+                  The percentage of the requests of which the new version gets a copy in a first
+                  step.
               header:
                 type: array
                 items:
@@ -2431,52 +3146,79 @@ spec:
                   properties:
                     name:
                       type: string
+                      description: The name of the header.
                     present:
                       type: boolean
+                      description: Matches any value.
                     exact:
                       type: string
+                      description: Matches this value.
                     prefix:
                       type: string
+                      description: Matches the values that begin with this text.
                     suffix:
                       type: string
+                      description: Matches the values that end with this text.
                     regex:
                       type: string
+                      description: Matches the whole value against this RE2 expression.
                     invert:
                       type: boolean
+                      description: Negates the match.
                     range:
                       type: object
                       properties:
                         start:
                           type: integer
+                          description: The smallest number that matches.
                         end:
                           type: integer
+                          description: The first number that no longer matches.
+                      description: The value is a number in this range. Not part of Consul.
+                  description: The condition of a `service-router`'s route for a header.
+                description: The requests that the new version gets in a step before the weights.
               steps:
                 type: array
                 items:
                   type: number
+                description: The weights of the new version in percent.
               interval:
                 x-kubernetes-preserve-unknown-fields: true
+                description: The shortest time of a step; one minute by default.
               deadline:
                 x-kubernetes-preserve-unknown-fields: true
+                description: >-
+                  The longest time of a step; by default twice the interval, and at least ten
+                  minutes.
               minRequests:
                 type: integer
                 minimum: 0
+                description: The number of requests to the new version without which no step passes.
               maxErrorRate:
                 type: number
+                description: The highest error rate of the new version, in percent.
               maxErrorIncrease:
                 type: number
+                description: How far the error rate may exceed that of the old version, in percentage points.
               maxClientErrorIncrease:
                 type: number
+                description: >-
+                  How far the rate of 4xx responses may exceed that of the old version, in
+                  percentage points.
               maxLatency:
                 x-kubernetes-preserve-unknown-fields: true
+                description: The highest latency of the new version.
               maxLatencyRatio:
                 type: number
+                description: The highest latency of the new version, as a multiple of that of the old one.
               percentile:
                 type: number
+                description: The percentile to which the bounds of the latency apply.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry canary.
           status:
             type: object
@@ -2543,6 +3285,7 @@ spec:
             properties:
               name:
                 type: string
+                description: The called service.
               sources:
                 type: array
                 items:
@@ -2550,16 +3293,21 @@ spec:
                   properties:
                     network:
                       type: string
+                      description: A CIDR block, or one address.
                     port:
                       type: integer
                       minimum: 0
                       maximum: 65535
+                      description: The port of the application; 0 for all its ports.
                     description:
                       type: string
+                      description: A note for people.
+                  description: An allowed network, as it is written.
               meta:
                 type: object
                 additionalProperties:
                   type: string
+                description: Keys and values of your choice.
             description: The fields of the config entry network-intentions.
           status:
             type: object
