@@ -3,7 +3,7 @@
 # end. With an address, the libraries use that agent, which needs consul_enterprise_compatibility.
 # The programs talk to client agents, or with VIA=server to servers. The libraries and the election talk to both.
 # The script exits at the first error.
-# QUICK=1 skips what takes minutes: Vault, Nomad, Terraform with namespaces, the Go client's tests, traefik and Patroni.
+# QUICK=1 skips what takes minutes: generated clients, Vault, Nomad, Terraform with namespaces, the Go client's tests, traefik and Patroni.
 # Requires python3, node with npm, and go. The clients are installed from their registries in fixed versions, once,
 # into $WEFT_CACHE.
 set -euo pipefail
@@ -101,6 +101,7 @@ build go elect ./elect
 for way in client server; do VIA=$way python3 "$here/elect.py" "$weft" "$work/elect" "$(folder "elect-$way")"; done
 
 if [ -z "${QUICK:-}" ]; then
+    "$here/generated/test.sh"
     for program in vault vault-ca vault-client nomad; do "$here/programs/run.sh" "$program"; done
     "$here/programs/run.sh" go-suite v1.32.1
     VIA=$other_way "$here/programs/run.sh" go-suite v1.35.0
