@@ -171,9 +171,9 @@ async fn a_copied_key_stops_working_when_its_machine_is_removed_or_its_root_is_d
     let removed = mesh.callers.pop().unwrap();
     removed.judges.iter().for_each(|judge| judge.permit(&[REFUSED].into()));
     assert_has(&mesh.dc.weft("machine remove web-7 --wait --timeout 60s").await.unwrap(), "refused by all");
+    assert_shut_out(of_removed).await;
     let again = mesh.dc.weft("connect ca revoke --machine web-7").await.unwrap();
     assert_has(&again, "Revoked the certificates of the token");
-    assert_shut_out(of_removed).await;
     drop(removed);
     mesh.check_calls().await;
 
