@@ -1,6 +1,7 @@
 //! Token resolution on client agents: asks a server and caches the answer for `acl.token_ttl`. While no server is
 //! reachable, `acl.down_policy` applies.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,7 +68,7 @@ struct Entry {
     /// The servers' answer for a token: `Some(None)` if the token is unknown, `None` if no server was reachable.
     answer: Option<Option<Known>>,
     until: Instant,
-    asked_at: Timestamp,
+    used_at: Cell<Timestamp>,
 }
 
 impl Entries {
@@ -92,7 +93,11 @@ impl RemoteTokens {
 
     /// Asks the servers to resolve a token, unless the cached answer is still valid.
     pub(super) async fn prepare(&self, hash: SecretHash, token: Secret) {
-        if self.entries.lock().get(&hash).is_some_and(|entry| Instant::now() < entry.until) {
+        if let Some(entry) = self.entries.lock().get(&hash)
+            && Instant::now() < entry.until
+        {
+            // After a jump of the clock, another request could otherwise drop the entry before this one has read it.
+            entry.used_at.set(weft_host::now());
             return;
         }
 
@@ -105,7 +110,7 @@ impl RemoteTokens {
         let former = entries.remove(&hash);
         if former.is_none() && matches!(answer, Ok(Some(_))) {
             let oldest_kept = now.minus(UNUSED_KEPT);
-            entries.valid.retain(|entry| entry.asked_at > oldest_kept);
+            entries.valid.retain(|entry| entry.used_at.get() > oldest_kept);
         }
 
         let (answer, valid_for) = match answer {
@@ -116,7 +121,7 @@ impl RemoteTokens {
                 (extended.and_then(|entry| entry.answer), RETRY_PAUSE)
             }
         };
-        entries.insert(hash, Entry { answer, until: Instant::now() + valid_for, asked_at: now });
+        entries.insert(hash, Entry { answer, until: Instant::now() + valid_for, used_at: Cell::new(now) });
     }
 
     /// The servers' last answer for an ACL token, if there is one: `Some(None)` if the token is unknown.
@@ -203,6 +208,18 @@ mod tests {
         }
         assert!(remote.known(&weft_state::secret_hash(&"good".into())).flatten().is_some());
         assert!(remote.known(&weft_state::secret_hash(&"0".into())).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_token_in_use_outlasts_a_jump_of_the_clock() {
+        let remote = RemoteTokens::new(Arc::new(Servers::default()), TTL, DownPolicy::ExtendCache);
+        let [good, other] = ["good", "other"].map(|token| weft_state::secret_hash(&token.into()));
+        let known = ask(&remote, "good").await.unwrap();
+        remote.record(good, Ok(known.clone()), weft_host::now().minus(UNUSED_KEPT));
+
+        remote.prepare(good, "good".into()).await;
+        remote.record(other, Ok(known), weft_host::now());
+        assert!(remote.known(&good).is_some());
     }
 
     #[test]
