@@ -177,7 +177,7 @@ async fn a_closed_host(has_envoy: bool) {
 
     // Answers for the mesh's names appear to come from the resolver, which may be in a tailnet.
     host.shell("nft insert rule inet host output udp dport 8653 accept").await.unwrap();
-    verified::until_printed(&host, "dig +short +tries=1 @100.64.0.2 db.virtual.consul", "240.").await;
+    verified::until_printed(&host, "dig +short +tries=1 @100.64.0.2 db.service.consul", "10.78.0.1").await;
 
     a_restart_refuses_no_call(&host).await;
     a_dead_application_refuses(&mut host).await;
