@@ -49,7 +49,7 @@ const REDIRECT: &str = "connect redirect-traffic --proxy-id one-sidecar-proxy --
 
 /// Redirects a host whose firewall accepts translated connections, and admits 10.79.0.2 but not 10.79.0.3 to `db`.
 pub(super) async fn redirect_behind_firewall(host: &Host, uses_tproxy: bool) -> Process {
-    let proxy = json!({ "Mode": "transparent", "TransparentProxy": { "TPROXY": uses_tproxy }, "Config": { "bind_address": "0.0.0.0" } });
+    let proxy = json!({ "Mode": "transparent", "TransparentProxy": { "TPROXY": uses_tproxy }, "Config": { "bind_address": "0.0.0.0", "listen_ipv6": !uses_tproxy } });
     host.agent
         .register(&json!({ "Name": "one", "Port": 5000, "Connect": { "SidecarService": { "Proxy": proxy } } }))
         .await;
