@@ -244,9 +244,9 @@ async fn a_redirected_machine_keeps_callers_and_ports_apart() {
     let tailscale = firewall(&[("input", "ip saddr 100.64.0.0/10 iifname != to79 drop")]);
     let host = Host::start(&Drawn { firewall: tailscale, ..Drawn::default() }).await;
 
-    let proxy = json!({ "Mode": "transparent", "TransparentProxy": { "TPROXY": true }, "Config": { "bind_address": "0.0.0.0" } });
+    let proxy = json!({ "Mode": "transparent", "LocalServicePort": 5000, "TransparentProxy": { "TPROXY": true }, "Config": { "bind_address": "0.0.0.0" } });
     host.agent
-        .register(&json!({ "Name": "one", "Port": 5000, "Connect": { "SidecarService": { "Proxy": proxy } } }))
+        .register(&json!({ "Name": "one", "Port": 5001, "Connect": { "SidecarService": { "Proxy": proxy } } }))
         .await;
     let line =
         format!("/run/host/weft connect proxy --sidecar-for one --state-dir= --http-addr {}", host.agent.address());

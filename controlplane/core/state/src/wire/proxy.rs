@@ -29,7 +29,7 @@ pub struct ProxyRow<'a> {
     pub destination_service_id: Option<Cow<'a, ServiceId>>,
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     local_service_address: &'a str,
-    #[serde(skip_serializing_if = "is_zero", skip_deserializing)]
+    #[serde(skip_serializing_if = "is_zero")]
     pub local_service_port: u16,
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     local_service_socket_path: &'a str,
