@@ -237,25 +237,43 @@ async fn a_machine_of_version_0_3_works_after_the_upgrade() {
     assert_eq!(host.shell("nft list tables").await.unwrap(), "table inet host\n");
 }
 
-/// A new cgroup below that of the test, which is removed with its processes when this is dropped.
-struct Cgroup(String);
+/// The directory of a new slice with one unit. It is removed with its processes when this is dropped.
+struct Slice(String);
 
-impl Cgroup {
-    async fn create(host: &Host, name: &str) -> Self {
-        let mount = "$(findmnt -nft cgroup2 -o target)$(sed -n s/^0:://p /proc/self/cgroup)";
-        let create = format!("dir=$(mktemp -dp {mount}) && mkdir $dir/{name} && printf $dir/{name}");
-        Self(host.shell(&create).await.unwrap())
+impl Slice {
+    async fn create(host: &Host, unit: &str) -> Self {
+        let create = "dir=$(mktemp -d --suffix .slice -p $(findmnt -nft cgroup2 -o target))";
+        Self(host.shell(&format!("{create} && mkdir $dir/{unit} && printf $dir")).await.unwrap())
     }
 }
 
-impl Drop for Cgroup {
+impl Drop for Slice {
     fn drop(&mut self) {
-        let dir = &self.0;
-        let remove = format!(
-            "echo 1 >{dir}/cgroup.kill; for _ in $(seq 50); do rmdir {dir} $(dirname {dir}) && break; sleep 0.1; done"
-        );
-        let _ = command("sh -c").arg(remove).output();
+        let remove = "echo 1 >$0/cgroup.kill; for _ in $(seq 50); do find $0 -type d -delete && break; sleep 0.1; done";
+        let _ = command("sh -c").args([remove, self.0.as_str()]).output();
     }
+}
+
+#[tokio::test]
+#[ignore = "creates cgroups"]
+async fn verify_dials_from_the_cgroup_of_an_owner() {
+    if !in_own_network() {
+        return;
+    }
+    let host = Host::start(&Drawn::default()).await;
+    let Slice(dir) = &Slice::create(&host, "api.service").await;
+    let (_, name) = dir.rsplit_once('/').unwrap();
+    fs::write(format!("{dir}/api.service/cgroup.procs"), host.applications["api"].id().to_string()).unwrap();
+    host.shell(&format!(r#"sed -i 's/users = ."2002"./slice = "{name}"/' /etc/weft-transparent.hcl"#)).await.unwrap();
+    host.weft("transparent enable").await.unwrap();
+    until_printed(&host, "weft verify db", "✓ reachable  api → db").await;
+
+    let path = dir.strip_prefix("/sys/fs/cgroup/").unwrap();
+    load(&firewall(&[("output", &format!(r#"tcp dport 5000 socket cgroupv2 level 2 "{path}/api.service" drop"#))]));
+    until_printed(&host, "weft verify db", "✕ reachable  api → db").await;
+
+    // A running unit would create the slice again.
+    host.weft("transparent disable").await.unwrap();
 }
 
 #[tokio::test]
@@ -265,7 +283,8 @@ async fn a_restart_stops_the_envoys_that_version_0_3_leaves_behind() {
         return;
     }
     let host = Host::start(&Drawn { has_envoy: true, ..Drawn::default() }).await;
-    let Cgroup(unit) = &Cgroup::create(&host, "weft-transparent.service").await;
+    let Slice(dir) = &Slice::create(&host, "weft-transparent.service").await;
+    let unit = format!("{dir}/weft-transparent.service");
     host.shell(&format!("sed -i '/runs && return/a echo 0 >{unit}/cgroup.procs' /run/host/systemctl")).await.unwrap();
     enable_with_version_0_3(&host).await;
     let members = || fs::read_to_string(format!("{unit}/cgroup.procs")).unwrap();
