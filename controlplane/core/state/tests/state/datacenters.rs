@@ -8,7 +8,7 @@ use uuid::Uuid;
 use weft_model::acl::{AclOp, Policy, Role, SecretHash, Token, TokenForm};
 use weft_model::config_entry::{InlineCertificate, ServiceDefaults};
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant, OTHERS_MAX, OtherDatacenter, WanServer};
-use weft_model::feature::SEALED_ENTRIES;
+use weft_model::feature::{SEALED_ENTRIES, SINGLE_SIGN_ON};
 use weft_model::replication::{Change, Feed, Listing, Origin, Replication, Row};
 use weft_model::{ApplyError, Command, Datacenter, Timestamp, Topic};
 use weft_state::{State, reconcile};
@@ -124,6 +124,23 @@ pub(crate) fn token(number: u8, local: bool) -> Command {
 fn defaults(name: &str) -> Command {
     let entry = ServiceDefaults { name: name.into(), protocol: "http".into(), ..ServiceDefaults::default() };
     Command::ConfigUpsert { entry: Box::new(entry.into()), cas: None }
+}
+
+#[test]
+fn the_copy_of_a_token_has_its_person_only_if_all_servers_can_store_it() {
+    let mut primary = member("dc1");
+    primary.run(Command::Level(SINGLE_SIGN_ON)).unwrap();
+    let accessor = Uuid::from_u128(0x1000);
+    let token = Box::new(Token { accessor, person: "dana".into(), ..Token::default() });
+    primary.run(Command::Acl(Box::new(AclOp::TokenSet { token, form: TokenForm::Create }))).unwrap();
+
+    for (level, person) in [(SINGLE_SIGN_ON - 1, ""), (SINGLE_SIGN_ON, "dana")] {
+        let mut secondary = member("dc2");
+        secondary.run(Command::Level(level)).unwrap();
+        let copy = replicate(&secondary, primary_feed(), primary.state.primary_changes(&State::default()));
+        secondary.run(copy).unwrap();
+        assert_eq!(secondary.view().token(accessor).unwrap().value.person, person);
+    }
 }
 
 #[test]

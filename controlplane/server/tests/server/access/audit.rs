@@ -120,7 +120,9 @@ async fn records_name_objects_and_results_and_no_secret() {
     let client = Client::of(&agent);
 
     let secret = token(&client, json!({"AccessorID": ACCESSOR, "Policies": [{"Name": "global-management"}]})).await;
-    let query = as_root(&client, "POST", "/v1/query", &json!({"Name": "q", "Token": secret, "Service": {"Service": "db"}})).await;
+    let query =
+        as_root(&client, "POST", "/v1/query", &json!({"Name": "q", "Token": secret, "Service": {"Service": "db"}}))
+            .await;
     let query = query["ID"].as_str().unwrap();
     for (verb, path, body) in [
         ("PUT", "/v1/kv/app/a?cas=9".to_owned(), "hunter2"),
