@@ -8,7 +8,7 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::future::BoxFuture;
-use http::header::{AGE, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{AGE, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use weft_codec::{Encode, json};
@@ -286,7 +286,8 @@ impl EncodedAnswer {
 
 impl From<ApiError> for Answer {
     fn from(refusal: ApiError) -> Self {
-        Self::text(shortened(refusal.text.clone())).code(refusal.code()).failing(refusal)
+        let answer = Self::text(shortened(refusal.text.clone())).code(refusal.code()).failing(refusal);
+        if answer.status == StatusCode::TOO_MANY_REQUESTS { answer.number(RETRY_AFTER, 1) } else { answer }
     }
 }
 

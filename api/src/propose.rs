@@ -12,7 +12,7 @@ use weft_state::ProposeError;
 
 use crate::call::ApiCall;
 use crate::error::ApiError;
-use crate::{datacenter, side_effects, write_notices, written_policy};
+use crate::{datacenter, rate_limit, side_effects, write_notices, written_policy};
 
 impl ApiCall {
     /// Proposes a command as [`ApiCall::propose`] does, but at most once per `request_id`. Only for handlers that build
@@ -31,6 +31,7 @@ impl ApiCall {
         self.trail.proposing(&command);
         // Check that this datacenter may write the command, and encrypt the secrets in it.
         let command = self.prepare(command)?;
+        let turn = rate_limit::turn(self).await?;
         if let Some(usage) = self.host.admission.quota.admit(&self.host.store, &command).await? {
             let warning = format!("{} % of limits.state_max_bytes are in use", usage.percent());
             self.notices.note(Notice::new("the quota of the state", warning));
@@ -55,6 +56,7 @@ impl ApiCall {
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
         // This rejects a command that breaks an invariant, unless `?override` names that invariant.
         let result = self.propose_proven(command, self.overrides()?).await;
+        drop(turn);
         self.host.metrics.write(area, begun.elapsed());
         if let (Some(span), Ok((index, _))) = (span, &result) {
             span.applied(*index);

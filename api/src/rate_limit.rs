@@ -1,19 +1,23 @@
 //! Applies `limits.request_limits` to a request, before its body is read or the leader is asked.
 
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use http::StatusCode;
 use http::header::RETRY_AFTER;
+use tokio::sync::OwnedSemaphorePermit;
 use weft_host::Host;
 use weft_host::access::BearerName;
 use weft_host::admission::{Client, Excess, Mode, Operation};
 use weft_host::forwarded::Caller;
 use weft_model::ErrorCode;
 use weft_model::acl::Token;
+use weft_model::secret::Secret;
 
 use crate::answer::Answer;
+use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::Query;
 use crate::route::{Access, Options, Route, Verb};
@@ -34,7 +38,8 @@ pub(crate) fn exceeded(host: &Host, route: &Route, query: &Query, request: &Requ
     let declared = request.body().size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok());
     let body_bytes = declared.unwrap_or(body_max).min(body_max);
 
-    let client = client(host, query, request);
+    let address = request.extensions().get::<Caller>().map(|caller| caller.0);
+    let client = client(host, &access::of_request(query, request.headers()), address);
     let excess = host.admission.rates.admit(client, operation(route), body_bytes, Instant::now()).err()?;
     host.metrics.excess(&excess);
     (excess.mode == Mode::Enforcing).then_some(excess)
@@ -51,16 +56,27 @@ pub(crate) async fn refusal(excess: Excess, content: Body) -> Answer {
         .number(RETRY_AFTER, excess.retry_after.as_secs() + 1)
 }
 
+/// Waits for the earlier writes of the request's client.
+pub(crate) async fn turn(call: &ApiCall) -> Result<Option<OwnedSemaphorePermit>, ApiError> {
+    let rates = &call.host.admission.rates;
+    if !rates.is_on() {
+        return Ok(None);
+    }
+
+    let turn = Box::pin(rates.turn(client(&call.host, &call.token, call.caller), call.body.len())).await;
+    turn.map_err(|backlog| ApiError::new(StatusCode::TOO_MANY_REQUESTS, backlog.to_string()))
+}
+
 /// An invented token gets no budget of its own.
-fn client(host: &Host, query: &Query, request: &Request) -> Client {
+fn client(host: &Host, token: &Secret, address: Option<IpAddr>) -> Client {
     if host.access.enabled()
-        && let Ok(bearer) = host.access.bearer(&access::of_request(query, request.headers()), &host.store.current())
+        && let Ok(bearer) = host.access.bearer(token, &host.store.current())
         && let BearerName::Token(accessor) = bearer.name
         && accessor != Token::ANONYMOUS
     {
         return Client::Token(accessor);
     }
-    request.extensions().get::<Caller>().map_or(Client::Local, |caller| Client::Address(caller.0))
+    address.map_or(Client::Local, Client::Address)
 }
 
 fn operation(route: &Route) -> Operation {

@@ -7,7 +7,7 @@ mod quota;
 mod rates;
 
 pub use quota::{Quota, QuotaExceeded};
-pub use rates::{Client, Excess, Mode, Operation, RateLimiter, RateLimits, Rates};
+pub use rates::{Backlog, Client, Excess, Mode, Operation, RateLimiter, RateLimits, Rates};
 
 /// The limits of one server. By default there are none.
 #[derive(Default)]

@@ -5,9 +5,12 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 use uuid::Uuid;
 use weft_base::recent::Recent;
 
@@ -17,6 +20,10 @@ const CLIENT_BURST: Duration = Duration::from_secs(2);
 
 /// For its client, a write counts once more for each of these parts of its body.
 const WRITE_BYTES: usize = 8 * 1024;
+
+/// How many writes of one client can be on their way through the log, counted in the same way.
+const IN_FLIGHT_MAX: u32 = 64;
+const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The longest time for which one request can use up a budget.
 const COST_MAX: Duration = Duration::from_secs(3600);
@@ -78,6 +85,11 @@ pub struct Excess {
     pub retry_after: Duration,
 }
 
+/// A write has waited too long for the earlier ones of its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("too many writes of this token are waiting for the log: try again later")]
+pub struct Backlog;
+
 /// The budgets of a server.
 #[derive(Default)]
 pub struct RateLimiter(Mutex<Budgets>);
@@ -86,6 +98,7 @@ pub struct RateLimiter(Mutex<Budgets>);
 struct Budgets {
     limits: RateLimits,
     used_until: Recent<Budget, Instant, BUDGETS_MAX>,
+    in_flight: Recent<Client, Arc<Semaphore>, BUDGETS_MAX>,
     logged_at: Option<Instant>,
 }
 
@@ -125,9 +138,32 @@ impl RateLimiter {
         }
         outcome
     }
+
+    /// Waits until few enough writes of a client are in flight. If the log is slower than the client's rate, its writes
+    /// then queue here, and not in front of everybody else's. The caller keeps the permit during its proposal.
+    ///
+    /// # Errors
+    /// The wait has taken too long.
+    pub async fn turn(&self, client: Client, body_bytes: usize) -> Result<Option<OwnedSemaphorePermit>, Backlog> {
+        let in_flight = self.0.lock().in_flight_of(client);
+        let Some(in_flight) = in_flight else { return Ok(None) };
+
+        let permit = in_flight.acquire_many_owned(write_weight(body_bytes).min(IN_FLIGHT_MAX));
+        timeout(TURN_WAIT_MAX, permit).await.map(Result::ok).map_err(|_| Backlog)
+    }
 }
 
 impl Budgets {
+    fn in_flight_of(&mut self, client: Client) -> Option<Arc<Semaphore>> {
+        if self.limits.mode != Mode::Enforcing || self.limits.client.write.is_none() {
+            return None;
+        }
+        if self.in_flight.get(&client).is_none() {
+            self.in_flight.insert(client, Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize)));
+        }
+        self.in_flight.get(&client).cloned()
+    }
+
     fn spend(&mut self, client: Client, operation: Operation, body_bytes: usize, now: Instant) -> Result<(), Excess> {
         let limits = self.limits;
         let (client_rate, server_rate) = match operation {
@@ -136,7 +172,7 @@ impl Budgets {
             Operation::Write => (limits.client.write, limits.server.write),
         };
         let is_write = operation == Operation::Write;
-        let weight = if is_write { u32::try_from(1 + body_bytes / WRITE_BYTES).unwrap_or(u32::MAX) } else { 1 };
+        let weight = if is_write { write_weight(body_bytes) } else { 1 };
 
         let of_client = Budget { client: Some(client), is_write };
         let of_server = Budget { client: None, is_write };
@@ -161,6 +197,10 @@ impl Budgets {
             }
         }
     }
+}
+
+fn write_weight(body_bytes: usize) -> u32 {
+    u32::try_from(1 + body_bytes / WRITE_BYTES).unwrap_or(u32::MAX)
 }
 
 fn cost(requests: u32, rate: f64) -> Duration {
@@ -207,6 +247,8 @@ impl fmt::Display for Excess {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     fn limiter(server: f64, client: f64) -> RateLimiter {
@@ -245,6 +287,18 @@ mod tests {
         let excess = limiter.admit(token(1), Operation::Write, 0, now).unwrap_err();
         assert_eq!((excess.limit_type(), excess.retry_after), ("token/write", Duration::from_millis(4500)));
         assert_eq!(limiter.admit(token(1), Operation::Write, 0, now + Duration::from_secs(5)), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn large_writes_wait_only_for_those_of_their_own_client() {
+        let limiter = limiter(100.0, 10.0);
+        let has_turn = |client| limiter.turn(client, 1 << 20).now_or_never().is_some();
+
+        let first = limiter.turn(token(1), 1 << 20).await.unwrap();
+        assert!(!has_turn(token(1)));
+        assert!(has_turn(token(2)));
+        drop(first);
+        assert!(has_turn(token(1)));
     }
 
     #[test]
