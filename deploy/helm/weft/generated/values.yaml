@@ -42,6 +42,15 @@ server:
   serverCert:
     secretName: any
   exposeGossipAndRPCPorts: switch
+  limits:
+    recommended: any
+    requestLimits:
+      mode: any
+      readRate: any
+      writeRate: any
+      tokenReadRate: any
+      tokenWriteRate: any
+    stateMaxBytes: any
   extraConfig: any
   extraVolumes: any
   disruptionBudget:

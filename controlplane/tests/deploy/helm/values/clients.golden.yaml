@@ -180,7 +180,8 @@ data:
         "replicas": 3
       },
       "switches": {
-        "kubeconfigAccess": false
+        "kubeconfigAccess": false,
+        "server.limits.recommended": false
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -527,7 +528,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"e1cfd3879ab8196cda683ef9ebcef28ad7b5367c7ea07c2bbeb0e0cb51cb4b5b"}
+      annotations: {"weft.internal/digest":"aae92202d2a5d459cb9a21b0bd409a2c0b78eabae209eeee0cb2bc4f4929d26d"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

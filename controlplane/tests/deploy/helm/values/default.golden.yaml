@@ -131,7 +131,8 @@ data:
         "replicas": 3
       },
       "switches": {
-        "kubeconfigAccess": false
+        "kubeconfigAccess": false,
+        "server.limits.recommended": false
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -382,7 +383,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"53d9d44a969d8073b5bb7175d3c969d3849336c1a377c2e99ff33024fc4c909d"}
+      annotations: {"weft.internal/digest":"0c20be90cca6d54ad942843dbc873d72fb9ec3fbdf26486e9fbb9b6373ad4c47"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

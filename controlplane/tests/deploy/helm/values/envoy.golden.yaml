@@ -135,7 +135,8 @@ data:
         "replicas": 3
       },
       "switches": {
-        "kubeconfigAccess": false
+        "kubeconfigAccess": false,
+        "server.limits.recommended": false
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -456,7 +457,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"1c8866a241130df95e846e4ffd45c0f5f52ce443584fafbe092dfecfb7f79177"}
+      annotations: {"weft.internal/digest":"8daf30bd9c873468dd40b9de5291f0bf06e0fb40ad0501b5636783acb3b05e95"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

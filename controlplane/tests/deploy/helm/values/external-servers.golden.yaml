@@ -109,7 +109,8 @@ data:
       },
       "switches": {
         "allowByDefault": false,
-        "kubeconfigAccess": false
+        "kubeconfigAccess": false,
+        "server.limits.recommended": false
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -220,7 +221,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"077cec462d1e2804881ceb4e242ba2c6d1a0620d084e82ff8fab45a89a7f31e5"}
+      annotations: {"weft.internal/digest":"545c453dfcb162689ccccf6f8e5a95d1bf843883d4bb09a99ccba635a8253961"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

@@ -90,7 +90,8 @@ data:
         "replicas": 1
       },
       "switches": {
-        "kubeconfigAccess": false
+        "kubeconfigAccess": false,
+        "server.limits.recommended": true
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -133,6 +134,15 @@ data:
       "client_addr": "0.0.0.0",
       "datacenter": "dc1",
       "domain": "consul",
+      "limits": {
+        "request_limits": {
+          "mode": "enforcing",
+          "token_read_rate": -1,
+          "token_write_rate": 1000,
+          "write_rate": 5000
+        },
+        "state_max_bytes": 536870912
+      },
       "log_level": "info",
       "ports": {
         "grpc": 8502,
@@ -263,7 +273,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"39e21099cc2c12bd07635d28ad41973a13eb727ff23565729245e3de9be1d2ff"}
+      annotations: {"weft.internal/digest":"23bf0550478528bccd50e7b0e06af9b3e1487bfa765a0118ad936e7abe255a2d"}
     spec:
       serviceAccountName: mesh-controller
       enableServiceLinks: false
@@ -329,7 +339,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: server
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"a0b13e5313e9ac025bf9664591394e8114fee8bdcfb205feb24227e7bb1bd809"}
+      annotations: {"weft.internal/digest":"aa79614d6c6f031f028e2e599efe3173fa4d5929bbef817cb43054170d9b030c"}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -131,7 +131,8 @@ data:
         "replicas": 5
       },
       "switches": {
-        "kubeconfigAccess": false
+        "kubeconfigAccess": false,
+        "server.limits.recommended": false
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -391,7 +392,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"34c871d4675d5812dd46a3cc3c1e3e595b229a96f30b6c25679273c67d16d3f1"}
+      annotations: {"weft.internal/digest":"9a86f38ac64e99cb37ec2b17752dead84f232c04c04220559e96c9209bea311c"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

@@ -146,7 +146,8 @@ data:
         "allowByDefault": false,
         "apiGateway.managedGatewayClass.program": "weft",
         "kubeconfigAccess": false,
-        "meshGateway.program": "weft"
+        "meshGateway.program": "weft",
+        "server.limits.recommended": false
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -419,7 +420,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"e7f05700095336e5d7fafec43c01a1893e6a866737301c5bd9d0e545a7a948d1"}
+      annotations: {"weft.internal/digest":"19cb5528bc0f620697fbc4ab92f1bffe17f1d61906526373cc3249335dd73678"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

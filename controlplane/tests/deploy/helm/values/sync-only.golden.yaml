@@ -131,7 +131,8 @@ data:
         "replicas": 3
       },
       "switches": {
-        "kubeconfigAccess": false
+        "kubeconfigAccess": false,
+        "server.limits.recommended": false
       },
       "sync": {
         "addsNamespaceSuffix": false,
@@ -382,7 +383,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"dfb031361b7b54a74ea8b53bc5be3b63c91dc203af2b967cab41760f38614b4a"}
+      annotations: {"weft.internal/digest":"b6ea730442e1b1d9d75e679836f0bcca5a9769c446ae94ec32f84e8ab504d6e7"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false
