@@ -219,8 +219,9 @@ fn calls_to_an_address_are_counted_for_their_named_port() {
             [entry("service-defaults", "db", json!({ "Protocol": "tcp" })), register("db", "10.0.0.2", &fields)];
         let state = setup.into_iter().fold(mesh(1, true), run);
         let names_port = |form, port: u16| {
-            let chain = chains(&state, form, None).remove(&(IpAddr::from([10, 5, 0, 5]), port));
-            let Some(TransparentChain::Passthrough(to)) = &chain else { panic!("{chain:?}") };
+            let address = IpAddr::from([10, 5, 0, 5]);
+            let chain = chains(&state, form, Some(&Asked::from([address]))).remove(&(address, port));
+            let Some(TransparentChain::Passthrough(to)) = &chain else { panic!("{sidecar}: {chain:?}") };
             weft_mesh::names::passthrough(to, "a.consul").contains("~_rest.db.")
         };
 
