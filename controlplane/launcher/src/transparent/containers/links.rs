@@ -9,7 +9,7 @@ use nix::net::if_::{Interface, if_nameindex};
 use rustix::net::netlink::{self, SocketAddrNetlink};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType};
 use serde::Deserialize;
-use tokio::io::unix::AsyncFd;
+use tokio::net::UdpSocket;
 use weft_client::failure::{Context, Failure};
 
 use crate::transparent::namespace::Namespace;
@@ -55,25 +55,21 @@ pub(super) fn leading_to(netns: &Path) -> Result<Links, Failure> {
     Ok(rows.iter().filter(|row| !row.ifname.starts_with("weftprobe")).filter_map(|row| row.link_index).collect())
 }
 
-/// Tells when a link of the host changes.
-pub(super) struct LinkChanges(AsyncFd<OwnedFd>);
+/// Tells when a link of the host changes. To tokio, a netlink socket is like any other socket for datagrams.
+pub(super) struct LinkChanges(UdpSocket);
 
 impl LinkChanges {
     pub(super) fn subscribe() -> io::Result<Self> {
         let socket = netlink_socket(None)?;
         rustix::net::bind(&socket, &SocketAddrNetlink::new(0, RTMGRP_LINK))?;
-        Ok(Self(AsyncFd::new(socket)?))
+        Ok(Self(UdpSocket::from_std(socket.into())?))
     }
 
     /// Returns when the host's links are not the `known` ones.
     pub(super) async fn differ_from(&self, known: &Links) -> Result<(), Failure> {
         while of_host()? == *known {
-            let mut ready = self.0.readable().await.context("cannot watch the network interfaces")?;
-            // The content does not matter, and neither do lost messages.
-            while let Ok(_) | Err(rustix::io::Errno::NOBUFS) =
-                rustix::net::recv(self.0.get_ref(), &mut [0_u8; 16][..], RecvFlags::empty())
-            {}
-            ready.clear_ready();
+            // The content does not matter, and an error means that messages were lost.
+            let _ = self.0.recv(&mut [0; 16]).await;
         }
         Ok(())
     }

@@ -303,7 +303,7 @@ impl Machine {
             match results.get(id) {
                 Some(Ok(())) => instance.was_registered = true,
                 Some(Err(error)) => {
-                    drop(problems.insert(format!("{name}: {}", error.lines().next().unwrap_or_default())))
+                    problems.insert(format!("{name}: {}", error.lines().next().unwrap_or_default()));
                 }
                 None => {}
             }
