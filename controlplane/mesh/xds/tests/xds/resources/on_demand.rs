@@ -252,6 +252,26 @@ fn a_registration_neither_opens_nor_closes_the_address_of_another_service() {
     assert_eq!(*own, TransparentChain::Passthrough(Passthrough::Loopback(80)));
 }
 
+#[test]
+fn an_isolated_sidecar_shares_no_plan_with_another_instance() {
+    let sidecar = json!({ "Meta": { "weft-isolated": "true" } });
+    let redirect = json!({ "Redirect": { "Service": "db", "Namespace": "bank" } });
+    let setup = [
+        register("s0", "10.0.0.1", &json!({ "ID": "isolated", "Connect": { "SidecarService": sidecar } })),
+        register("bank/db", "10.0.0.2", &json!({})),
+        entry("service-resolver", "s1", redirect),
+        intend("default/s0", "bank/db", "deny"),
+    ];
+    let state = setup.into_iter().fold(mesh(2, true), |state, command| step(&state, state.index() + 1, command).0);
+
+    let live = shared(Allow);
+    let asked = Asked::from([virtual_ip(&state, "s1")]);
+    let [open, isolated] = ["s0", "isolated"].map(|id| compiled(&live, &state, (id, FORMS[0]), &asked));
+    let endpoints = weft_model::Topic::Connect("bank/db".into());
+    assert!(open.topics().iter().any(|topic| *topic == endpoints));
+    assert!(isolated.resources() == compiled(&shared(Allow), &state, ("isolated", FORMS[0]), &asked).resources());
+}
+
 pub(super) fn mesh(services: usize, is_new: bool) -> State {
     let ca = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(authority::fixed()) };
     let level = Command::Level(Release::V0_2.level());
