@@ -55,6 +55,12 @@ impl ClosedPorts {
         weft_tasks::spawn_in(&mut tasks, report(client, pending));
         Self { local: BTreeMap::new(), in_mesh, corrections, _tasks: tasks }
     }
+
+    /// The closed ports of a sidecar, as its metadata should show them.
+    pub(super) fn listed(&self, id: &str) -> String {
+        let ports: Vec<_> = self.local.get(id).into_iter().flatten().map(u16::to_string).collect();
+        ports.join(",")
+    }
 }
 
 impl Machine {
@@ -103,11 +109,9 @@ impl Machine {
 
     /// Corrects the metadata of the sidecars whose closed ports have changed.
     pub(super) fn report_closed_ports(&self) {
-        let local = &self.closed_ports.local;
         let mut corrections = Vec::new();
-        for sidecar in &self.state.registered.sidecars {
-            let ports: Vec<_> = local.get(&sidecar.id).into_iter().flatten().map(u16::to_string).collect();
-            let ports = ports.join(",");
+        for sidecar in self.state.registered.sidecars.iter().filter(|sidecar| !sidecar.is_container) {
+            let ports = self.closed_ports.listed(&sidecar.id);
             if ports != sidecar.reported_closed_ports {
                 corrections.push(Correction { id: sidecar.id.clone(), service: sidecar.service.clone(), ports });
             }

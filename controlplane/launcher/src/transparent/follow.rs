@@ -59,6 +59,11 @@ impl Follower {
         self.outside_denied.borrow().clone()
     }
 
+    /// The fault that a sidecar's metadata should show.
+    pub(super) fn fault(&self, id: &str) -> Option<MachineFault> {
+        self.report.borrow().get(id).copied()
+    }
+
     /// Sets the faults that the sidecars' metadata should show.
     pub(super) fn report(&self, report: Report) {
         self.report.send_replace(report);
@@ -117,7 +122,7 @@ async fn sync_sidecars(
         // The reported value is taken out, so that it does not become part of the machine's state.
         let reported = sidecar.reported.take();
         let wanted = report.get(&sidecar.id).map(|fault| fault.as_str());
-        if sidecar.is_transparent() && reported.as_deref() != wanted {
+        if sidecar.is_transparent() && !sidecar.is_container && reported.as_deref() != wanted {
             outdated.push(sidecar.clone());
         }
     }

@@ -191,7 +191,8 @@ impl Instance {
         }
     }
 
-    pub(super) fn definition(&self, sidecar_id: &str) -> ServiceDefinition {
+    /// `reports` is further metadata for the sidecar.
+    pub(super) fn definition(&self, sidecar_id: &str, reports: Meta) -> ServiceDefinition {
         let id = namespace::split(instance_id(sidecar_id)).1.to_owned();
         let (default, public_port) = self.default_port().unwrap_or((0, FIRST_LISTENER));
         let named = |port: u16, number: u16| ServicePort {
@@ -207,6 +208,7 @@ impl Instance {
 
         let meta = Meta::from([(CONTAINER_META.to_owned(), self.name.clone())]);
         let mut sidecar_meta = meta.clone();
+        sidecar_meta.extend(reports);
         places.write(&mut sidecar_meta);
         sidecar_meta.insert(STABLE_PORTS_META.to_owned(), "true".to_owned());
         if self.ports.is_empty() || self.is_one_off {

@@ -30,6 +30,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use weft_client::Client;
 use weft_client::failure::Failure;
+use weft_model::catalog::Meta;
+use weft_model::registration::transparent::{CLOSED_PORTS_META, RULES_META};
 use weft_nftables::Script;
 
 use super::namespace::Namespace;
@@ -219,7 +221,6 @@ impl Machine {
 
             let mut sidecar = instance.sidecar(id);
             if let Some(listed) = self.containers.listed.iter().find(|listed| listed.id == *id) {
-                sidecar.reported_closed_ports.clone_from(&listed.reported_closed_ports);
                 sidecar.exposed_ports.clone_from(&listed.exposed_ports);
             }
             self.state.registered.sidecars.push(sidecar);
@@ -315,7 +316,17 @@ impl Machine {
                 problems
                     .insert(format!("{name}: its proxy needs port {port} for the agent; give the agent another one"));
             }
-            orders.wanted.insert(id.clone(), Wanted { definition: instance.definition(id), health: instance.health() });
+
+            // Other sidecars get these keys by a patch, which could undo a concurrent registration.
+            let fault = self.follower.fault(id).map(|fault| fault.as_str().to_owned()).unwrap_or_default();
+            let mut reports = Meta::from([
+                (RULES_META.to_owned(), fault),
+                (CLOSED_PORTS_META.to_owned(), self.closed_ports.listed(id)),
+            ]);
+            reports.retain(|_, value| !value.is_empty());
+            orders
+                .wanted
+                .insert(id.clone(), Wanted { definition: instance.definition(id, reports), health: instance.health() });
         }
 
         let obsolete = self.containers.listed.iter().filter(|listed| !instances.contains_key(&listed.id));

@@ -18,7 +18,7 @@ use weft_model::registration::ServiceDefinition;
 use super::instance::instance_id;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How often an unchanged check is updated. This also notices that the agent has lost an instance.
+/// How often an unchanged instance is compared with the agent's, and its check is updated.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// What the agent should have, by the ID of the sidecar.
@@ -98,7 +98,7 @@ async fn send(client: &Client, id: &str, wanted: &Wanted, is_registered: bool) -
     let client = client.clone().with_service_tokens().await?.for_service(wanted.definition.name.as_str())?;
     let (status, output) = wanted.health;
 
-    if !is_registered {
+    if !is_registered || is_outdated(&client, id, &wanted.definition).await {
         let mut definition = wanted.definition.clone();
         if let Some(check) = &mut definition.check {
             status.as_str().clone_into(&mut check.status);
@@ -111,6 +111,15 @@ async fn send(client: &Client, id: &str, wanted: &Wanted, is_registered: bool) -
     let request = request.json(json!({"Status": status.as_str(), "Output": output}));
     request.timeout(TIMEOUT).send().await.context("cannot report its health")?;
     Ok(())
+}
+
+/// Whether the agent has lost a sidecar or has an earlier version of it, as after a restore.
+async fn is_outdated(client: &Client, id: &str, definition: &ServiceDefinition) -> bool {
+    let request = client.get(format!("/v1/agent/service/{}", encode_segment(id))).timeout(TIMEOUT);
+    let Ok(registered) = request.fetch().await else { return true };
+
+    let sidecar = definition.connect.iter().filter_map(|connect| connect.sidecar_service.as_deref());
+    sidecar.flat_map(|sidecar| &sidecar.meta).any(|(key, value)| registered["Meta"][key] != *value)
 }
 
 /// Deregisters the sidecar of a container, and its instance.

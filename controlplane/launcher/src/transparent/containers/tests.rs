@@ -115,7 +115,7 @@ fn the_ports_follow_the_sockets_and_reach_the_servers() {
     assert_eq!(instance.ports, [(80, 15180), (880, 15181)]);
 
     let node = Node { name: "n1".into(), ..Node::default() };
-    let services = instance.definition(API).into_registration(&node, (1, 2), true).unwrap().services;
+    let services = instance.definition(API, BTreeMap::new()).into_registration(&node, (1, 2), true).unwrap().services;
     assert_eq!((services[0].service.port, services[1].service.id.as_str()), (8081, API));
     assert_eq!(ContainerPlaces::of(&services[1].service), Some(instance.places()));
 }

@@ -116,6 +116,10 @@ pub(super) fn add(plan: &mut Plan, view: &StateView<'_>, service: &Service, prox
     if let Some(fault) = MachineFault::of(service).map(MachineFault::description) {
         plan.notices.push(Notice { is_advisory: true, ..Notice::new(format!("machine of {}", service.id), fault) });
     }
+    // A container that listens nowhere is no mistake.
+    if service.is_container() && proxy.local_service_port == 0 {
+        return;
+    }
     add_listener(plan, view, service, proxy, listeners, "");
     for port in service.ports.iter().filter(|port| !port.default) {
         add_listener(plan, view, service, proxy, listeners, &port.name);
