@@ -86,6 +86,10 @@ prints 'weft machine grant app-1' on app-1 sh -ec "$(printed 'weft transparent')
 admin "$(printed 'weft machine grant')"
 on app-1 sh -ec "$(printed 'weft transparent')" | sed 's/^/    /'
 fails stranger 8082
+admin 'weft intention create job team-a/blog' >/dev/null
+on app-1 sh -c 'echo blog.virtual.team-a.ns.consul >/srv/address'
+next_call job@a-1 >/dev/null
+until_ok prints 200 next_call job@a-1
 pids | diff "$work/pids" -
 prints 'nothing to add' on app-1 weft transparent plan --skip exporter
 say "a further service needs one grant, and no restart"

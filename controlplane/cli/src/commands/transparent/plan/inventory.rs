@@ -29,8 +29,11 @@ pub(super) async fn collect(registered: Vec<RegisteredService>, flags: &Containe
         eprintln!("Warning: {}", output::printable(note));
     }
 
+    let mut others = programs::listening();
+    others.retain(|program| program.name.as_deref() != Some("weft") && program.user != settings.proxy_user);
+
     Ok(Inventory {
-        programs: programs::listening(),
+        programs: others,
         containers: survey.containers.iter().map(|container| describe(container, &settings, flags)).collect(),
         registered,
         settings,

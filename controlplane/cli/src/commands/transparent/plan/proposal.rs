@@ -16,11 +16,12 @@ use crate::output;
 const ENGINES: [&str; 6] = ["docker-proxy", "dockerd", "containerd", "conmon", "rootlessport", "aardvark-dns"];
 
 /// The programs without which nobody could repair the machine.
-const ESSENTIAL: [&str; 5] = ["sshd", "dropbear", "systemd-resolve", "tailscaled", "weft"];
+const ESSENTIAL: [&str; 4] = ["sshd", "dropbear", "systemd-resolve", "tailscaled"];
 
 /// What runs on a machine, and what is configured already.
 #[derive(Default)]
 pub(super) struct Inventory {
+    /// All but weft and its proxies.
     pub(super) programs: Vec<Program>,
     pub(super) containers: Vec<FoundContainer>,
     pub(super) registered: Vec<RegisteredService>,
@@ -151,7 +152,7 @@ impl Proposal {
         if ENGINES.contains(&program_name) {
             return Err("part of the container engine".to_owned());
         }
-        if ESSENTIAL.contains(&program_name) || program.user == inventory.settings.proxy_user {
+        if ESSENTIAL.contains(&program_name) {
             return Err("part of the system".to_owned());
         }
 
