@@ -121,7 +121,7 @@ impl Watch {
         acks: &BTreeMap<u64, (u64, u64)>,
     ) -> Option<Finding> {
         let above = wait.index.max(wait.asked);
-        self.goes_below(wait)
+        self.goes_below(run, wait)
             .or_else(|| differs(wait, states))
             .or_else(|| stale(wait, states, acks, above))
             .or_else(|| self.missed_change(run, wait, states, acks, above))
@@ -129,9 +129,10 @@ impl Watch {
     }
 
     /// Finds a response whose index is too low. An index below the requested one is allowed only for stale queries to a
-    /// server that is behind, after the whole wait time.
-    fn goes_below(&self, wait: &Wait<'_>) -> Option<Finding> {
-        let waited = wait.op.end_ns().saturating_sub(wait.op.invoke_ns) >= wait.wait_ns;
+    /// server that is behind, after the whole wait time or when that server shuts down.
+    fn goes_below(&self, run: &RunData, wait: &Wait<'_>) -> Option<Finding> {
+        let waited = wait.op.end_ns().saturating_sub(wait.op.invoke_ns) >= wait.wait_ns
+            || is_shutting_down(run, &wait.op.server, wait.op.end_ns());
         let below = wait.index == 0 || (wait.index < wait.asked && !(wait.stale && waited));
         below.then(|| wait.finding("index-below-asked", "the index is below the requested one".to_owned(), None))
     }
@@ -225,6 +226,13 @@ const REQUESTS: usize = 3;
 /// The time within which a change must end a blocking query is extended by at most this multiple of the duration of the
 /// slowest other request.
 const SLOWEST_FACTOR: u64 = 4;
+
+/// Whether a server was in an orderly shutdown, in which it answers its blocking queries as after their timeout.
+fn is_shutting_down(run: &RunData, server: &str, at: u64) -> bool {
+    const SHUTDOWN_NS: u64 = 5_000_000_000;
+    let mut orderly = run.exits.iter().filter(|exit| exit.server == server && exit.expected && exit.code == Some(0));
+    orderly.any(|exit| (at..=at.saturating_add(SHUTDOWN_NS)).contains(&exit.ns))
+}
 
 /// Whether a fault between `from` and `to` targeted this server (or no particular server), or so many others at once
 /// that there was no quorum.

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::check::testing::{Script, anomalies};
+use crate::history::Exit;
 use crate::history::{FaultRecord, OpResult, Sample};
 
 const SECOND: u64 = 1_000_000_000;
@@ -68,6 +69,18 @@ fn an_index_below_the_requested_one_is_found() {
     // A stale query to a server that is behind may return a lower index after the whole wait.
     let run = wait_as("stale", 12 * SECOND, 72 * SECOND, 30, 20, json!({"w": ["2", 20]}));
     assert_eq!(check(&run), Verdict::True);
+}
+
+#[test]
+fn only_an_orderly_shutdown_may_end_a_stale_query_early() {
+    let mut run = wait_as("stale", 22 * SECOND, 23 * SECOND, 30, 20, json!({"w": ["2", 20]}));
+    for (server, code, second, passes) in
+        [("s1", Some(0), 24, true), ("s2", Some(0), 24, false), ("s1", None, 24, false), ("s1", Some(0), 40, false)]
+    {
+        run.exits =
+            vec![Exit { ns: second * SECOND, server: server.to_owned(), code, expected: true, ..Exit::default() }];
+        assert_eq!(check(&run) == Verdict::True, passes);
+    }
 }
 
 #[test]
