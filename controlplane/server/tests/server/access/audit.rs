@@ -130,7 +130,6 @@ async fn records_name_objects_and_results_and_no_secret() {
         ("GET", "/v1/kv/unrecorded?raw".to_owned(), ""),
         ("PUT", "/v1/txn?note=unrecorded".to_owned(), r#"[{"KV": {"Verb": "get-tree", "Key": "a"}}]"#),
         ("PUT", "/v1/acl/token?".to_owned(), r#"{"Local": "hunter2"}"#),
-        ("GET", format!("/v1/acl/token/{ACCESSOR}?"), ""),
         ("DELETE", format!("/v1/acl/token/{secret}?"), ""),
         ("GET", format!("/v1/query/{query}?"), ""),
         ("GET", "/v1/agent/connect/ca/leaf/web?".to_owned(), ""),
@@ -138,6 +137,7 @@ async fn records_name_objects_and_results_and_no_secret() {
     ] {
         client.call(verb, &format!("{path}&token={secret}"), body).await;
     }
+    client.get(&format!("/v1/acl/token/{ACCESSOR}?token={ROOT}")).await;
     client.begin("GET", &format!("/v1/snapshot?token={secret}")).await;
     client.call("PUT", "/v1/txn", r#"[{"KV": {"Verb": "delete", "Key": "a"}}]"#).await;
     for _ in 0..25 {
