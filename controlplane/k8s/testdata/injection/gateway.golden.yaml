@@ -124,6 +124,63 @@ spec:
       mountPath: /weft
     - name: weft-account
       mountPath: /weft-account
+  - name: weft-prober
+    image: registry.example/weft:0.1.0
+    command:
+    - weft
+    args:
+    - k8s
+    - prober
+    terminationMessagePolicy: FallbackToLogsOnError
+    securityContext:
+      runAsUser: 5995
+      runAsGroup: 5995
+      runAsNonRoot: true
+      readOnlyRootFilesystem: true
+      allowPrivilegeEscalation: false
+      capabilities:
+        drop:
+        - ALL
+      seccompProfile:
+        type: RuntimeDefault
+    env:
+    - name: POD_NAME
+      valueFrom:
+        fieldRef:
+          fieldPath: metadata.name
+    - name: POD_NAMESPACE
+      valueFrom:
+        fieldRef:
+          fieldPath: metadata.namespace
+    - name: NODE_NAME
+      valueFrom:
+        fieldRef:
+          fieldPath: spec.nodeName
+    - name: CONNECT_PROXY_ID
+      value: $(POD_NAMESPACE).$(POD_NAME)_proxy
+    - name: CONNECT_NODE_NAME
+      value: k8s-node-$(NODE_NAME)
+    - name: WEFT_HTTP_ADDR
+      value: https://weft-api.weft.svc:8501
+    - name: WEFT_GRPC_ADDR
+      value: https://weft-api.weft.svc:8503
+    - name: WEFT_HTTP_TOKEN_FILE
+      value: /weft/token
+    - name: WEFT_CACERT
+      value: /weft/ca.pem
+    - name: WEFT_TLS_SERVER_NAME
+      value: server.dc1.consul
+    restartPolicy: Always
+    resources:
+      limits:
+        memory: 150Mi
+      requests:
+        cpu: 10m
+        memory: 25Mi
+    volumeMounts:
+    - name: weft
+      mountPath: /weft
+      readOnly: true
   volumes:
   - name: weft
     emptyDir:
