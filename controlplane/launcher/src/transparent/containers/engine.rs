@@ -42,8 +42,8 @@ pub struct Container {
     pub labelled_service: Option<String>,
     pub addresses: Vec<BridgeAddress>,
     pub published: Vec<Published>,
-    // Only an inspection fills the other fields.
     pub condition: Condition,
+    // Only an inspection fills the other fields.
     pub pid: u32,
     pub netns: Option<PathBuf>,
     pub exposed_ports: BTreeSet<u16>,
@@ -232,7 +232,11 @@ impl Container {
             labelled_service: labels.get("weft.service").cloned(),
             addresses: summary.network_settings.unwrap_or_default().addresses(),
             published: ports.map(|port| published(&port.ip, port.public_port, port.private_port)).collect(),
-            condition: if summary.state == "running" { Condition::Healthy } else { Condition::Stopped },
+            condition: match summary.state.as_str() {
+                "running" => Condition::Healthy,
+                "paused" => Condition::Paused,
+                _ => Condition::Stopped,
+            },
             unsupported: labels.contains_key("com.docker.swarm.task.id").then_some(Unsupported::Swarm),
             ..Self::default()
         }

@@ -73,6 +73,13 @@ impl Inventory {
             }
         }
 
+        // A container that becomes another service has just lost its link with its former instance.
+        for instance in self.instances.values_mut() {
+            if instance.phase == Phase::MovingIn && instance.links.is_disjoint(&released) {
+                instance.phase = Phase::Held;
+            }
+        }
+
         for listing in listings.values().flatten() {
             let all = listing.others.iter().chain(listing.named.iter().map(|named| &named.container));
             all.filter(|container| container.is_running()).for_each(|container| self.yield_places_to(container));

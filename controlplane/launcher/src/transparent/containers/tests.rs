@@ -104,6 +104,18 @@ fn a_running_container_moves_in_and_a_restarted_one_is_held() {
 }
 
 #[test]
+fn a_container_is_held_while_it_becomes_another_service() {
+    let mut inventory = Inventory { released: Some([1].into()), ..held() };
+    let settings = Settings::parse(br#"compose "shop" { prefix = "team/" }"#).unwrap();
+    let listings = Listings::from([("docker".to_owned(), Ok(listing(&[1], vec![named(1)])))]);
+    inventory.apply(&settings, &listings, &[1].into());
+
+    let phases: Vec<_> = inventory.instances.values().map(|instance| instance.phase).collect();
+    assert_eq!(phases, [Phase::Stopped, Phase::Held]);
+    assert_eq!(inventory.released, Some(Links::new()));
+}
+
+#[test]
 fn the_ports_follow_the_sockets_and_reach_the_servers() {
     let mut instance = held().instances.remove(API).unwrap();
     assert_eq!(instance.ports, [(80, 15180), (90, 15190)]);
