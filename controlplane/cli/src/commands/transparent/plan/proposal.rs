@@ -78,6 +78,13 @@ impl Proposal {
         let mut proposal = Self { owners, ..Self::default() };
 
         for container in &inventory.containers {
+            // A container that listens in the host's network is proposed like a process.
+            if container.obstacle.is_some()
+                && inventory.programs.iter().any(|program| container.cgroup.as_ref() == Some(&program.cgroup))
+            {
+                continue;
+            }
+
             let outcome = describe(proposal.add_container(container, inventory, selection));
             let project = container.project.as_ref().map(|project| format!("Compose project {project}"));
             let place = format!("container {}", container.name);
