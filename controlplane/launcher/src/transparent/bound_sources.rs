@@ -1,5 +1,5 @@
-//! Finds the open connections whose source address an application has chosen, and Envoy would replace. Envoy could keep it only
-//! with `CAP_NET_ADMIN`, with which a proxy could rewrite the machine's rules.
+//! Finds the open connections whose source address an application has chosen, and Envoy replaces. Envoy keeps only the
+//! addresses that the agent reports, and only in calls that it does not balance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -58,12 +58,10 @@ fn bound(state: &State, sockets: &[TcpSocket]) -> Vec<TcpSocket> {
     calls.values().copied().filter(is_lost).collect()
 }
 
+/// On the host, only a redirected connection shows whether Envoy keeps its source.
 fn is_call_of(state: &State, sidecar: &Sidecar, call: &TcpSocket, sockets: &[TcpSocket]) -> bool {
-    let mut users = state.settings.owner(&sidecar.service).into_iter().flat_map(|owner| &owner.users);
     let is_other_end =
         |socket: &TcpSocket| socket.remote == call.local && Some(socket.local.port()) == sidecar.outbound_port;
 
-    state.netns(sidecar).is_some()
-        || users.any(|name| state.users.ids.get(name) == Some(&call.user))
-        || sockets.iter().any(is_other_end)
+    state.netns(sidecar).is_some() || sockets.iter().any(is_other_end)
 }

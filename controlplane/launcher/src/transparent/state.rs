@@ -102,8 +102,8 @@ impl State {
             warnings.push(warning.to_owned());
         }
         if self.settings.proxy == ProxyProgram::Envoy && self.has_choice_of_source() {
-            let warning = "this machine has several addresses, and Envoy does not keep the source address that a program \
-                           binds: if a called host depends on it, add that host to excluded_networks, or set proxy = \"weft\"";
+            let warning = "this machine has several addresses: if a program binds the advertised one or calls a virtual address, \
+                           Envoy does not keep its source address, unlike proxy = \"weft\"";
             warnings.push(warning.to_owned());
         }
         warnings

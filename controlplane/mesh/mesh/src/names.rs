@@ -47,7 +47,24 @@ pub fn passthrough(to: &Passthrough, trust_domain: &str) -> String {
         Passthrough::Requests(to) => of_instance(&to.target, &format!("{:?} {}", to.protocol, to.listener)),
         Passthrough::Loopback(port) => format!("loopback-{port}"),
         Passthrough::Nowhere => "no-destination".to_owned(),
+        Passthrough::Bound(source, to) => {
+            let name = format!("{}-from-{source}", passthrough(to, trust_domain));
+            match to.target() {
+                Some(target) => of_instance(target, &name),
+                None => name,
+            }
+        }
     }
+}
+
+/// Stands for the default filter chain of a transparent proxy, which has no name, in [`bound_chain`].
+pub const DEFAULT_CHAIN: &str = "outside?default";
+pub(crate) const SOURCE_PARAMETER: &str = "&source=";
+
+/// The name of a filter chain's copy that connects from this address.
+#[must_use]
+pub fn bound_chain(chain: &str, source: std::net::IpAddr) -> String {
+    format!("{chain}{SOURCE_PARAMETER}{source}")
 }
 
 /// The header of a refusal that names its rule.

@@ -16,7 +16,7 @@ use weft_state::StateView;
 use weft_state::revoked::Holders;
 
 use crate::authz::{Authorization, Principal};
-use crate::plan::{GatewayPart, Inbound, Passthrough, TrustBundle};
+use crate::plan::{GatewayPart, Inbound, TrustBundle};
 use crate::trust::Trust;
 use crate::{Mesh, Notice, Part};
 
@@ -277,9 +277,5 @@ impl RootsWithRevoked {
 /// The target whose certificates the cluster of a part verifies.
 fn called_by(part: &Part) -> Option<&Target> {
     let Part::Passthrough(to) = part else { return part.cluster().map(|cluster| &cluster.id.target) };
-    match to {
-        Passthrough::Instance(target) | Passthrough::Sidecar(target, _) => Some(target),
-        Passthrough::Requests(requests) => Some(&requests.target),
-        Passthrough::Anywhere | Passthrough::Loopback(_) | Passthrough::Nowhere => None,
-    }
+    to.target()
 }

@@ -94,31 +94,27 @@ async fn redirect_traffic_keeps_the_firewall() {
 
 #[tokio::test]
 #[ignore = "starts Envoys, and waits for the unit's report"]
-async fn envoy_replaces_no_bound_source_in_silence() {
+async fn envoy_keeps_a_bound_source_or_reports_its_loss() {
     if !in_own_network() {
         return;
     }
     let host = Host::start(&Drawn { has_envoy: true, floating_address: Some("10.79.0.100"), ..Drawn::default() }).await;
-    let connect = async |source: &str| {
-        let script = format!(
-            "import socket, time; held = socket.create_connection(('10.79.0.2', 7000), 9, ('{source}', 0)); time.sleep(300)"
-        );
-        let mut python = command(&format!("{} /usr/bin/python3 -S -c", as_user(2001)));
-        let process = Process::start("bound", python.arg(script), host.scratch.path());
-        until_printed(&host, &format!("ss -tn state established src {source}"), ":7000").await;
-        process
-    };
-    let loss = "it calls 10.79.0.2:7000 from 10.79.0.100";
-
-    let _usual = connect("10.79.0.1").await;
-    let bound = connect("10.79.0.100").await;
-    let refusal = host.weft("transparent enable").await.unwrap_err();
-    assert!(refusal.contains(loss), "{refusal}");
-    drop(bound);
+    host.agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "tcp" })).await;
     host.weft("transparent enable").await.unwrap();
+    for (way, result) in [
+        ("10.79.0.100,10.79.0.2,7000", "outside sees 10.79.0.100"),
+        (",10.79.0.2,7000", "outside sees 10.79.0.1"),
+        ("10.79.0.100,10.78.0.1,8080", "api sees 10.79.0.100"),
+        (",10.78.0.1,8080", "api sees 10.78.0.1"),
+    ] {
+        until_result(&as_user(2001), way, result).await;
+    }
 
-    let _bound = connect("10.79.0.100").await;
-    until_printed(&host, "weft transparent status", loss).await;
+    // The advertised address has no chains of its own.
+    let script = "import socket, time; held = socket.create_connection(('10.79.0.2', 7000), 9, ('10.78.0.1', 0)); time.sleep(300)";
+    let mut python = command(&format!("{} /usr/bin/python3 -S -c", as_user(2001)));
+    let _bound = Process::start("bound", python.arg(script), host.scratch.path());
+    until_printed(&host, "weft transparent status", "it calls 10.79.0.2:7000 from 10.78.0.1").await;
     // A change of the ruleset makes the unit look before its minute is over.
     load(&firewall(&[]));
     until_printed(&host, "weft lint", "binds a source address").await;

@@ -8,6 +8,7 @@
 
 pub(crate) mod application;
 mod authorizer;
+mod bound_sources;
 mod callout;
 mod claims;
 mod closed_ports;

@@ -148,6 +148,6 @@ impl TransparentListener {
         let chain = |name: &String| Some((name.clone(), self.chains.get(name)?.clone()));
         let chains = address_chains.chain(host_chains).filter_map(chain).collect();
 
-        Self { bind: self.bind.clone(), outside, coverage, chains, addresses, hosts, ..*self }
+        Self { bind: self.bind.clone(), outside, coverage, chains, addresses, hosts, sources: BTreeSet::new(), ..*self }
     }
 }

@@ -23,7 +23,7 @@ use weft_state::{MeshDestination, Sidecar, StateView};
 
 use super::instances::{InstanceRequests, is_dialed_directly, may_have_direct_calls};
 use super::on_demand::{self, Asked, Coverage};
-use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, destinations, outbound};
+use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, bound_sources, destinations, outbound};
 use crate::address::Bind;
 use crate::call::CHAIN_KINDS;
 use crate::destination_sample::COMPLETE_MAX;
@@ -55,6 +55,8 @@ pub struct TransparentListener {
     pub hosts: BTreeMap<u16, CalledHosts>,
     /// The rules for all other connections.
     pub outside: Arc<Rules>,
+    /// The source addresses for which a filter chain may have [a copy](names::bound_chain).
+    pub sources: BTreeSet<IpAddr>,
 }
 
 /// A filter chain of a transparent proxy's listener.
@@ -68,6 +70,8 @@ pub enum TransparentChain {
     Outside {
         is_allowed: bool,
     },
+    /// Forwards such connections from this source address.
+    OutsideFrom(IpAddr),
     /// Closes connections that no intention allows, and reports them.
     DeniedConnections,
     /// Answers requests with status 403 and the name of this rule, and reports them.
@@ -100,6 +104,8 @@ pub enum Passthrough {
     Loopback(u16),
     /// The connections are closed.
     Nowhere,
+    /// One of the others, from this source address.
+    Bound(IpAddr, Box<Self>),
 }
 
 /// The names of the filter chains for the ports of an address.
@@ -159,6 +165,7 @@ pub(super) fn add(plan: &mut Plan, context: SidecarContext<'_>, asked: Option<&A
         form: listeners.form,
         coverage: Coverage::All,
         hosts: BTreeMap::new(),
+        sources: BTreeSet::new(),
         chains: BTreeMap::new(),
         addresses: BTreeMap::new(),
         outside: Arc::new(outside::rules(&mesh.outside(view).value, view, mesh.default_policy(view), &plan.service)),
@@ -189,6 +196,7 @@ pub(super) fn add(plan: &mut Plan, context: SidecarContext<'_>, asked: Option<&A
 
     listener.add_services(plan, context, &services);
     destinations::add(&mut listener, plan, context);
+    bound_sources::add(&mut listener, plan, context, services.are_all);
     add_passthrough_parts(plan, &listener);
 
     let Some(asked) = asked else {
@@ -215,6 +223,7 @@ fn add_passthrough_parts(plan: &mut Plan, listener: &TransparentListener) {
         let part = match chain {
             TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => Part::Passthrough(to.clone()),
             TransparentChain::Outside { is_allowed } => Part::Passthrough(Passthrough::outside(*is_allowed)),
+            TransparentChain::OutsideFrom(source) => Part::Passthrough(Passthrough::Anywhere.bound_to(*source)),
             TransparentChain::DeniedConnections => Part::Passthrough(Passthrough::Nowhere),
             TransparentChain::DeniedRequests(rule) => Part::DeniedRoutes(Arc::clone(rule)),
             TransparentChain::Upstream(_) => continue,
@@ -361,6 +370,27 @@ impl Passthrough {
     #[must_use]
     pub const fn outside(is_allowed: bool) -> Self {
         if is_allowed { Self::Anywhere } else { Self::Nowhere }
+    }
+
+    #[must_use]
+    pub fn bound_to(self, source: IpAddr) -> Self {
+        Self::Bound(source, Box::new(self))
+    }
+
+    /// The destination without a source address.
+    #[must_use]
+    pub fn unbound(&self) -> &Self {
+        if let Self::Bound(_, to) = self { to } else { self }
+    }
+
+    /// The service of the called instance.
+    pub(crate) fn target(&self) -> Option<&Target> {
+        match self {
+            Self::Instance(target) | Self::Sidecar(target, _) => Some(target),
+            Self::Requests(requests) => Some(&requests.target),
+            Self::Bound(_, to) => to.target(),
+            Self::Anywhere | Self::Loopback(_) | Self::Nowhere => None,
+        }
     }
 }
 

@@ -48,7 +48,7 @@ impl Plan {
                     listener.upstreams.values().map(|(_, outbound)| planned(outbound, name.clone(), Vec::new())),
                 );
             } else if let Part::Transparent(listener) = part {
-                for chain in listener.chains.values() {
+                for (_, chain) in listener.chains.iter().filter(|(name, _)| !name.contains(names::SOURCE_PARAMETER)) {
                     let TransparentChain::Upstream(outbound) = chain else { continue };
                     let ips = addresses(listener, &outbound.name);
                     upstreams.push(planned(outbound, names::transparent_listener(&listener.bind), ips));

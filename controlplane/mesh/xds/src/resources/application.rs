@@ -90,7 +90,7 @@ fn to_caller(cluster: Cluster, own: Option<IpAddr>, port: u16) -> Cluster {
     }
 }
 
-fn bound(source: IpAddr, options: &[((i64, i64), u8)]) -> BindConfig {
+pub(super) fn bound(source: IpAddr, options: &[((i64, i64), u8)]) -> BindConfig {
     let port_specifier = Some(socket_address::PortSpecifier::PortValue(0));
     // Without the last option, each connection would keep a port for itself until a minute after its end.
     let options = options.iter().copied().chain([(IP_BIND_ADDRESS_NO_PORT, 1)]).map(|((level, name), value)| {

@@ -32,7 +32,7 @@ use weft_proto::google::protobuf::{Duration, Struct, UInt64Value, Value, value};
 use weft_proto::{Any, PINGS_METADATA, any};
 
 use super::common::{ads, boolean, http1_protocol_options, local_address, millis, uint};
-use super::{endpoint, tls};
+use super::{application, endpoint, tls};
 use crate::set::Resource;
 
 /// The connections to the local application. Many applications close connections that were idle for some seconds; a
@@ -189,7 +189,13 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
         ..Cluster::default()
     };
 
+    if let Passthrough::Bound(source, unbound) = to {
+        cluster.upstream_bind_config = Some(application::bound(*source, &[]));
+        cluster.alt_stat_name = names::passthrough(unbound, trust_domain);
+    }
+
     // Choose the endpoint: the address that the application has called, a fixed one, or none.
+    let to = to.unbound();
     match to {
         Passthrough::Anywhere | Passthrough::Instance(_) => {
             cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into()));
@@ -206,7 +212,7 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
             cluster.load_assignment = Some(endpoint::single(&name, ([127, 0, 0, 1], *port).into()));
         }
         // A cluster without endpoints closes its connections.
-        Passthrough::Nowhere => {
+        Passthrough::Nowhere | Passthrough::Bound(..) => {
             cluster.load_assignment = Some(ClusterLoadAssignment { cluster_name: name, ..Default::default() });
         }
     }
@@ -215,7 +221,9 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
     let (target, protocol) = match to {
         Passthrough::Instance(target) | Passthrough::Sidecar(target, _) => (target, Protocol::Tcp),
         Passthrough::Requests(to) => (&to.target, to.protocol),
-        Passthrough::Anywhere | Passthrough::Loopback(_) | Passthrough::Nowhere => return Resource::of(&cluster),
+        Passthrough::Anywhere | Passthrough::Loopback(_) | Passthrough::Nowhere | Passthrough::Bound(..) => {
+            return Resource::of(&cluster);
+        }
     };
     let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
     // The called address selects the port.

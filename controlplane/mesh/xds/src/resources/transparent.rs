@@ -11,7 +11,9 @@ use weft_mesh::settings::Settings;
 use weft_names::Network;
 use weft_names::outside::{self, Rules};
 use weft_proto::envoy::core::{Metadata, TrafficDirection};
-use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
+use weft_proto::envoy::extension::network_inputs::{
+    DestinationIpInput, DestinationPortInput, ServerNameInput, SourceIpInput,
+};
 use weft_proto::envoy::kind::Int32Range;
 use weft_proto::envoy::listener::listener_filter_chain_match_predicate::{MatchSet, Rule};
 use weft_proto::envoy::listener::{Filter, FilterChain, Listener, ListenerFilter, ListenerFilterChainMatchPredicate};
@@ -73,6 +75,9 @@ fn chain_filters(chain: &TransparentChain, form: ListenerForm, trust_domain: &st
         TransparentChain::Outside { is_allowed } => {
             vec![filter::outside(&Passthrough::outside(*is_allowed), form, settings)]
         }
+        TransparentChain::OutsideFrom(source) => {
+            vec![filter::outside(&Passthrough::Anywhere.bound_to(*source), form, settings)]
+        }
         TransparentChain::DeniedConnections => vec![filter::denied::connections(form, settings)],
         TransparentChain::DeniedRequests(rule) => vec![filter::denied::requests(rule, form, settings)],
         TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => {
@@ -128,7 +133,8 @@ fn by_address(spec: &TransparentListener) -> Matcher {
     let others = |address| by_outside_port(spec, &networks, address);
 
     // Envoy does not return to the outer matcher if an address has chains for other ports.
-    let addresses = spec.addresses.iter().map(|(ip, called)| (ip.to_string(), by_port(called, || others(Some(*ip)))));
+    let addresses =
+        spec.addresses.iter().map(|(ip, called)| (ip.to_string(), by_port(spec, called, || others(Some(*ip)))));
     let of_hosts = others(None).map(Box::new);
     Matcher { matcher_type: tree(&DestinationIpInput::default(), addresses.collect()), on_no_match: of_hosts }
 }
@@ -143,7 +149,7 @@ fn by_outside_port(spec: &TransparentListener, networks: &[NetworkChain], addres
         }
     }
     let mut ports: HashMap<_, _> =
-        rules_by_port.iter().map(|(port, rules)| (port.to_string(), by_network(rules))).collect();
+        rules_by_port.iter().map(|(port, rules)| (port.to_string(), by_network(spec, rules))).collect();
 
     // On a port with host names, these are tried before the networks.
     if address.is_none() || !rules_by_port.is_empty() {
@@ -154,15 +160,16 @@ fn by_outside_port(spec: &TransparentListener, networks: &[NetworkChain], addres
         }
     }
 
-    (!ports.is_empty()).then(|| choice(&DestinationPortInput::default(), ports, None))
+    let others = if address.is_none() { by_source(spec, names::DEFAULT_CHAIN, None) } else { None };
+    if ports.is_empty() { others } else { Some(choice(&DestinationPortInput::default(), ports, others)) }
 }
 
 /// The first of these rules that has the called address. One without a network is the last one, and has all addresses.
-fn by_network(rules: &[(Option<Network>, String)]) -> OnMatch {
+fn by_network(spec: &TransparentListener, rules: &[(Option<Network>, String)]) -> OnMatch {
     let matchers = Vec::from_iter(rules.iter().filter_map(|(network, chain)| {
         Some(FieldMatcher {
             predicate: Some(in_networks([network.as_ref()?], "outside")),
-            on_match: Some(select(chain)),
+            on_match: Some(keeping_source(spec, chain)),
         })
     }));
     let others = rules.last().filter(|(network, _)| network.is_none()).map(|(_, chain)| select(chain));
@@ -179,9 +186,29 @@ fn by_host(hosts: &CalledHosts, others: Option<OnMatch>) -> OnMatch {
     choice(&ServerNameInput::default(), names, hosts.http.as_deref().map(select).or(others))
 }
 
-fn by_port(called: &CalledAddress, others: impl FnOnce() -> Option<OnMatch>) -> OnMatch {
-    let ports = called.by_port.iter().map(|(port, chain)| (port.to_string(), select(chain))).collect();
-    choice(&DestinationPortInput::default(), ports, called.others.as_deref().map(select).or_else(others))
+fn by_port(spec: &TransparentListener, called: &CalledAddress, others: impl FnOnce() -> Option<OnMatch>) -> OnMatch {
+    let ports = called.by_port.iter().map(|(port, chain)| (port.to_string(), keeping_source(spec, chain))).collect();
+    choice(
+        &DestinationPortInput::default(),
+        ports,
+        called.others.as_deref().map(|chain| keeping_source(spec, chain)).or_else(others),
+    )
+}
+
+/// Selects a chain, or its copy for the source address of the connection.
+fn keeping_source(spec: &TransparentListener, chain: &str) -> OnMatch {
+    by_source(spec, chain, Some(select(chain))).unwrap_or_default()
+}
+
+fn by_source(spec: &TransparentListener, chain: &str, others: Option<OnMatch>) -> Option<OnMatch> {
+    let mut copies = HashMap::new();
+    for &source in &spec.sources {
+        let copy = names::bound_chain(chain, source);
+        if spec.chains.contains_key(&copy) {
+            copies.insert(source.to_string(), select(&copy));
+        }
+    }
+    if copies.is_empty() { others } else { Some(choice(&SourceIpInput::default(), copies, others)) }
 }
 
 /// Chooses by the value of an input. Other values select `others`.

@@ -183,7 +183,7 @@ pub(super) fn passthrough(cluster: &str, settings: &Settings) -> Filter {
 pub(super) fn outside(to: &Passthrough, form: ListenerForm, settings: &Settings) -> Filter {
     let mut proxy = tcp_proxy::passthrough(&weft_mesh::names::passthrough(to, ""), settings);
     if form != ListenerForm::BuiltInProxy && form.reports_plain_callers() {
-        proxy = agent_log::with_outside(proxy, *to == Passthrough::Anywhere);
+        proxy = agent_log::with_outside(proxy, *to.unbound() == Passthrough::Anywhere);
     }
     network(tcp_proxy::NAME, weft_proto::any(&proxy))
 }
