@@ -88,8 +88,13 @@ async fn redirect_traffic_keeps_the_firewall() {
     .await;
 
     load(&firewall(&[("output", "meta skuid 2001 tcp dport 7000 drop")]));
-    let refusal = host.weft(REDIRECT).await.unwrap_err();
-    assert!(refusal.contains("chain output: meta skuid 2001 tcp dport 7000 drop"), "{refusal}");
+    let warning = host.weft(REDIRECT).await.unwrap();
+    assert!(warning.contains("chain output: meta skuid 2001 tcp dport 7000 drop"), "{warning}");
+
+    load(&firewall(&rules));
+    super::remove_from_kernel(&host, "dup").await;
+    let warning = host.weft(REDIRECT).await.unwrap();
+    assert!(warning.contains("so callers bypass this rule"), "{warning}");
 }
 
 #[tokio::test]

@@ -81,7 +81,7 @@ pub(crate) struct RedirectTraffic {
     /// Refuse the outgoing packets that the proxy does not see: UDP except DNS, and IPv6 unless it is redirected
     #[arg(long)]
     refuse_unproxied: bool,
-    /// Redirect connections even if they then bypass the firewall's rules for the application's ports and users
+    /// Do not read the firewall; connections may then bypass its rules for the application's ports and users
     #[arg(long)]
     firewall_sees_sidecars: bool,
     /// Network namespace in which to write the rules
@@ -99,7 +99,7 @@ pub(crate) struct RedirectTraffic {
 
 impl RedirectTraffic {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let redirection = if self.remove { None } else { Some(self.keeping_firewall(self.redirection(env).await?)?) };
+        let redirection = if self.remove { None } else { Some(self.keeping_firewall(self.redirection(env).await?)) };
         let script = match &redirection {
             Some(redirection) => redirection.script(),
             None => nftables::removal(self.refuse_ipv6),
@@ -115,36 +115,37 @@ impl RedirectTraffic {
         Ok(DONE)
     }
 
-    /// Adapts a redirection to the firewall, or fails if a rule would lose its effect.
-    fn keeping_firewall(&self, redirection: Redirection) -> Result<Redirection, Failure> {
+    /// Adapts a redirection to the firewall, and names the rules that lose their effect. It never fails: a boot script would then
+    /// leave the application without any protection.
+    fn keeping_firewall(&self, redirection: Redirection) -> Redirection {
         if self.firewall_sees_sidecars {
-            return Ok(redirection);
+            return redirection;
         }
 
-        let bypassed = match BypassedRules::find(&redirection, self.netns.as_deref()) {
-            Ok(bypassed) => bypassed,
+        let bypassed = BypassedRules::find(&redirection, self.netns.as_deref()).unwrap_or_else(|error| {
             // Printing needs no privileges.
-            Err(_) if self.print => BypassedRules::default(),
-            Err(error) => {
-                features::require(&[])?;
-                return Err(Failure::new(format!(
-                    "{error}\nTo redirect without this check, give --firewall-sees-sidecars."
-                )));
+            if !self.print {
+                eprintln!("Warning: redirected connections may bypass the firewall: {error}");
             }
-        };
-
+            BypassedRules::default()
+        });
         if let Some(rule) = bypassed.outbound {
-            return Err(Failure::new(format!(
-                "the proxy would lead a user's connections around this rule of the firewall, so nothing was changed:\n  {rule}\n\
-                 Apply the rule to the proxy's user too, use `weft transparent enable`, or accept this with --firewall-sees-sidecars."
-            )));
-        }
-        if let Some(rule) = &bypassed.inbound {
             eprintln!(
-                "Note: callers of the application's ports have to pass the firewall there, including this rule:\n  {rule}"
+                "Warning: the proxy leads a user's connections around this rule of the firewall:\n  {rule}\n\
+                 Apply the rule to the proxy's user too, or use `weft transparent enable`."
             );
         }
-        Ok(Redirection { asks_firewall: bypassed.inbound.is_some(), ..redirection })
+        let Some(rule) = bypassed.inbound else { return redirection };
+
+        let asking = Redirection { asks_firewall: true, ..redirection };
+        if let Err(error) = features::require(&asking.features()) {
+            eprintln!("Warning: {error}, so callers bypass this rule of the firewall:\n  {rule}");
+            return Redirection { asks_firewall: false, ..asking };
+        }
+        eprintln!(
+            "Note: callers of the application's ports have to pass the firewall there, including this rule:\n  {rule}"
+        );
+        asking
     }
 
     /// Removes the tables of an earlier run that the `current` redirection, if any, has not replaced.
