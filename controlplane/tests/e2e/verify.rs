@@ -43,7 +43,9 @@ async fn probes_leave_no_trace_and_name_the_broken_hop(calling: ProxyKind, calle
     for protocol in ["tcp", "http"] {
         let defaults = json!({ "Kind": "service-defaults", "Name": "api", "Protocol": protocol });
         agent.write_config(&defaults).await;
-        assert_eq!(until_found(&agent, 0, "and its application").await["From"], "web");
+        let result = until_found(&agent, 0, "and its application").await;
+        assert_eq!(result["From"], "web");
+        assert_eq!(result.to_string().contains("not tested: TLS with Envoy"), !matches!(called, ProxyKind::Own));
     }
     assert_eq!(application.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
     assert_eq!(web.sum_of_stats("^cluster.api.*upstream_cx_total$").await, 0);

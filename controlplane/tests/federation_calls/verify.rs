@@ -21,10 +21,10 @@ async fn a_failure_between_datacenters_names_its_hop() {
     dc2.start_gateway("");
     dc1.start_caller("web", ProxyKind::Own, &[Upstream::new("db", Protocol::Tcp, "dc2", "")]).await;
 
-    for (mode, text) in [("none", "db in dc2\n"), ("remote", "db in dc2\n"), ("local", "db in dc2 through")] {
+    for (mode, text) in [("none", "db in dc2 ("), ("remote", "db in dc2 ("), ("local", "db in dc2 through")] {
         dc1.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": mode}})).await;
         until_printed(&dc1, "verify db --handshakes", 0, text).await;
-        until_printed(&dc1, "verify db", 3, "which is Envoy").await;
+        until_printed(&dc1, "verify db", 3, "which is Envoy\n  Add --handshakes").await;
     }
 
     let as_json = "verify db --format json";

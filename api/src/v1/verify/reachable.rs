@@ -100,7 +100,21 @@ impl<'a> Tracer<'a> {
         };
 
         self.check_caller(path).await.map_err(|problem| problem.at(Hop::Caller))?;
-        Ok(format!("{caller} reaches {reached}"))
+        Ok(format!("{caller} reaches {reached}{}", self.untested(path).await?))
+    }
+
+    /// Names what a real call needs beyond what the probes have shown.
+    async fn untested(&self, path: &Path) -> Result<String, Problem> {
+        let mut untested = Vec::new();
+        if let Next::Sidecar { instance, .. } = &path.next
+            && self.allow_handshake(&instance.proxy).is_err()
+        {
+            untested.push("TLS with Envoy, which needs --handshakes");
+        }
+        if !self.probers.check_end(&path.caller).await?.has_machine {
+            untested.push("firewall rules for the calling user");
+        }
+        Ok(if untested.is_empty() { String::new() } else { format!(" (not tested: {})", untested.join("; ")) })
     }
 
     /// Checks that calls get from the application into its proxy, and leave it with a certificate.
