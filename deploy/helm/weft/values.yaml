@@ -228,6 +228,9 @@ connectInject:
   # Takes the protocol of a Service port from a name such as http or grpc-web. null means true if the installation began
   # with version 0.3 or later.
   protocolsFromPortNames: null
+  # Gives each pod with Envoy the container weft-prober, which "weft verify" needs. null means true if the installation
+  # began with version 0.4 or later.
+  verifyEnvoy: null
   # Lets the viewers of a namespace read its services with their kubeconfig, and its editors tap them. null means true if
   # the installation began with version 0.3 or later. With "helm template", null means false.
   kubeconfigAccess: null

@@ -117,7 +117,7 @@ impl Probers {
             )),
             None => Err(Problem::unknown(
                 format!("{id} runs no probes"),
-                "Start it with `weft connect proxy` or `weft connect envoy` of version 0.4 or later, and upgrade its agent. Restart a pod that is older",
+                "Start it with `weft connect proxy` or `weft connect envoy` of version 0.4 or later, and upgrade its agent. Restart a pod that is older; with Envoy, first set connectInject.verifyEnvoy",
             )),
         }
     }

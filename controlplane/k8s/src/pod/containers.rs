@@ -13,7 +13,7 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 use weft_model::GoDuration;
 use weft_model::names::namespace;
-use weft_model::settings::{GATEWAY_PROGRAM, ProxyProgram};
+use weft_model::settings::{GATEWAY_PROGRAM, ProxyProgram, VERIFY_ENVOY};
 
 use super::annotations::{self, Annotations, expected};
 use super::{ADMIN_PORT, LOGIN_CONTAINER, PROXY_CONTAINER, READY_PORT, REDIRECT_CONTAINER, Workload, manifest};
@@ -173,7 +173,7 @@ impl Containers<'_> {
 
     /// The containers that run beside the application. The built-in proxy is also the prober.
     pub(super) fn sidecars(&self, probes: &[Probe]) -> Result<Vec<Value>, String> {
-        let mut sidecars = Vec::from_iter(self.prober());
+        let mut sidecars = Vec::from_iter(self.prober(probes));
         sidecars.push(self.sidecar()?);
         if !probes.is_empty() {
             // Kubernetes expands `$(NAME)` in the value of a variable.
@@ -184,8 +184,8 @@ impl Containers<'_> {
     }
 
     /// The container beside Envoy that runs the probes of the kubelet and of `weft verify`.
-    pub(super) fn prober(&self) -> Option<Value> {
-        if self.program == Program::Weft {
+    pub(super) fn prober(&self, probes: &[Probe]) -> Option<Value> {
+        if self.program == Program::Weft || (probes.is_empty() && !self.settings.get(&VERIFY_ENVOY)) {
             return None;
         }
 

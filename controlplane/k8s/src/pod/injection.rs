@@ -241,7 +241,7 @@ impl Injector<'_> {
         if let Some(gateway) = &workload.gateway {
             run_gateway(first_container(&mut self.object.spec)?, containers, gateway)?;
             self.allow_low_ports();
-            added.extend(containers.prober());
+            added.extend(containers.prober(&[]));
         } else {
             added.extend(self.sidecar_containers(containers, workload)?);
             name_upstreams(&mut self.object.spec, workload);

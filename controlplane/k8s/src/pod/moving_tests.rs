@@ -138,3 +138,12 @@ fn a_lost_label_does_not_open_a_closed_namespace() {
     ];
     assert_eq!(found, [None, Some(true), Some(true)]);
 }
+
+#[test]
+fn an_upgrade_adds_no_container_to_a_pod_with_envoy() {
+    for (began, has_prober) in [(Release::V0_3, false), (Release::V0_4, true)] {
+        let pod = annotated(&json!({"weft.internal/proxy": "envoy"}));
+        let pod = admitted(&since(began), &namespace("shop"), pod, false).unwrap();
+        assert_eq!(items(&pod.spec["initContainers"]).iter().any(|added| added["name"] == "weft-prober"), has_prober);
+    }
+}

@@ -100,6 +100,7 @@ connectInject:
   allowPlainText: any
   allowByDefault: any
   protocolsFromPortNames: any
+  verifyEnvoy: any
   kubeconfigAccess: any
   kubeconfigGroup: any
   aggregateRoles: switch

@@ -18,6 +18,7 @@ and the controller decides them by the table in controlplane/core/model/src/sett
   "allowPlainText" $inject.allowPlainText
   "allowByDefault" $inject.allowByDefault
   "protocolsFromPortNames" $inject.protocolsFromPortNames
+  "verifyEnvoy" $inject.verifyEnvoy
   "kubeconfigAccess" $inject.kubeconfigAccess
   "metrics.defaultEnableMerging" $inject.metrics.defaultEnableMerging
 -}}

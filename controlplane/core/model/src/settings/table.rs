@@ -460,6 +460,20 @@ table! {
         protection: None,
     };
 
+    VERIFY_ENVOY: bool = Setting {
+        about: About {
+            key: "connectInject.verifyEnvoy",
+            scope: Scope::Chart,
+            summary: "Each pod with Envoy gets the container weft-prober, which \"weft verify\" needs.",
+            page: "verify.md",
+            adoption: Adoption::Caution("New pods with Envoy have one more container, which counts against quotas."),
+        },
+        first_default: false,
+        later_defaults: &[(Release::V0_4, true)],
+        consul_default: None,
+        protection: None,
+    };
+
     GATEWAY_PROGRAM: ProxyProgram = Setting {
         about: About {
             key: "connectInject.apiGateway.managedGatewayClass.program",

@@ -45,6 +45,7 @@ const RELEASED_DEFAULTS: &str = r#"
     connectInject.consulNamespaces.mirroringK8S false true true true
     connectInject.standardAppProtocol false true true true
     connectInject.protocolsFromPortNames false false true true
+    connectInject.verifyEnvoy false false false true
     connectInject.apiGateway.managedGatewayClass.program "envoy" "envoy" "weft" "weft"
     meshGateway.program "envoy" "envoy" "weft" "weft"
     server.limits.recommended false false false true
@@ -220,6 +221,7 @@ fn adopting_the_values_of_a_chart_opens_nothing() {
         [
             "connectInject.enforceNameOwners",
             "connectInject.protocolsFromPortNames",
+            "connectInject.verifyEnvoy",
             "connectInject.apiGateway.managedGatewayClass.program",
             "meshGateway.program",
             "server.limits.recommended"
