@@ -1,14 +1,21 @@
 #!/usr/bin/env bash
 # Builds release binaries into $CARGO_TARGET_DIR/dist/stripped, without paths of the build machine. The debug
 # information of each binary is in NAME.debug beside it, where debuggers, profilers and panic backtraces look for it.
-# usage: dist.sh NAME...        NAME: weft or weft-bench
+# usage: [WEFT_ARCH=arm64] dist.sh NAME...        NAME: weft or weft-bench. See architecture.sh for cross builds
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
+source scripts/architecture.sh
+
+if [ -n "$cross" ]; then
+    scripts/packages.sh "g++-${processor/_/-}-linux-gnu" qemu-user
+    [ -d "$(rustc --print target-libdir --target "$rust_target")" ] || rustup target add "$rust_target"
+    export "CARGO_TARGET_${processor^^}_UNKNOWN_LINUX_GNU_LINKER=${cross}gcc"
+fi
 
 cargo fetch --locked --quiet
-scripts/rocksdb-compile.sh "$WEFT_COMPILED_ROCKSDB"
-export ROCKSDB_LIB_DIR=$WEFT_COMPILED_ROCKSDB
+export ROCKSDB_LIB_DIR=$WEFT_COMPILED_ROCKSDB${cross:+-$processor}
+scripts/rocksdb-compile.sh "$ROCKSDB_LIB_DIR" "$cross"
 cargo_home=${CARGO_HOME:-$HOME/.cargo}
 places=("$CARGO_TARGET_DIR=/target" "$cargo_home=/cargo" "$PWD=/weft")
 for registry in "$cargo_home"/registry/src/*/; do places+=("${registry%/}=/crates"); done
@@ -19,15 +26,15 @@ export CFLAGS="${places[*]/#/-ffile-prefix-map=}"
 export CXXFLAGS=$CFLAGS
 # mimalloc contains the time of its compilation; a constant time gives every build the same bytes.
 export SOURCE_DATE_EPOCH=0
-CARGO_INCREMENTAL=0 cargo build --profile dist --locked "${@/#/--package=}"
+CARGO_INCREMENTAL=0 cargo build --profile dist --locked ${cross:+--target "$rust_target"} "${@/#/--package=}"
 
-out=$CARGO_TARGET_DIR/dist/stripped
+out=$dist/stripped
 mkdir -p "$out"
 for name in "$@"; do
-    built=$CARGO_TARGET_DIR/dist/$name
+    built=$dist/$name
     [ "$out/$name" -nt "$built" ] && continue
     [[ $(readelf --dynamic "$built") = *BIND_NOW* ]] || { echo "$built: expected full RELRO" >&2; exit 1; }
-    objcopy --only-keep-debug --compress-debug-sections=zlib "$built" "$out/$name.debug"
-    objcopy --strip-all --add-gnu-debuglink="$out/$name.debug" "$built" "$out/$name.new"
+    "${cross}objcopy" --only-keep-debug --compress-debug-sections=zlib "$built" "$out/$name.debug"
+    "${cross}objcopy" --strip-all --add-gnu-debuglink="$out/$name.debug" "$built" "$out/$name.new"
     mv "$out/$name.new" "$out/$name"
 done

@@ -4,16 +4,19 @@
 set -euo pipefail
 binary=$1
 prefix=$2
+source "$(dirname "$0")/env.sh"
+source "$(dirname "$0")/architecture.sh"
+weft() { "${emulator[@]}" "$binary" "$@"; }
 
 made=$(mktemp -d)
 trap 'rm -rf "$made"' EXIT
 share=$made/share
 mkdir -p "$made/bin" "$share/bash-completion/completions" "$share/zsh/site-functions" "$share/fish/vendor_completions.d"
 install -m 755 "$binary" "$made/bin/weft"
-"$binary" completion bash >"$share/bash-completion/completions/weft"
-"$binary" completion zsh >"$share/zsh/site-functions/_weft"
-"$binary" completion fish >"$share/fish/vendor_completions.d/weft.fish"
-"$binary" man "$share/man/man1"
+weft completion bash >"$share/bash-completion/completions/weft"
+weft completion zsh >"$share/zsh/site-functions/_weft"
+weft completion fish >"$share/fish/vendor_completions.d/weft.fish"
+weft man "$share/man/man1"
 "$(dirname "$0")/manual.sh" "$binary" "$share/doc/weft/manual"
 
 as_root=()

@@ -2,9 +2,10 @@
 # Builds librocksdb.a once, outside the clone, from the sources of the pinned librocksdb-sys crate: four translation units
 # instead of 342, in about a fifth of the CPU time of cargo's own build. Packages link it.
 # OUTDIR also gets a static libstdc++, so that the binary runs on systems where libstdc++ is older or missing.
-# usage: rocksdb-compile.sh OUTDIR     prints nothing when OUTDIR is complete
+# usage: rocksdb-compile.sh OUTDIR [PREFIX]     PREFIX: that of a cross compiler. Prints nothing when OUTDIR is complete
 set -euo pipefail
 out=$1
+cross=${2:-}
 units=4
 
 # The linker searches OUTDIR before the system's directories, and takes the first directory with a static or shared
@@ -12,8 +13,8 @@ units=4
 static_libstdcxx() {
     local work=$out.libstdc++
     mkdir -p "$work"
-    cp "$(g++ -print-file-name=libstdc++.a)" "$work/libstdc++.a"
-    gcc -O2 -fPIC -x c -c -o "$work/arc4random.o" - <<'C'
+    cp "$("${cross}g++" -print-file-name=libstdc++.a)" "$work/libstdc++.a"
+    "${cross}gcc" -O2 -fPIC -x c -c -o "$work/arc4random.o" - <<'C'
 #include <stdlib.h>
 #include <unistd.h>
 unsigned arc4random(void) {
@@ -22,7 +23,7 @@ unsigned arc4random(void) {
     return drawn;
 }
 C
-    ar rsD "$work/libstdc++.a" "$work/arc4random.o"
+    "${cross}ar" rsD "$work/libstdc++.a" "$work/arc4random.o"
     mv "$work/libstdc++.a" "$out/libstdc++.a"
     rm -rf "$work"
 }
@@ -57,8 +58,12 @@ flags=(-ffile-prefix-map="$src=/rocksdb" -ffile-prefix-map="$work=/rocksdb"
     -DLZ4=1 -DNDEBUG=1 -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
     -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DROCKSDB_SCHED_GETCPU_PRESENT
     -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)
-[ "$(uname -m)" = x86_64 ] && flags+=(-msse4.2 -mpclmul)
-printf '%s\n' "$work"/unit*.cc | xargs -P "$(nproc)" -I{} g++ "${flags[@]}" -c {} -o {}.o
-ar crsD "$work/librocksdb.a" "$work"/unit*.cc.o
+case $("${cross}g++" -dumpmachine) in
+    x86_64-*) flags+=(-msse4.2 -mpclmul) ;;
+    # RocksDB checks at run time whether the processor has these instructions for checksums.
+    aarch64-*) flags+=(-march=armv8-a+crc+crypto) ;;
+esac
+printf '%s\n' "$work"/unit*.cc | xargs -P "$(nproc)" -I{} "${cross}g++" "${flags[@]}" -c {} -o {}.o
+"${cross}ar" crsD "$work/librocksdb.a" "$work"/unit*.cc.o
 mv "$work/librocksdb.a" "$out/librocksdb.a"
 rm -rf "$work"

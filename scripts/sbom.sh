@@ -4,6 +4,7 @@ set -euo pipefail
 file=$(realpath "$1")
 cd "$(dirname "$0")/.."
 source scripts/env.sh
+source scripts/architecture.sh
 tool=$(scripts/cargo-tool.sh cargo-cyclonedx)
 
 # cargo-cyclonedx writes files beside each Cargo.toml, so it runs in a copy of the sources.
@@ -12,9 +13,9 @@ trap 'rm -rf "$copy"' EXIT
 git archive HEAD | tar -x -C "$copy"
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 (cd "$copy" && "$tool" cyclonedx --quiet --format json --describe binaries --manifest-path controlplane/cli/Cargo.toml \
-    --target "$(rustc -vV | sed -n 's/^host: //p')")
+    --target "$rust_target")
 # The SBOM lists RocksDB, lz4 and aws-lc as crates. libstdc++ and the web UI's libraries belong to no crate.
-python3 - "$copy/controlplane/cli/weft_bin.cdx.json" "$(g++ -dumpfullversion)" >"$file" <<'PYTHON'
+python3 - "$copy/controlplane/cli/weft_bin.cdx.json" "$("${cross}g++" -dumpfullversion)" >"$file" <<'PYTHON'
 import json, sys
 bom = json.load(open(sys.argv[1]))
 bom["components"].append({"type": "library", "name": "libstdc++", "version": sys.argv[2],

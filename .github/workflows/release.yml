@@ -16,7 +16,7 @@ jobs:
 
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     # `make release` tests what it builds, so it needs the same container as CI.
     container:
       image: debian:12

@@ -1,8 +1,9 @@
-"""Builds a container image of a weft binary as an OCI image layout, without a container engine: image.py WEFT DIRECTORY
+"""Builds a container image of a weft binary as an OCI image layout, without a container engine: image.py WEFT DIRECTORY [SYSTEM]
 
 The image has one layer: the binary, nft (which `weft connect redirect-traffic` runs), their shared libraries, the CA
 certificates of this machine, the licenses of the Debian packages that these files come from, and the user weft.
 The build is reproducible: SOURCE_DATE_EPOCH sets the timestamps in the image.
+A binary for another processor needs SYSTEM: a folder with the unpacked Debian packages of nft and the libraries.
 """
 import datetime
 import gzip
@@ -27,14 +28,17 @@ LICENSE = pathlib.Path(__file__).parents[2] / "LICENSE"
 ARCHITECTURES = {62: ("x86_64", "amd64"), 183: ("aarch64", "arm64")}
 
 
-def main(binary, directory):
+def main(binary, directory, system=None):
     binary, directory = os.path.abspath(binary), pathlib.Path(directory)
     if directory.exists() and not is_replaceable(directory):
         sys.exit(f"{directory}: this directory has other files than an image: remove it, or choose another one")
     when = time()
-    architecture = architecture_of(binary)
-    layer = tar(files(binary), when)
-    version = version_of(binary)
+    processor, architecture = architecture_of(binary)
+    if not system and processor != platform.machine():
+        sys.exit(f"{binary}: this machine has no libraries for {architecture}: build the image with `make release`")
+    emulator = [f"qemu-{processor}", "-L", system] if system else []
+    layer = tar(files(binary, system, emulator), when)
+    version = version_of(binary, emulator)
     write(directory, layer, architecture, version, when)
     print(f"made {directory}: weft {version} for {architecture}, {len(layer) >> 20} MB unpacked")
 
@@ -51,7 +55,7 @@ def time():
 
 
 def architecture_of(binary):
-    """The name that images use for the binary's architecture."""
+    """The names that `uname -m` and images use for the binary's architecture."""
     try:
         with open(binary, "rb") as file:
             head = file.read(20)
@@ -62,31 +66,31 @@ def architecture_of(binary):
     machine = int.from_bytes(head[18:20], "little")
     if machine not in ARCHITECTURES:
         sys.exit(f"{binary}: expected a binary for amd64 or arm64, found ELF machine {machine}")
-    system, architecture = ARCHITECTURES[machine]
-    if system != platform.machine():
-        sys.exit(f"{binary}: build the image on a {system} machine: it includes the machine's shared libraries")
-    return architecture
+    return ARCHITECTURES[machine]
 
 
-def version_of(binary):
-    result = run(binary, "version")
+def version_of(binary, emulator):
+    result = run(*emulator, binary, "version")
     found = re.match(r"weft v(\d+\.\d+\.\d+\S*)", result.stdout)
     if not found:
         sys.exit(f"{binary}: expected `weft vX.Y.Z` from `version`, found: {(result.stderr or result.stdout).strip()}")
     return found[1]
 
 
-def files(binary):
+def files(binary, system=None, emulator=()):
     """The files of the image by path, with content and mode."""
     content = {"usr/bin/weft": (pathlib.Path(binary).read_bytes(), 0o755)}
-    content["usr/bin/nft"] = (pathlib.Path(NFT).read_bytes(), 0o755)
-    shared = {*libraries(binary), *libraries(NFT)}
+    root = pathlib.Path(system or "/")
+    nft = root / NFT.lstrip("/")
+    content["usr/bin/nft"] = (nft.read_bytes(), 0o755)
+    shared = {*libraries(binary, emulator), *libraries(nft, emulator)}
     for library in shared:
-        content[library.lstrip("/")] = (pathlib.Path(library).read_bytes(), 0o755)
+        content[library.lstrip("/")] = ((root / library.lstrip("/")).read_bytes(), 0o755)
     content[AUTHORITIES] = (pathlib.Path("/", AUTHORITIES).read_bytes(), 0o644)
-    for package in {"ca-certificates"} | {package_of(path) for path in [NFT, *shared]}:
-        license = pathlib.Path("/usr/share/doc", package, "copyright")
-        content[str(license).lstrip("/")] = (license.read_bytes(), 0o644)
+    packages = os.listdir(root / "usr/share/doc") if system else [package_of(path) for path in [NFT, *shared]]
+    for package, source in {**dict.fromkeys(packages, root), "ca-certificates": "/"}.items():
+        license = f"usr/share/doc/{package}/copyright"
+        content[license] = (pathlib.Path(source, license).read_bytes(), 0o644)
     content["usr/share/doc/weft/LICENSE"] = (LICENSE.read_bytes(), 0o644)
     content["etc/passwd"] = (f"root:x:0:0::/:/sbin/nologin\nweft:x:{USER}:{USER}::/{DATA}:/sbin/nologin\n".encode(), 0o644)
     content["etc/group"] = (f"root:x:0:\nweft:x:{USER}:\n".encode(), 0o644)
@@ -94,9 +98,9 @@ def files(binary):
     return content
 
 
-def libraries(binary):
+def libraries(binary, emulator=()):
     """The paths of a program's shared libraries and of its dynamic loader."""
-    result = run("ldd", binary)
+    result = run(*emulator, "-E", "LD_TRACE_LOADED_OBJECTS=1", binary) if emulator else run("ldd", binary)
     missing = re.findall(r"(\S+) => not found", result.stdout)
     if missing:
         sys.exit(f"{binary}: shared libraries are missing on this machine: {', '.join(missing)}")
@@ -206,8 +210,8 @@ def encoded(value):
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
-        sys.exit("usage: image.py WEFT DIRECTORY")
+    if len(sys.argv) not in (3, 4):
+        sys.exit("usage: image.py WEFT DIRECTORY [SYSTEM]")
     try:
         main(*sys.argv[1:])
     except OSError as error:

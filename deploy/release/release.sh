@@ -1,18 +1,20 @@
 #!/usr/bin/env bash
 # Builds and tests the files of a release: Debian package, archive, image, debug symbols, SBOM, checksums. Needs root.
 # usage: release.sh OUTDIR [full]      full: also test that the build is reproducible, and `cargo install`
+# An amd64 machine also builds the files for arm64, unless ARM64=0.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 source scripts/env.sh
+unset WEFT_ARCH
 mkdir -p "$1"
 out=$(cd "$1" && pwd)
 full=${2:-}
 tests=controlplane/tests/deploy
 
 scripts/setup.sh mmdebstrap python3-yaml runc skopeo umoci
-scripts/dist.sh weft
-built=$CARGO_TARGET_DIR/dist/stripped
-binary=$built/weft
+rm -f "$out"/weft_*
+deploy/release/files.sh "$out"
+binary=$CARGO_TARGET_DIR/dist/stripped/weft
 version=$("$binary" version | sed -n 's/^weft v//p')
 architecture=$(dpkg --print-architecture)
 name=weft_${version}_linux_$architecture
@@ -20,23 +22,7 @@ SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
 work=$(mktemp -d /var/tmp/weft-release.XXXXXX)
 trap 'rm -rf "$work"; git worktree prune' EXIT
-rm -f "$out"/weft_*
 step() { echo "$SECONDS s: $*"; }
-# Packs a directory reproducibly: pack DIRECTORY FILE
-pack() { (cd "$1" && tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c -- *) | gzip -9n >"$2"; }
-
-archive() {
-    local files=$work/files made=$work/made
-    scripts/install.sh "$binary" "$made" >/dev/null
-    mkdir -p "$files/completions"
-    cp "$made/bin/weft" LICENSE "$files/"
-    cp "$made/share/bash-completion/completions/weft" "$files/completions/weft.bash"
-    cp "$made"/share/zsh/site-functions/_weft "$made"/share/fish/vendor_completions.d/weft.fish "$files/completions/"
-    cp -r "$made/share/man" "$files/man"
-    cp -r "$made/share/doc/weft/manual" "$files/manual"
-    cp -r deploy/systemd "$files/systemd"
-    pack "$files" "$out/$name.tar.gz"
-}
 
 # Runs the smoke test with the unpacked archive in a minimal Debian: archive_runs_on SUITE
 archive_runs_on() {
@@ -49,24 +35,24 @@ archive_runs_on() {
         $tests/smoke-test.sh chroot '$root' /opt/weft"
 }
 
-archive
-step "built the archive"
+step "built the files for $architecture"
 for suite in bookworm trixie; do
     archive_runs_on "$suite"
     step "the archive works on a minimal Debian $suite"
 done
-deploy/debian/build.sh "$binary" "$out" >/dev/null
-step "built the Debian package"
 "$tests/debian/test.sh" "$binary"
 step "the Debian package works under systemd"
-python3 -B deploy/image/image.py "$binary" "$work/image"
+mkdir "$work/image"
+tar -xf "$out/${name}_image.tar.gz" -C "$work/image"
 "$tests/image/test.sh" "$binary" "$work/image"
-pack "$work/image" "$out/${name}_image.tar.gz"
-step "built the image, and it works"
-mkdir "$work/debug"
-cp "$built/weft.debug" "$work/debug/"
-pack "$work/debug" "$out/${name}_debug.tar.gz"
-scripts/sbom.sh "$out/weft_${version}_sbom.cdx.json"
+step "the image works"
+
+if [ "$architecture" = amd64 ] && [ "${ARM64:-1}" != 0 ]; then
+    WEFT_ARCH=arm64 deploy/release/files.sh "$out"
+    step "built the files for arm64"
+    "$tests/arm64/test.sh" "$out" "$binary"
+    step "the files for arm64 work under emulation"
+fi
 
 if [ -n "$full" ]; then
     git worktree add --quiet --detach "$work/again"
