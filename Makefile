@@ -12,7 +12,7 @@ CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests dist linker-scripts package stack fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
+.PHONY: help setup build build-tests dist linker-scripts package stack vm fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -37,8 +37,12 @@ linker-scripts: dist ## check that the linker scripts still name the functions o
 package: build ## build a Debian package of the dev build and test it on a minimal Debian under systemd
 	@$(ENV); $(DEPLOY_TESTS)/debian/test.sh "$$CARGO_TARGET_DIR/debug/weft"
 
-stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ and a mail server into the mesh, on machines under systemd
+stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ, a mail server and Patroni into the mesh, under systemd
 	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/patroni.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+
+vm: $(if $(WEFT_BIN),setup,dist) ## test a transparent machine in a virtual machine with Debian 13 and firewalld; SYSTEM=oldest: Linux 5.10
+	@$(ENV); $(DEPLOY_TESTS)/vm/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft}" $(or $(SYSTEM),current)
 
 fleet: build ## boot 50 machines from one cloud-init file, and move one into the mesh by its plan; MACHINES=6 is quicker
 	@$(ENV); for test in plan fleet; do $(DEPLOY_TESTS)/stack/$$test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}" || exit; done
@@ -53,7 +57,7 @@ image: dist ## build the container image (OCI layout, for Docker and Podman) and
 	    SOURCE_DATE_EPOCH=$${SOURCE_DATE_EPOCH:-$$(git log -1 --format=%ct)} python3 -B deploy/image/image.py "$${made[@]}"; \
 	    $(DEPLOY_TESTS)/image/test.sh "$${made[@]}"
 
-release: setup ## build and test the release: package, archive, image; FULL=1: reproducible build, cargo install
+release: setup ## build and test package, archive and image, also for arm64 unless ARM64=0; FULL=1: reproducible build, cargo install
 	@$(ENV); deploy/release/release.sh "$${OUT:-$$WEFT_CACHE/release}" $(if $(FULL),full)
 
 install: setup ## build and install the optimized binary, completions, man pages and the manual into PREFIX (/usr/local); DESTDIR=

@@ -13,11 +13,11 @@ unset MAKEFLAGS
 form=${1:-}
 case $form in
     nightly)
-        stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams drawn-hosts fleet kubernetes conformance conformance-node
+        stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams drawn-hosts fleet vm kubernetes conformance conformance-node
             conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery year selftest compare)
         ;;
     soak)
-        stages=(build release clients ui-endurance slow-tests gateways drawn-hosts sim fuzz-api fuzz upgrades enforced random-faults year selftest
+        stages=(build release clients ui-endurance slow-tests gateways drawn-hosts vm vm-oldest sim fuzz-api fuzz upgrades enforced random-faults year selftest
             compare)
         ;;
     *) echo "$form: expected nightly or soak" >&2; exit 2 ;;
@@ -34,10 +34,11 @@ longest='test(/the_log_equals_its_model_with_many_seeds|thousands_of_long_lists/
 run() {
     case $1 in
         build) make build-tests ;;
-        release) make release FULL="$(size '' 1)" ;;
+        release) make release FULL="$(size '' 1)" ARM64="$(size 0 1)" ;;
         linker-scripts) make linker-scripts ;;
         clients) shipped make clients VIA="$(size client server)" ;;
-        stack | outside | fleet | conformance) shipped make "$1" ;;
+        stack | outside | fleet | vm | conformance) shipped make "$1" ;;
+        vm-oldest) shipped make vm SYSTEM=oldest ;;
         conformance-*) shipped make conformance PROXY="${1#*-}" ;;
         kubernetes) shipped make kubernetes FULL=1 ;;
         ui-endurance) MINUTES=$(size 2 10) shipped make ui SCRIPT=endurance.js ;;
@@ -70,7 +71,7 @@ run() {
 group() {
     case $1 in
         build | release | linker-scripts) echo first ;;
-        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts | fleet) echo tests ;;
+        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts | fleet | vm*) echo tests ;;
         kubernetes | conformance*) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;
         *) echo alone ;;
