@@ -187,7 +187,7 @@ impl Cli {
             Command::Tap(tap) => run_async(tap.run(env)),
             Command::Tls(tls) => tls.run(),
             Command::Top(top) => run_async(top.run(env)),
-            Command::Transparent(transparent) => run_async(transparent.run(env)),
+            Command::Transparent(transparent) => transparent.run(env),
             Command::Troubleshoot(troubleshoot) => run_async(troubleshoot.run(env)),
             Command::Ui(ui) => run_async(ui.run(env)),
             Command::Validate(validate) => validate.run(env),

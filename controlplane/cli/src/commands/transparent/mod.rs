@@ -15,10 +15,11 @@ use std::time::Duration;
 
 use weft_client::HttpFlags;
 use weft_client::env::Env;
-use weft_client::failure::{CommandResult, Failure};
+use weft_client::failure::{CommandResult, Context, Failure};
 use weft_launcher::supervisor::{self, Sidecars};
 use weft_launcher::transparent::{Machine, Options, owner_probes};
 
+use crate::cli::run_async;
 use enable::Enable;
 use status::Status;
 
@@ -72,23 +73,29 @@ pub(crate) struct Run {
 }
 
 impl Transparent {
-    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+    pub(crate) fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::Plan(plan) => plan.run(env).await,
-            Self::Enable(enable) => enable.run(env).await,
-            Self::Disable => disable::run(env).await,
-            Self::Status(status) => status.run(),
-            Self::Run(run) => run.run(env).await,
+            Self::Plan(plan) => run_async(plan.run(env)),
+            Self::Enable(enable) => run_async(enable.run(env)),
+            Self::Disable => run_async(disable::run(env)),
+            Self::Status(status) => run_async(async { status.run() }),
+            Self::Run(run) => run.run(env),
         }
     }
 }
 
 impl Run {
-    async fn run(&self, env: &Env) -> CommandResult {
+    fn run(&self, env: &Env) -> CommandResult {
         if let Some(address) = env.plain(owner_probes::VARIABLE) {
-            return owner_probes::run_child(address).await;
+            return run_async(owner_probes::run_child(address));
         }
 
+        // A round blocks its thread while nft runs. DNS queries and the proxies' connections to the agent must not wait for it.
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        runtime.context("cannot start the async runtime")?.block_on(self.supervise(env))
+    }
+
+    async fn supervise(&self, env: &Env) -> CommandResult {
         let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
         // This fails only if another subscriber is already installed, which then gets the log.
         let _ = log.try_init();
