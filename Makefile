@@ -12,7 +12,7 @@ CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests dist linker-scripts package stack vm fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
+.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -43,6 +43,9 @@ stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ, a mail server a
 
 vm: $(if $(WEFT_BIN),setup,dist) ## test a transparent machine in a virtual machine with Debian 13 and firewalld; SYSTEM=oldest: Linux 5.10
 	@$(ENV); $(DEPLOY_TESTS)/vm/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft}" $(or $(SYSTEM),current)
+
+compose: build ## move a Compose stack into the mesh with Docker and Podman, and keep strangers out through restarts
+	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/compose.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
 
 fleet: build ## boot 50 machines from one cloud-init file, and move one into the mesh by its plan; MACHINES=6 is quicker
 	@$(ENV); for test in plan fleet; do $(DEPLOY_TESTS)/stack/$$test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}" || exit; done

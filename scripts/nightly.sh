@@ -13,7 +13,7 @@ unset MAKEFLAGS
 form=${1:-}
 case $form in
     nightly)
-        stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams drawn-hosts fleet vm kubernetes conformance conformance-node
+        stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams drawn-hosts compose fleet vm kubernetes conformance conformance-node
             conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery year selftest compare)
         ;;
     soak)
@@ -37,7 +37,7 @@ run() {
         release) make release FULL="$(size '' 1)" ARM64="$(size 0 1)" ;;
         linker-scripts) make linker-scripts ;;
         clients) shipped make clients VIA="$(size client server)" ;;
-        stack | outside | fleet | vm | conformance) shipped make "$1" ;;
+        stack | outside | compose | fleet | vm | conformance) shipped make "$1" ;;
         vm-oldest) shipped make vm SYSTEM=oldest ;;
         conformance-*) shipped make conformance PROXY="${1#*-}" ;;
         kubernetes) shipped make kubernetes FULL=1 ;;
@@ -71,7 +71,7 @@ run() {
 group() {
     case $1 in
         build | release | linker-scripts) echo first ;;
-        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts | fleet | vm*) echo tests ;;
+        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts | compose | fleet | vm*) echo tests ;;
         kubernetes | conformance*) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;
         *) echo alone ;;

@@ -20,6 +20,8 @@ fi
 
 work=$(mktemp -d /var/tmp/weft-stack.XXXXXX)
 declare -A container
+# Further flags of systemd-nspawn.
+boot_flags=()
 cgroups() { find /sys/fs/cgroup -maxdepth 2 -name cgroup.procs -printf '%h\n' | grep -E '/(cgroup|unified|systemd)$'; }
 
 on() { nsenter -t "$(pgrep -P "${container[$1]}" | head -n 1)" -m -u -i -n -p -C -r -w -- "${@:2}"; }
@@ -64,7 +66,7 @@ boot() {
             echo $BASHPID >"$hierarchy/weft-stack-$$-$host-$BASHPID/cgroup.procs"
         done
         exec systemd-nspawn -q --register=no --keep-unit --resolv-conf=off --capability=CAP_NET_ADMIN --network-namespace-path="/run/netns/$host" \
-            -M "$host" -D "$work/$host/root" --boot
+            "${boot_flags[@]}" -M "$host" -D "$work/$host/root" --boot
     ) </dev/null >"$work/$host/boot.log" 2>&1 &
     container[$host]=$!
     until_ok grep -q "Login Prompts" "$work/$host/boot.log"

@@ -1,0 +1,29 @@
+#!/bin/sh
+# The programs of the stack, for BusyBox. A server answers with its name and its caller's address, and records intruders.
+# usage: app serve NAME PORT | call ADDRESS [QUERY] | work PEER | intrude ADDRESS...
+call() { timeout 10 wget -qO- "http://$1/cgi-bin/app?${2:-}"; }
+
+case ${1:-} in
+    serve) NAME=$2 exec httpd -f -p "0.0.0.0:$3" -h /www ;;
+    call) call "$2" "${3:-}" ;;
+    work)
+        call db:5000 >/log/first 2>&1
+        until [ -e /log/moved ]; do
+            for address in api:8000 db:5000 "$2:8080"; do call "$address" || echo "failed: $address"; done >>/log/calls 2>&1
+            sleep 0.1
+        done
+        exec sleep 1d
+        ;;
+    intrude)
+        shift
+        until [ -e /log/strict ]; do sleep 0.2; done
+        while sleep 0.1; do
+            for address; do call "$address" intruder >/dev/null 2>&1 & done
+            echo "$@" >>/log/attempts
+        done
+        ;;
+    *)
+        [ "${QUERY_STRING:-}" != intruder ] || echo "$(date) $NAME ${REMOTE_ADDR:-}" >>/log/intruders
+        printf 'Content-Type: text/plain\r\n\r\n%s %s\n' "$NAME" "${REMOTE_ADDR:-}"
+        ;;
+esac
