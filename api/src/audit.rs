@@ -9,6 +9,7 @@ use http::header::RETRY_AFTER;
 use weft_host::Host;
 use weft_host::audit::{Actor, Audit, AuditResult, Record, shortened_id, shown_accessor};
 use weft_host::forwarded::{Caller, Origin};
+use weft_model::secret::Secret;
 
 use crate::error::ApiError;
 use crate::query::{Plus, Query, unescape};
@@ -22,8 +23,8 @@ const COMMON_PARAMETERS: [&str; 4] = ["dc", "ns", "override", "cut"];
 /// A route's own parameters that can hold values, and so secrets.
 const VALUE_PARAMETERS: [&str; 6] = ["note", "filter", "header", "path", "claim", "accessor"];
 
-/// Begins the record of a request, and attaches it to the request.
-pub(crate) fn begin(host: &Arc<Host>, route: &Route, query: &Query, request: &mut Request) -> Trail {
+/// Begins the record of a request.
+pub(crate) fn begin(host: &Arc<Host>, route: &Route, query: &Query, request: &Request) -> Trail {
     if host.access.audit_log().is_none() {
         return Trail::default();
     }
@@ -40,14 +41,17 @@ pub(crate) fn begin(host: &Arc<Host>, route: &Route, query: &Query, request: &mu
         ..Record::default()
     };
 
-    let trail = Trail::new(Arc::clone(host), access::of_request(query, request.headers()), record);
-    request.extensions_mut().insert(trail.clone());
-    trail
+    let token = if host.access.enabled() { access::of_request(query, request.headers()) } else { Secret::default() };
+    Trail::new(Arc::clone(host), token, record)
 }
 
 /// Writes the record of a request that has this response.
 pub(crate) fn finish(trail: &Trail, route: &Route, response: &Response) {
     let status = response.status();
+    if status.is_success() {
+        return trail.finish(status, "");
+    }
+
     let is_health_report = status == StatusCode::TOO_MANY_REQUESTS
         && route.path.contains("/health")
         && !response.headers().contains_key(RETRY_AFTER);
@@ -67,7 +71,7 @@ pub(crate) fn record_blocked(host: &Host, request: &Request, reason: &str) {
     let mut actor = actor(request);
     actor.identify(&*host.access, &access::of_request(&query, request.headers()), &host.store.current());
 
-    log.record(&Record {
+    log.record(Record {
         kind: if request.method().is_safe() { Audit::Read } else { Audit::Write },
         result: AuditResult::Denied,
         actor,
@@ -103,6 +107,9 @@ fn object(host: &Host, route: &Route, query: &Query, path: &str) -> String {
     } else {
         path.to_owned()
     };
+    if query.is_empty() {
+        return object;
+    }
 
     let mut separator = "?";
     for name in route

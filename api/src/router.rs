@@ -44,6 +44,7 @@ use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
 use crate::routes::routes;
+use crate::trail::Trail;
 use crate::{access, as_of, audit, author, blocking, body, datacenter, rate_limit, source_address};
 
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
@@ -205,7 +206,7 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     if let Some(span) = &span {
         request.extensions_mut().insert(span.as_parent());
     }
-    let trail = audit::begin(&host, route, &query, &mut request);
+    let trail = audit::begin(&host, route, &query, &request);
     let end_span = |response: Response| {
         audit::finish(&trail, route, &response);
         if let Some(span) = span {
@@ -227,7 +228,7 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     }
 
     let takes_gzip = takes_gzip(request.headers());
-    let result = run(host, route, pattern, query, layout, request).await;
+    let result = run(host, route, pattern, query, layout, request, &trail).await;
     timer.record(begun.elapsed());
     let mut answer = result.unwrap_or_else(Answer::from);
     if takes_gzip && answer.rendered_len() > POOLED_GZIP_BYTES {
@@ -297,9 +298,10 @@ async fn run(
     query: Query,
     layout: Layout,
     request: Request,
+    trail: &Trail,
 ) -> ApiResult {
     let (head, content) = request.into_parts();
-    let mut call = parse_head(host, route, pattern, query, layout, &head)?;
+    let mut call = parse_head(host, route, pattern, query, layout, &head, trail)?;
 
     // The handler consumes the call, so keep what is needed afterwards.
     let notices = Arc::clone(&call.notices);
@@ -312,7 +314,7 @@ async fn run(
         access::await_current_state(route, &call).await?;
         access::authorize(route, &call, &call.host.store.current())?;
         let acls_enabled = call.host.access.enabled();
-        let result = complete(call.trail.clone().watch(task(call, content))).await;
+        let result = complete(trail.clone(), task(call, content)).await;
         return access::verify_authorized(acls_enabled, &authorization, result)
             .map(|answer| notices.add_headers(answer));
     }
@@ -350,7 +352,7 @@ async fn run(
     if let Some(primary) = result.as_ref().err().and_then(ApiError::primary).map(str::to_owned) {
         return match write {
             Some(write) if write.cuts() => {
-                complete(Box::pin(async move { write.forward(&primary, head, body).await })).await
+                complete(trail.clone(), Box::pin(async move { write.forward(&primary, head, body).await })).await
             }
             Some(write) => write.forward(&primary, head, body).await,
             None => datacenter::forward_to_primary(&host, &primary, head, body).await,
@@ -366,7 +368,9 @@ async fn run(
     };
     match write {
         // A requested cut of connections must follow the write even if the client disconnects.
-        Some(write) if write.cuts() => complete(Box::pin(async { Ok(write.finish(answer).await) })).await,
+        Some(write) if write.cuts() => {
+            complete(trail.clone(), Box::pin(async { Ok(write.finish(answer).await) })).await
+        }
         Some(write) => Ok(write.finish(answer).await),
         None => Ok(answer),
     }
@@ -380,6 +384,7 @@ fn parse_head(
     mut query: Query,
     layout: Layout,
     head: &Parts,
+    trail: &Trail,
 ) -> Result<ApiCall, ApiError> {
     let scope = Scope::of(route.namespaces, route.verb == Verb::Get, &query, &head.headers)?;
     // Reject requests from other datacenters to endpoints that are about this agent.
@@ -421,7 +426,7 @@ fn parse_head(
         authorization: Arc::default(),
         notices: Arc::default(),
         policy: route.policy.then(Arc::default),
-        trail: head.extensions.get().cloned().unwrap_or_default(),
+        trail: trail.clone(),
         span: head.extensions.get::<TraceParent>().copied(),
     })
 }
@@ -450,13 +455,14 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) ->
 
             let queue = route.queue(&call);
             let layout = call.layout;
-            let mut task = call.trail.clone().watch(task(call));
+            let trail = call.trail.clone();
+            let mut task = task(call);
             if let Some(queue) = queue {
                 task = Box::pin(queue.drive(async move { Ok(task.await?.rendered(layout)) }));
             }
 
             // Blocking reads are dropped when the client disconnects; writes run to completion.
-            if route.verb == Verb::Get { task.await } else { complete(task).await }
+            if route.verb == Verb::Get { task.await } else { complete(trail, task).await }
         }
         // `run` has handled uploads already.
         Run::Upload(_) => Err(ApiError::failed("internal error")),
@@ -522,7 +528,8 @@ async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View)
 }
 
 /// Runs a handler in its own task, so that a write completes even if the client disconnects.
-async fn complete(task: futures::future::BoxFuture<'static, ApiResult>) -> ApiResult {
+async fn complete(trail: Trail, task: futures::future::BoxFuture<'static, ApiResult>) -> ApiResult {
+    let task = task.inspect(move |result| trail.handled(result));
     tokio::spawn(task).await.unwrap_or_else(|failure| {
         error!(%failure, "a request handler panicked or was aborted");
         Err(ApiError::failed("internal error"))

@@ -1,8 +1,8 @@
 //! Collects the audit record of a request while its handler runs.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use futures::future::BoxFuture;
 use http::StatusCode;
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -19,17 +19,32 @@ use crate::answer::ApiResult;
 #[derive(Clone, Default)]
 pub(crate) struct Trail(Option<Arc<Shared>>);
 
+/// What every write notes is outside the lock.
 struct Shared {
     host: Arc<Host>,
+    /// For a request that ends before its token is resolved.
     token: Secret,
+    owner: OnceLock<(BearerName, Arc<TokenLabel>)>,
+    /// The Raft index of the last write that has taken effect, or 0.
+    index: AtomicU64,
+    has_failed_condition: AtomicBool,
+    /// The HTTP status, or 0.
+    status: AtomicU16,
     /// `None` once it is written.
     record: Mutex<Option<Record>>,
 }
 
 impl Trail {
     pub(crate) fn new(host: Arc<Host>, token: Secret, record: Record) -> Self {
-        let record = Mutex::new(Some(Record { result: AuditResult::Unknown, ..record }));
-        Self(Some(Arc::new(Shared { host, token, record })))
+        Self(Some(Arc::new(Shared {
+            host,
+            token,
+            owner: OnceLock::new(),
+            index: AtomicU64::new(0),
+            has_failed_condition: AtomicBool::new(false),
+            status: AtomicU16::new(0),
+            record: Mutex::new(Some(record)),
+        })))
     }
 
     fn edit(&self, edit: impl FnOnce(&mut Record, &Host)) {
@@ -42,11 +57,9 @@ impl Trail {
 
     /// Notes the owner of the request's token, which the request itself may delete.
     pub(crate) fn identified(&self, bearer: &Bearer) {
-        self.edit(|record, host| {
-            if record.actor.token.is_none() && record.kind != Audit::Login && host.access.enabled() {
-                record.actor.set_bearer(bearer);
-            }
-        });
+        if let Some(shared) = &self.0 {
+            shared.owner.get_or_init(|| (bearer.name, Arc::clone(&bearer.label)));
+        }
     }
 
     /// Notes whom an auth method has verified, and the token once it exists.
@@ -92,49 +105,50 @@ impl Trail {
             if record.kind == Audit::Read || has_config_entries(command) {
                 record.kind = Audit::Write;
             }
-            record.add(changes(command, &host.store.current()));
+
+            let changes = changes(command, &host.store);
+            if record.changes.is_empty() {
+                record.changes = changes;
+            } else {
+                record.add(changes);
+            }
         });
     }
 
     pub(crate) fn applied(&self, index: u64, took_effect: bool) {
-        self.edit(|record, _| {
-            if took_effect {
-                record.index = Some(index);
-            } else {
-                record.result = AuditResult::Unchanged;
-            }
-        });
-    }
-
-    /// Notes the status of a handler, for the case that its client does not wait for it.
-    pub(crate) fn watch(self, task: BoxFuture<'static, ApiResult>) -> BoxFuture<'static, ApiResult> {
-        if self.0.is_none() {
-            return task;
+        let Some(shared) = &self.0 else { return };
+        if took_effect {
+            shared.index.store(index, Ordering::Relaxed);
+        } else {
+            shared.has_failed_condition.store(true, Ordering::Relaxed);
         }
-        Box::pin(async move {
-            let result = task.await;
-            let status = result.as_ref().map_or_else(|error| error.status, |answer| answer.status);
-            // The primary datacenter has yet to answer such a request.
-            if status != StatusCode::MISDIRECTED_REQUEST {
-                self.edit(|record, _| record.status = Some(status.as_u16()));
-            }
-            result
-        })
     }
 
-    /// Writes the record. The text of an error may quote a secret, so only its `code` is recorded.
+    /// Notes the status of a handler, in case its client has not waited for it.
+    pub(crate) fn handled(&self, result: &ApiResult) {
+        let Some(shared) = &self.0 else { return };
+        let status = result.as_ref().map_or_else(|error| error.status, |answer| answer.status);
+        // The primary datacenter has yet to answer such a request.
+        if status != StatusCode::MISDIRECTED_REQUEST {
+            shared.status.store(status.as_u16(), Ordering::Relaxed);
+        }
+    }
+
+    /// Writes the record; a second call does nothing. The text of an error may quote a secret, so only its `code` is
+    /// recorded.
     pub(crate) fn finish(&self, status: StatusCode, code: &str) {
-        self.edit(|record, _| record.status = Some(status.as_u16()));
-        if let Some(shared) = &self.0 {
-            shared.write(code);
-        }
+        let Some(shared) = &self.0 else { return };
+        let Some(record) = shared.record.lock().take() else { return };
+        shared.status.store(status.as_u16(), Ordering::Relaxed);
+        shared.write(record, code);
     }
 }
 
 impl Shared {
-    fn write(&self, code: &str) {
-        let Some(mut record) = self.record.lock().take() else { return };
-        record.result = result(&record);
+    fn write(&self, mut record: Record, code: &str) {
+        record.status = Some(self.status.load(Ordering::Relaxed)).filter(|status| *status != 0);
+        record.index = Some(self.index.load(Ordering::Relaxed)).filter(|index| *index != 0);
+        record.result = result(&record, self.has_failed_condition.load(Ordering::Relaxed));
         if record.kind == Audit::Read && !matches!(record.result, AuditResult::Denied | AuditResult::Limited) {
             return;
         }
@@ -142,26 +156,34 @@ impl Shared {
         if record.result != AuditResult::Denied || record.reason.is_empty() {
             code.clone_into(&mut record.reason);
         }
+
         let access = &*self.host.access;
-        if record.actor.token.is_none() && record.kind != Audit::Login {
-            record.actor.identify(access, &self.token, &self.host.store.current());
+        if record.kind != Audit::Login && access.enabled() {
+            if let Some((name, label)) = self.owner.get() {
+                record.actor.token = Some(*name);
+                record.actor.label = Some(Arc::clone(label));
+            } else {
+                record.actor.identify(access, &self.token, &self.host.store.current());
+            }
         }
         if let Some(log) = access.audit_log() {
-            log.record(&record);
+            log.record(record);
         }
     }
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        self.write("");
+        if let Some(record) = self.record.get_mut().take() {
+            self.write(record, "");
+        }
     }
 }
 
-fn result(record: &Record) -> AuditResult {
+fn result(record: &Record, has_failed_condition: bool) -> AuditResult {
     match record.status {
         None => AuditResult::Unknown,
-        Some(..400) if record.result == AuditResult::Unchanged && record.index.is_none() => AuditResult::Unchanged,
+        Some(..400) if has_failed_condition && record.index.is_none() => AuditResult::Unchanged,
         Some(..400) => AuditResult::Ok,
         Some(403) => AuditResult::Denied,
         Some(429) => AuditResult::Limited,

@@ -34,7 +34,7 @@ impl AgentHandler {
             let state = self.store.current();
             pending.record.actor.origin = Some(Origin::agent(node));
             pending.record.actor.identify(&self.acl, token, &state);
-            pending.record.add(changes(command, &state));
+            pending.record.add(changes(command, &self.store));
         }
         pending
     }
@@ -70,7 +70,7 @@ impl PendingRecord<'_> {
 impl Drop for PendingRecord<'_> {
     fn drop(&mut self) {
         if let Some(log) = self.handler.acl.audit_log() {
-            log.record(&self.record);
+            log.record(std::mem::take(&mut self.record));
         }
     }
 }

@@ -116,7 +116,7 @@ impl AgentHandler {
 
     pub(super) async fn propose(&self, op: MachineOp, record: &mut Record) -> Result<(), AgentError> {
         let command = Command::from(op);
-        record.add(changes(&command, &self.store.current()));
+        record.add(changes(&command, &self.store));
         match self.store.propose(command).await {
             Ok(_) => Ok(()),
             Err(ProposeError::Refused(ApplyError::Refused(why))) => Err(forbidden(why)),

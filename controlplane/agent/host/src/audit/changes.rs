@@ -10,7 +10,7 @@ use weft_model::registration::Registration;
 use weft_model::revocation::RevocationOp;
 use weft_model::txn::CatalogVerb;
 use weft_model::{Command, ConfigOp, KvOp, KvVerb, NodeName, TxnOp};
-use weft_state::{State, StateView};
+use weft_state::{State, StateView, Store};
 
 use super::record::{CHANGES_MAX, bounded};
 
@@ -20,9 +20,9 @@ pub struct Change {
     action: &'static str,
     #[serde(rename = "type")]
     kind: &'static str,
-    name: String,
+    pub(super) name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    detail: String,
+    pub(super) detail: String,
 }
 
 impl Change {
@@ -54,16 +54,16 @@ pub fn shortened_id(id: &str) -> &str {
     &id[..id.floor_char_boundary(8)]
 }
 
-/// The changes that a command would make to `state`.
+/// The changes that a command would make to the current state.
 #[must_use]
-pub fn changes(command: &Command, state: &State) -> Vec<Change> {
+pub fn changes(command: &Command, store: &Store) -> Vec<Change> {
     let query = |action, id: Uuid| Change::new(action, "query", shortened_id(&id.to_string()));
     let change = match command {
-        Command::Once { command, .. } => return changes(command, state),
-        Command::Kv(op) => return Vec::from_iter(of_key(op)),
+        Command::Once { command, .. } => return changes(command, store),
+        Command::Kv(op) => return of_key(op).map_or_else(Vec::new, |change| vec![change]),
         Command::Txn(ops) => return ops.iter().filter_map(of_operation).take(CHANGES_MAX + 1).collect(),
         Command::Register(registration) => return of_registration(registration),
-        Command::Acl(op) => return of_acl(op, state),
+        Command::Acl(op) => return of_acl(op, &store.current()),
         Command::Federation(op) => return Vec::from_iter(of_federation(op)),
         Command::Deregister { node, target } => match target {
             Target::Node => Change::new("delete", "node", node.as_str()),

@@ -1,8 +1,8 @@
 //! The audit log of an agent: who has done what, as lines of JSON. This module has no IO.
 //!
 //! ```text
-//! request ─> Record ─┬─> line ──────────> queue ─> the thread that writes to the sinks
-//!                    └─> count ─> summary ──^
+//! request ─> Record ─┬─> queue ─────────────> the thread that encodes lines and writes them to the sinks
+//!                    └─> count ─> summary ──────^
 //! ```
 
 mod changes;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use weft_model::{Datacenter, NodeName};
+use weft_model::{Datacenter, NodeName, Timestamp};
 
 pub use changes::{Change, changes, shortened_id, shown_accessor};
 pub use record::{Actor, Audit, AuditResult, Record};
@@ -36,7 +36,8 @@ struct Shared {
 }
 
 struct Queue {
-    lines: Vec<u8>,
+    records: Vec<(Timestamp, Record)>,
+    bytes: usize,
     summaries: Summaries,
     lost: u64,
 }
@@ -44,36 +45,43 @@ struct Queue {
 impl AuditLog {
     #[must_use]
     pub fn new(datacenter: Datacenter, agent: NodeName) -> Self {
-        let queue = Queue { lines: Vec::new(), summaries: Summaries::new(Instant::now()), lost: 0 };
+        let queue = Queue { records: Vec::new(), bytes: 0, summaries: Summaries::new(Instant::now()), lost: 0 };
         Self(Arc::new(Shared { datacenter, agent, queue: Mutex::new(queue) }))
     }
 
     /// Queues a record, or counts it for a summary. Never waits for a sink.
-    pub fn record(&self, record: &Record) {
+    pub fn record(&self, mut record: Record) {
+        record.trim();
         let time = crate::now();
         let mut queue = self.0.queue.lock();
-        if !queue.summaries.admit(record, time) {
+        if !queue.summaries.admit(&record, time) {
             return;
         }
 
-        if queue.lines.len() >= QUEUE_BYTES_MAX {
+        if queue.bytes >= QUEUE_BYTES_MAX {
             queue.lost += 1;
             return;
         }
-        record.encode(time, self.0.datacenter.as_str(), self.0.agent.as_str(), &mut queue.lines);
+        queue.bytes += record.bytes();
+        queue.records.push((time, record));
     }
 
-    /// Replaces `lines` by the queued lines and the summaries that are due. At the end, `now` is `None`, and all are due.
+    /// Replaces `lines` by the queued records and the summaries that are due. At the end, `now` is `None`, and all are due.
     pub fn take(&self, now: Option<Instant>, lines: &mut Vec<u8>) {
-        // The two buffers take turns, and shrink after a burst.
+        // Both buffers fit the previous batch, so they rarely grow, and shrink after a burst.
         lines.shrink_to(lines.len() * 4);
         lines.clear();
 
         let mut queue = self.0.queue.lock();
-        std::mem::swap(&mut queue.lines, lines);
+        let next = Vec::with_capacity(queue.records.len() * 2);
+        let records = std::mem::replace(&mut queue.records, next);
+        queue.bytes = 0;
         let summaries = queue.summaries.close(now);
         drop(queue);
 
+        for (time, record) in records {
+            record.encode(time, self.0.datacenter.as_str(), self.0.agent.as_str(), lines);
+        }
         for summary in summaries {
             self.encode(&summary, lines);
         }

@@ -11,7 +11,7 @@ use weft_model::{Timestamp, rfc3339};
 use weft_state::State;
 
 use super::changes::Change;
-use crate::access::{AccessControl, Bearer, BearerName, TokenLabel};
+use crate::access::{AccessControl, BearerName, TokenLabel};
 use crate::forwarded::Origin;
 
 /// The size limit of a text that a client can choose, in bytes.
@@ -75,13 +75,9 @@ impl Actor {
         if access.enabled()
             && let Ok(bearer) = access.bearer(token, state)
         {
-            self.set_bearer(&bearer);
+            self.token = Some(bearer.name);
+            self.label = Some(bearer.label);
         }
-    }
-
-    pub fn set_bearer(&mut self, bearer: &Bearer) {
-        self.token = Some(bearer.name);
-        self.label = Some(Arc::clone(&bearer.label));
     }
 }
 
@@ -119,10 +115,46 @@ impl Record {
         self.result == AuditResult::Ok || self.index.is_some()
     }
 
+    fn listed_changes(&self) -> usize {
+        self.changes.len().min(if self.has_effect() { CHANGES_MAX } else { ATTEMPTED_CHANGES_MAX })
+    }
+
+    /// Drops what the line omits, so that it takes no memory in the queue.
+    pub(super) fn trim(&mut self) {
+        for text in [&mut self.object, &mut self.reason, &mut self.note] {
+            if text.len() > TEXT_BYTES_MAX {
+                *text = bounded(text).to_owned();
+            }
+        }
+
+        let kept = self.listed_changes() + 1;
+        if self.changes.len() > kept {
+            self.changes.truncate(kept);
+            self.changes.shrink_to_fit();
+        }
+    }
+
+    /// Estimates the size of the line, in which a control character takes six bytes.
+    pub(super) fn bytes(&self) -> usize {
+        const RECORD_BYTES: usize = 256;
+        const CHANGE_BYTES: usize = 48;
+        let escaped =
+            |text: &str| text.len() + 5 * text.bytes().filter(|byte| matches!(*byte, ..b' ' | b'"' | b'\\')).count();
+
+        let mut bytes = RECORD_BYTES + escaped(&self.object) + escaped(&self.reason) + escaped(&self.note);
+        if let Some(label) = &self.actor.label {
+            bytes += escaped(&label.person) + escaped(&label.description);
+        }
+        for change in &self.changes {
+            bytes += CHANGE_BYTES + escaped(&change.name) + escaped(&change.detail);
+        }
+        bytes
+    }
+
     /// Appends the record as one line.
     pub(super) fn encode(&self, time: Timestamp, datacenter: &str, agent: &str, lines: &mut Vec<u8>) {
         let label = self.actor.label.as_deref();
-        let listed = self.changes.len().min(if self.has_effect() { CHANGES_MAX } else { ATTEMPTED_CHANGES_MAX });
+        let listed = self.listed_changes();
         let mut buffer = Uuid::encode_buffer();
         let accessor: &str = match self.actor.token {
             None => "",
@@ -142,18 +174,18 @@ impl Record {
             address: self.actor.address,
             origin: self.actor.origin.as_ref(),
             verb: self.verb,
-            object: bounded(&self.object),
+            object: &self.object,
             changes: &self.changes[..listed],
             more_changes: listed < self.changes.len(),
             result: self.result,
             status: self.status,
             index: self.index,
-            reason: bounded(&self.reason),
-            note: bounded(&self.note),
+            reason: &self.reason,
+            note: &self.note,
             count: self.count,
             since: self.since.map(rfc3339),
         };
-        // Each write pays for this, so the line goes straight into the queue. Writing to memory does not fail.
+        // Writing to memory does not fail.
         let _ = serde_json::to_writer(&mut *lines, &line);
         lines.push(b'\n');
     }

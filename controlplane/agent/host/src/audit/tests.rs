@@ -34,7 +34,7 @@ fn floods_are_summarized_and_their_counts_add_up() {
     ] {
         let log = log();
         for number in 0..REQUESTS {
-            log.record(&request(kind, result, number % addresses));
+            log.record(request(kind, result, number % addresses));
         }
 
         let lines = lines(&log, 3600);
@@ -48,14 +48,14 @@ fn a_flood_hides_neither_other_clients_nor_a_write_nor_the_next_minute() {
     let log = log();
     let failed = request(Audit::Write, AuditResult::Failed, 1);
     for _ in 0..100 {
-        log.record(&failed);
+        log.record(failed.clone());
     }
-    log.record(&request(Audit::Write, AuditResult::Failed, 2));
-    log.record(&Record { index: Some(7), ..failed.clone() });
+    log.record(request(Audit::Write, AuditResult::Failed, 2));
+    log.record(Record { index: Some(7), ..failed.clone() });
     assert_eq!(lines(&log, 0).len(), 22);
     assert_eq!(lines(&log, 60)[0]["count"], 80);
 
-    log.record(&failed);
+    log.record(failed.clone());
     assert_eq!(lines(&log, 60).len(), 1);
 }
 
@@ -65,7 +65,7 @@ fn a_line_and_the_queue_are_bounded() {
     let mut record = Record { object: "é\n".repeat(1000), ..Record::default() };
     record.add((0..1000).map(|_| Change::new("set", "key", &"k".repeat(1000))));
     for _ in 0..200 {
-        log.record(&record);
+        log.record(record.clone());
     }
 
     let lines = lines(&log, 0);

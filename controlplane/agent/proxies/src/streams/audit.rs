@@ -39,6 +39,6 @@ impl Shared {
         actor.identify(&*self.acl, token, &self.store.current());
 
         let object = format!("proxy {} on {}", proxy.id, proxy.node);
-        log.record(&Record { kind: Audit::Login, actor, verb: "connect", route: "proxy", object, ..outcome });
+        log.record(Record { kind: Audit::Login, actor, verb: "connect", route: "proxy", object, ..outcome });
     }
 }
