@@ -1,8 +1,8 @@
 //! The thread that writes the audit log to files, the journal or standard output.
 
-use std::fs::{self, File, OpenOptions, Permissions};
+use std::fs::{self, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
@@ -65,6 +65,8 @@ fn event(verb: &'static str) -> Record {
 
 struct Sink {
     settings: AuditSink,
+    /// The open file, with its device and inode.
+    open: Option<(File, (u64, u64))>,
     /// The age of the current file counts from here if its file system keeps no time of creation.
     rotated: SystemTime,
     /// The number of lost records of which this sink has been told.
@@ -74,7 +76,7 @@ struct Sink {
 
 impl Sink {
     fn new(settings: AuditSink) -> Self {
-        Self { settings, rotated: SystemTime::now(), reported_lost: 0, is_failing: false }
+        Self { settings, open: None, rotated: SystemTime::now(), reported_lost: 0, is_failing: false }
     }
 
     /// Writes lines, and counts those that the sink does not take. After a loss, the next lines are followed by its size.
@@ -115,27 +117,41 @@ impl Sink {
     fn write(&mut self, lines: &mut &[u8]) -> io::Result<()> {
         match &self.settings {
             AuditSink::File { file, mode } => {
-                if is_due(file, self.rotated, lines.len()) {
+                let mut found = fs::metadata(&file.path).ok();
+                if found.as_ref().is_some_and(|found| is_due(file, found, self.rotated, lines.len())) {
                     rotation::move_aside(file)?;
                     self.rotated = SystemTime::now();
+                    found = None;
                 }
-                append(open(file, *mode)?, lines)
+
+                // No record may go into a file that somebody has deleted or moved.
+                let (mut output, found) = match (self.open.take(), found) {
+                    (Some((output, id)), Some(found)) if id == (found.dev(), found.ino()) => (output, found),
+                    _ => {
+                        let output = open(file, *mode)?;
+                        let found = output.metadata()?;
+                        (output, found)
+                    }
+                };
+
+                // Half a line on a full disk would spoil the next record too.
+                let written = output.write_all(lines).inspect_err(|_| drop(output.set_len(found.len())));
+                self.open = Some((output, (found.dev(), found.ino())));
+                written
             }
             AuditSink::Journal(socket) => send_to_journal(socket, lines),
-            AuditSink::Stdout => io::stdout().write_all(lines),
+            AuditSink::Stdout => print(&mut io::stdout(), lines),
         }
     }
 }
 
 /// Whether the file must be rotated before it takes more bytes. Devices, pipes and links never are.
-fn is_due(settings: &LogFile, rotated: SystemTime, more_bytes: usize) -> bool {
-    let Ok(file) = fs::symlink_metadata(&settings.path) else { return false };
+fn is_due(settings: &LogFile, file: &Metadata, rotated: SystemTime, more_bytes: usize) -> bool {
     let is_full = settings.bytes.is_some_and(|bytes| file.len() + more_bytes as u64 > bytes);
     let is_old = file.created().unwrap_or(rotated).elapsed().is_ok_and(|age| age >= settings.every);
-    file.is_file() && file.len() > 0 && (is_full || is_old)
+    file.is_file() && file.len() > 0 && (is_full || is_old) && !settings.path.is_symlink()
 }
 
-/// The file is opened for each batch, so that no record goes into a file that somebody has deleted or moved.
 fn open(settings: &LogFile, mode: u32) -> io::Result<File> {
     match OpenOptions::new().append(true).open(&settings.path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -149,10 +165,22 @@ fn open(settings: &LogFile, mode: u32) -> io::Result<File> {
     Ok(file)
 }
 
-fn append(mut file: File, lines: &[u8]) -> io::Result<()> {
-    let length = file.metadata()?.len();
-    // Half a line on a full disk would spoil the next record too.
-    file.write_all(lines).inspect_err(|_| drop(file.set_len(length)))
+/// Writes whole lines in pieces that a pipe does not split, because the agent's own log may use the same pipe.
+fn print(output: &mut io::Stdout, lines: &mut &[u8]) -> io::Result<()> {
+    const PIPE_BUF: usize = 4096;
+
+    while !lines.is_empty() {
+        let mut length = 0;
+        for line in split(lines) {
+            if length > 0 && length + line.len() > PIPE_BUF {
+                break;
+            }
+            length += line.len();
+        }
+        output.write_all(&lines[..length])?;
+        *lines = &lines[length..];
+    }
+    Ok(())
 }
 
 /// Sends each line as an entry in the journal's native protocol.
@@ -200,6 +228,24 @@ mod tests {
         assert_eq!(Vec::from_iter(rotated), ["3\n4\n"]);
         assert_eq!(fs::read_to_string(&path).unwrap(), "5\n");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o660);
+    }
+
+    #[test]
+    fn a_file_that_is_moved_or_replaced_gets_no_further_records() {
+        let dir = TempDir::new().unwrap();
+        let path = dir.path().join("audit.json");
+        let moved = dir.path().join("moved");
+        let file = LogFile { path: path.clone(), bytes: None, every: Duration::MAX, kept: KeptFiles::All };
+        let mut sink = Sink::new(AuditSink::File { file, mode: 0o600 });
+        sink.deliver(&log(), b"1\n");
+
+        fs::rename(&path, &moved).unwrap();
+        sink.deliver(&log(), b"2\n");
+        assert_eq!(fs::read_to_string(&path).unwrap(), "2\n");
+
+        fs::rename(&moved, &path).unwrap();
+        sink.deliver(&log(), b"3\n");
+        assert_eq!(fs::read_to_string(&path).unwrap(), "1\n3\n");
     }
 
     #[test]
