@@ -4,8 +4,10 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde_json::Value;
+use weft_model::acl::Token;
 
 use super::*;
+use crate::access::BearerName;
 
 fn log() -> AuditLog {
     AuditLog::new("dc1".into(), "n1".into())
@@ -30,7 +32,7 @@ fn floods_are_summarized_and_their_counts_add_up() {
         (Audit::Data, AuditResult::Ok, 1, 6000 + 1),
         (Audit::Heartbeat, AuditResult::Ok, 2, 2 + 2),
         (Audit::Write, AuditResult::Denied, 1, 20 + 1),
-        (Audit::Login, AuditResult::Denied, REQUESTS, 256 + 20 + 1),
+        (Audit::Login, AuditResult::Denied, REQUESTS, 1024 + 20 + 1),
     ] {
         let log = log();
         for number in 0..REQUESTS {
@@ -57,6 +59,31 @@ fn a_flood_hides_neither_other_clients_nor_a_write_nor_the_next_minute() {
 
     log.record(failed.clone());
     assert_eq!(lines(&log, 60).len(), 1);
+}
+
+#[test]
+fn strangers_add_a_limited_number_of_bytes_whatever_they_send() {
+    let anonymous = Some(BearerName::Token(Token::ANONYMOUS));
+    let routes = Vec::from_iter((0..2000).map(|number| &*number.to_string().leak()));
+    for (result, addresses, bytes_max) in
+        [(AuditResult::Denied, 1, 140_000), (AuditResult::Ok, 1, 140_000), (AuditResult::Denied, 2000, 1_300_000)]
+    {
+        let log = log();
+        for (number, route) in (0_u32..).zip(routes.iter().copied()) {
+            let mut record = request(Audit::Write, result, number % addresses);
+            record.actor.token = anonymous;
+            log.record(Record { route, note: "\u{1}".repeat(600), status: Some(200), ..record });
+        }
+        log.record(Record { object: "other".into(), ..request(Audit::Read, AuditResult::Denied, 9999) });
+
+        let flood = lines(&log, 60);
+        assert!(flood.iter().map(|line| line.to_string().len()).sum::<usize>() < bytes_max);
+        assert_eq!(flood.iter().map(|line| line["count"].as_u64().unwrap_or(1)).sum::<u64>(), 2001);
+        assert_eq!(flood.iter().any(|line| line["object"] == "other"), addresses == 1);
+
+        log.record(request(Audit::Read, AuditResult::Denied, 0));
+        assert_eq!(lines(&log, 60).len(), 1);
+    }
 }
 
 #[test]
