@@ -240,7 +240,10 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     let may_mean_clean_path =
         route.verb == Verb::Get && matches!(answer.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN);
     match redirect {
-        Some(redirect) if may_mean_clean_path => end_span(redirect),
+        Some(redirect) if may_mean_clean_path => {
+            audit::finish(&trail, route, &answer.into_response(layout));
+            end_span(redirect)
+        }
         _ => end_span(answer.into_response(layout)),
     }
 }

@@ -29,7 +29,7 @@ pub trait Admission: Send + Sync {
 
     /// # Errors
     /// The token may run the proxy of no service.
-    fn any_proxy(&self, token: &Secret) -> Result<(), StreamRefused>;
+    fn any_proxy(&self, token: &Secret, call: &Extensions) -> Result<(), StreamRefused>;
 }
 
 /// Finds the service of the proxy that sends a gRPC request. Cheap to clone.
@@ -54,7 +54,7 @@ impl Authenticator {
 /// Refuses a token that can run no proxy before a message is read: a decoded message can take a thousand times its size.
 impl Interceptor for Authenticator {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        self.0.any_proxy(&token(&request))?;
+        self.0.any_proxy(&token(&request), request.extensions())?;
         Ok(request)
     }
 }

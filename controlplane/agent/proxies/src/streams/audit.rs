@@ -11,12 +11,13 @@ use weft_xds::source::StreamRefused;
 use super::{ProxyId, Shared};
 
 impl Shared {
-    /// Records that a proxy was admitted, or that its token was refused.
+    /// Records that a proxy was admitted, or that its token was refused, which may happen before it names itself.
     pub(super) fn audit(
         &self,
+        verb: &'static str,
         token: &Secret,
         call: &Extensions,
-        proxy: &ProxyId,
+        proxy: Option<&ProxyId>,
         admitted: Result<&ServiceName, &StreamRefused>,
     ) {
         let Some(log) = self.acl.audit_log() else { return };
@@ -38,7 +39,7 @@ impl Shared {
         };
         actor.identify(&*self.acl, token, &self.store.current());
 
-        let object = format!("proxy {} on {}", proxy.id, proxy.node);
-        log.record(Record { kind: Audit::Login, actor, verb: "connect", route: "proxy", object, ..outcome });
+        let object = proxy.map_or_else(|| "proxy".to_owned(), |proxy| format!("proxy {} on {}", proxy.id, proxy.node));
+        log.record(Record { kind: Audit::Login, actor, verb, route: "proxy", object, ..outcome });
     }
 }

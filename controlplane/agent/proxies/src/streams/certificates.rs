@@ -60,7 +60,7 @@ impl CertificateService for Issuer {
         let (proxy, service) = Authenticator(self.shared.clone()).authenticate(&request, proxy_id, node_name)?;
         let token = weft_xds::authenticator::token(&request);
         let shared = Arc::clone(&self.shared);
-        let request = request.into_inner();
+        let (_, call, request) = request.into_parts();
 
         if !request.current.is_empty() && shared.lags_behind_proxies() {
             return Err(Status::unavailable("the cluster is being rebuilt, and the proxy keeps its certificate"));
@@ -69,6 +69,7 @@ impl CertificateService for Issuer {
             return Err(Status::resource_exhausted("this proxy has requested too many certificates; try again later"));
         }
 
+        shared.audit("certify", &token, &call, Some(&proxy), Ok(&service));
         let held = shared.own_leaves.of(&proxy);
         let steps = stream::try_unfold(Step::Issue { shared, token, service, request, held }, Step::take);
         Ok(Response::new(steps.boxed()))

@@ -207,7 +207,7 @@ impl ResourceSource for Proxies {
         }
         // Refuses an unregistered proxy, and a token without `service:write` for the proxy's service.
         let admitted = shared.admit(&shared.store.current(), &token, &proxy);
-        shared.audit(&token, &opening.extensions, &proxy, admitted.as_ref());
+        shared.audit("connect", &token, &opening.extensions, Some(&proxy), admitted.as_ref());
         let service = admitted?;
         shared.record_holder(&proxy, &token);
 
@@ -247,12 +247,13 @@ impl Admission for Shared {
     ) -> Result<(ProxyId, ServiceName), StreamRefused> {
         let proxy = proxy_id(id, node_name, call.get::<OnBehalf>().map_or(&self.node, |agent| &agent.node));
         let admitted = self.admit(&self.store.current(), token, &proxy);
-        let service = admitted.inspect_err(|refusal| self.audit(token, call, &proxy, Err(refusal)))?;
+        let service = admitted.inspect_err(|refusal| self.audit("connect", token, call, Some(&proxy), Err(refusal)))?;
         Ok((proxy, service))
     }
 
-    fn any_proxy(&self, token: &Secret) -> Result<(), StreamRefused> {
+    fn any_proxy(&self, token: &Secret, call: &Extensions) -> Result<(), StreamRefused> {
         self.admit_any(&self.store.current(), token)
+            .inspect_err(|refusal| self.audit("connect", token, call, None, Err(refusal)))
     }
 }
 

@@ -140,6 +140,7 @@ async fn records_name_objects_and_results_and_no_secret() {
     client.get(&format!("/v1/acl/token/{ACCESSOR}?token={ROOT}")).await;
     client.begin("GET", &format!("/v1/snapshot?token={secret}")).await;
     client.call("PUT", "/v1/txn", r#"[{"KV": {"Verb": "delete", "Key": "a"}}]"#).await;
+    client.get("/v1/agent/connect/ca/leaf/a//b").await;
     for _ in 0..25 {
         client.get(&format!("/v1/kv/a?token={ABSENT}")).await;
     }
@@ -160,6 +161,7 @@ async fn records_name_objects_and_results_and_no_secret() {
             json!({"object": "/v1/event/", "result": "denied", "accessor": ACCESSOR}),
             json!({"object": "/v1/txn", "result": "denied", "accessor": "anonymous"}),
             json!({"object": "/v1/kv/{key}", "result": "denied", "count": 5}),
+            json!({"object": "/v1/agent/connect/ca/leaf/a//b", "result": "denied"}),
             json!({"kind": "log", "verb": "stop"}),
         ],
     );
