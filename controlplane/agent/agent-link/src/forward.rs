@@ -156,7 +156,7 @@ impl Forwarder {
         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
         head.uri = format!("https://server{path}").parse::<Uri>().map_err(|error| error.to_string())?;
         head.version = Version::HTTP_2;
-        Origin::pass_on(self.servers.node(), &head.extensions, &mut head.headers);
+        let origin = Origin::to_pass_on(self.servers.node(), &head.extensions, &head.headers);
         head.extensions.clear();
         for name in HOP_BY_HOP {
             head.headers.remove(name);
@@ -169,6 +169,9 @@ impl Forwarder {
             let node = self.servers.node().name.as_str();
             head.headers.insert(NODE, HeaderValue::from_str(node).map_err(|error| error.to_string())?);
             add_default_token(head, &self.acl);
+        }
+        if let Some(origin) = origin {
+            head.headers.append(NODE, origin);
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use weft_model::{CheckId, Command, NodeName, ServiceId, ServiceName};
 pub const PROTOCOL: u32 = 1;
 
 /// The header of a forwarded request with the name of the agent's node.
-pub const NODE: &str = "x-weft-node";
+pub const NODE: &str = weft_host::forwarded::NODE;
 
 /// The header with the ACL token of a request.
 pub const TOKEN: &str = "x-consul-token";

@@ -37,6 +37,9 @@ impl FromDatacenter {
     }
 }
 
+/// The header with the node of the client agent that forwards a request.
+pub const NODE: &str = "x-weft-node";
+
 /// The header of a write that a secondary has forwarded to its primary.
 pub const FOR_PRIMARY: HeaderName = HeaderName::from_static("x-weft-for-primary");
 
@@ -59,8 +62,9 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// `DATACENTER ADDRESS AGENT`, with `-` for an unknown address.
-    const HEADER: HeaderName = HeaderName::from_static("x-weft-origin");
+    /// The origin is the last value of the header with a client agent's node, because agents of all versions remove that
+    /// header from the requests of their clients. Its form is `origin DATACENTER ADDRESS AGENT`, with `-` for no address.
+    const HEADER: HeaderName = HeaderName::from_static(NODE);
 
     /// The origin of a request; `None` if its client has sent it to this agent, whatever its headers say.
     #[must_use]
@@ -79,22 +83,20 @@ impl Origin {
         Self { agent: crate::cut(node.as_str()), ..Self::default() }
     }
 
-    /// Writes the origin into a request that the agent on `own` is about to forward.
-    pub fn pass_on(own: &Node, extensions: &Extensions, headers: &mut HeaderMap) {
+    /// The value to append to [`NODE`] in a request that the agent on `own` is about to forward.
+    #[must_use]
+    pub fn to_pass_on(own: &Node, extensions: &Extensions, headers: &HeaderMap) -> Option<HeaderValue> {
         let here = || Self { address: extensions.get::<Caller>().map(|caller| caller.0), ..Self::agent(&own.name) };
         let Self { datacenter, agent, address } = Self::of(extensions, headers).unwrap_or_else(here);
         let datacenter = if datacenter.is_empty() { own.datacenter.as_str() } else { &datacenter };
         let address = address.map_or_else(|| "-".to_owned(), |address| address.to_string());
 
-        headers.remove(Self::HEADER);
-        if let Ok(value) = HeaderValue::try_from(format!("{datacenter} {address} {agent}")) {
-            headers.insert(Self::HEADER, value);
-        }
+        HeaderValue::try_from(format!("origin {datacenter} {address} {agent}")).ok()
     }
 
     fn stated(headers: &HeaderMap) -> Option<Self> {
-        let text = std::str::from_utf8(headers.get(Self::HEADER)?.as_bytes()).ok()?;
-        let (datacenter, rest) = text.split_once(' ')?;
+        let text = std::str::from_utf8(headers.get_all(Self::HEADER).iter().next_back()?.as_bytes()).ok()?;
+        let (datacenter, rest) = text.strip_prefix("origin ")?.split_once(' ')?;
         let (address, agent) = rest.split_once(' ')?;
         Some(Self { datacenter: crate::cut(datacenter), agent: crate::cut(agent), address: address.parse().ok() })
     }

@@ -29,7 +29,7 @@ use weft_dns::{Handler, Transport};
 use weft_federation::datacenters::{Datacenters, Inside};
 use weft_federation::peering::{self, Peerings};
 use weft_host::audit::{Audit, AuditResult, Change};
-use weft_host::forwarded::OnBehalf;
+use weft_host::forwarded::{Caller, OnBehalf};
 use weft_http::Router;
 use weft_membership::agent_tls::MachineIdentity;
 use weft_metrics::limits::{Limit, Measure, Usage, reports, watched};
@@ -275,6 +275,8 @@ impl Services {
         // The verified identity of a machine overrides the node that the request names.
         if let Some(node) = machine.map(|machine| machine.node.clone()).or_else(node_in_header) {
             OnBehalf { node }.mark(remote, &mut request);
+        } else {
+            request.extensions_mut().insert(Caller(remote.to_canonical()));
         }
 
         let is_grpc = GRPC.iter().any(|prefix| request.uri().path().starts_with(*prefix));
