@@ -23,7 +23,7 @@ pub(in crate::auth_methods) struct OidcConfig {
     pub(super) scopes: Vec<String>,
     pub(super) acr_values: Vec<String>,
     pub(super) logs_claims: bool,
-    redirect_uris: Vec<Url>,
+    redirect_uris: Vec<RedirectUrl>,
 }
 
 impl OidcConfig {
@@ -48,9 +48,9 @@ impl OidcConfig {
 
         let mut redirect_uris = Vec::new();
         for uri in config.texts("AllowedRedirectURIs")? {
-            let url = Url::parse(&uri).ok().filter(Url::has_host);
+            let url = RedirectUrl::new(uri.clone()).ok().filter(|redirect| redirect.url().has_host());
             let url = url.ok_or_else(|| format!("'AllowedRedirectURIs': {uri:?} is not an absolute URL"))?;
-            redirect_uris.push(without_loopback_port(url));
+            redirect_uris.push(url);
         }
 
         Ok(Self {
@@ -69,7 +69,13 @@ impl OidcConfig {
     /// Parses a redirect URI; `None` if it is not allowed.
     pub(super) fn allowed_redirect(&self, uri: &str) -> Option<RedirectUrl> {
         let redirect = RedirectUrl::new(uri.to_owned()).ok()?;
-        let is_allowed = self.redirect_uris.contains(&without_loopback_port(redirect.url().clone()));
+        // The provider gets the text, and its parser may read another host from one that is not in normal form.
+        let is_normal = redirect.url().as_str() == uri;
+        let wanted = without_loopback_port(redirect.url().clone());
+
+        let is_allowed = self.redirect_uris.iter().any(|allowed| {
+            allowed.as_str() == uri || (is_normal && without_loopback_port(allowed.url().clone()) == wanted)
+        });
         is_allowed.then_some(redirect)
     }
 }

@@ -157,17 +157,32 @@ async fn exchange(
     code: &Secret,
     verifier: PkceCodeVerifier,
 ) -> Result<Tokens, OidcError> {
-    let supported = provider.token_endpoint_auth_methods_supported.as_ref();
-    let takes_basic = supported.is_none_or(|names| names.iter().any(|name| name == "client_secret_basic"));
     let client = TokenClient::new(ClientId::new(config.client_id.clone()))
         .set_client_secret(ClientSecret::new(config.client_secret.reveal().to_owned()))
-        .set_auth_type(if takes_basic { AuthType::BasicAuth } else { AuthType::RequestBody })
         .set_token_uri(TokenUrl::from_url(endpoint("token_endpoint", provider.token_endpoint.as_deref())?))
         .set_redirect_uri(redirect);
+    let redeem = |auth_type: AuthType| {
+        let client = client.clone().set_auth_type(auth_type);
+        let code = AuthorizationCode::new(code.reveal().to_owned());
+        let verifier = PkceCodeVerifier::new(verifier.secret().clone());
+        let http = ProviderHttp { ca: config.ca.clone() };
+        async move {
+            let request = client.exchange_code(code).set_pkce_verifier(verifier);
+            request.request_async(&http).boxed().await
+        }
+    };
 
-    let http = ProviderHttp { ca: config.ca.clone() };
-    let request = client.exchange_code(AuthorizationCode::new(code.reveal().to_owned())).set_pkce_verifier(verifier);
-    request.request_async(&http).boxed().await.map_err(exchange_error)
+    let supported = provider.token_endpoint_auth_methods_supported.as_ref();
+    let takes = |wanted: &str| supported.is_none_or(|names| names.iter().any(|name| name == wanted));
+    if takes("client_secret_basic") {
+        match redeem(AuthType::BasicAuth).await {
+            // The discovery document does not say which of the provider's methods this client is registered with.
+            Err(RequestTokenError::ServerResponse(refusal))
+                if *refusal.error() != BasicErrorResponseType::InvalidGrant && takes("client_secret_post") => {}
+            result => return result.map_err(exchange_error),
+        }
+    }
+    redeem(AuthType::RequestBody).await.map_err(exchange_error)
 }
 
 /// Sends the requests of `oauth2` with weft's HTTP client.

@@ -32,6 +32,9 @@ impl Provider {
             let url = format!("https://{}", host.unwrap());
             Answer::Json(match path {
                 "/keys" => signer.key_set(),
+                "/token" if request.contains("code=post") && !request.contains("client_secret=s") => {
+                    return Answer::Status(401, r#"{"error": "invalid_client"}"#);
+                }
                 "/token" => {
                     json!({"access_token": "a", "token_type": "Bearer", "id_token": signer.sign(&claims.lock())})
                 }
@@ -78,6 +81,13 @@ async fn user_info_adds_claims_and_replaces_none() {
     assert_eq!(verified.values["value.team"], "ops");
     assert_eq!(verified.lists["list.groups"], ["admins"]);
     assert!(refusal(&provider.method, "a.b.c").await.contains("needs a browser"));
+}
+
+#[tokio::test]
+async fn the_secret_goes_into_the_body_if_the_provider_refuses_the_header() {
+    let provider = Provider::start().await;
+    let request = OidcCallbackRequest { code: "post".into(), ..provider.begin(REDIRECT).await.unwrap() };
+    assert_eq!(provider.finish(request).await.unwrap().person, "dana");
 }
 
 #[tokio::test]
@@ -128,6 +138,7 @@ async fn a_redirect_uri_must_be_listed_except_for_a_loopback_port() {
     for uri in [
         "",
         "https://ui.test:1/ui/oidc/callback",
+        r"https://ui.test\@other.test/../ui/oidc/callback",
         "http://ui.test/ui/oidc/callback",
         "https://ui.test/ui/oidc/callback?next=x",
         "http://localhost:8550@other.test/oidc/callback",
