@@ -141,6 +141,7 @@ async fn records_name_objects_and_results_and_no_secret() {
     client.begin("GET", &format!("/v1/snapshot?token={secret}")).await;
     client.call("PUT", "/v1/txn", r#"[{"KV": {"Verb": "delete", "Key": "a"}}]"#).await;
     client.get("/v1/agent/connect/ca/leaf/a//b").await;
+    support::ads::Stream::open(agent.addresses().grpc.unwrap(), "p").await.ended().await;
     for _ in 0..25 {
         client.get(&format!("/v1/kv/a?token={ABSENT}")).await;
     }
@@ -162,6 +163,7 @@ async fn records_name_objects_and_results_and_no_secret() {
             json!({"object": "/v1/txn", "result": "denied", "accessor": "anonymous"}),
             json!({"object": "/v1/kv/{key}", "result": "denied", "count": 5}),
             json!({"object": "/v1/agent/connect/ca/leaf/a//b", "result": "denied"}),
+            json!({"object": "proxy p on n1", "result": "denied", "address": "127.0.0.1"}),
             json!({"kind": "log", "verb": "stop"}),
         ],
     );
