@@ -23,7 +23,9 @@ const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Customization {
+    /// Replaces the time limit for opening a connection.
     override_connect_timeout: GoDuration,
+    /// Replaces the protocol of the service.
     override_protocol: String,
     override_mesh_gateway: MeshGateway,
 }

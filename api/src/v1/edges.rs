@@ -52,9 +52,11 @@ pub(crate) struct EdgeHistoryAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "EdgePoint"))]
 #[serde(rename_all = "PascalCase")]
 struct PointRow {
+    /// The time of the step.
     time: String,
     #[serde(flatten)]
     stats: Option<TrafficStats>,
+    /// Whether the step has no reports.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     gap: bool,
 }

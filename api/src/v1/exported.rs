@@ -15,7 +15,9 @@ use crate::call::ApiCall;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ImportedService {
+    /// The name of the service.
     service: String,
+    /// The peer that exports it.
     source_peer: String,
 }
 
@@ -24,6 +26,7 @@ pub(crate) struct ImportedService {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ResolvedExport {
+    /// The name of the service.
     service: String,
     consumers: ExportConsumers,
 }
@@ -33,6 +36,7 @@ pub(crate) struct ResolvedExport {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ExportConsumers {
+    /// The names of the peers.
     peers: BTreeSet<String>,
 }
 

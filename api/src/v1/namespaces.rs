@@ -20,6 +20,7 @@ use crate::v1::defaults;
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ListedNamespace"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NamespaceRow {
+    /// The name of the namespace.
     name: String,
 }
 

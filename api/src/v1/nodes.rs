@@ -16,9 +16,12 @@ use crate::call::ApiCall;
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NodeSummary"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NodeRow {
+    /// The name of the node.
     node: NodeName,
+    /// The UUID of the node, if it has one.
     #[serde(rename = "ID")]
     id: String,
+    /// The address of the node.
     address: String,
     /// The version of the node's agent; `None` for a node without one.
     version: Option<String>,
@@ -26,9 +29,13 @@ pub(crate) struct NodeRow {
     status: CheckStatus,
     /// The number of instances that are neither sidecars nor gateways.
     instances: usize,
+    /// The number of proxies on the node.
     proxies: usize,
+    /// The number of passing checks.
     checks_passing: usize,
+    /// The number of checks with a warning.
     checks_warning: usize,
+    /// The number of critical checks.
     checks_critical: usize,
 }
 

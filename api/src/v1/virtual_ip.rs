@@ -17,7 +17,9 @@ const MOST: usize = 8;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Assignment {
+    /// The name of the service.
     service: String,
+    /// The addresses, which replace those assigned before.
     #[serde(rename = "ManualVIPs")]
     manual_vips: Vec<String>,
 }
@@ -37,6 +39,7 @@ pub(crate) struct Assigned {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct FormerOwner {
+    /// The name of the service.
     service_name: OwnerName,
     /// Always empty.
     peer: &'static str,
@@ -47,6 +50,7 @@ pub(crate) struct FormerOwner {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct OwnerName {
+    /// The name of the service.
     name: ServiceName,
 }
 

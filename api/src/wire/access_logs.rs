@@ -13,6 +13,7 @@ use weft_policy::observed::TapStatus;
 #[serde(rename_all = "PascalCase", default)]
 pub struct RefusalsAnswer {
     pub servers: ServersAsked,
+    /// The number of refusals that the limit keeps out of `Pairs`.
     pub omitted: u64,
     pub pairs: Vec<RefusalCountRow>,
     #[serde(skip_deserializing)]
@@ -30,12 +31,19 @@ pub struct RefusalsAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RefusalCountRow {
+    /// The calling service.
     pub from: Option<ServiceName>,
+    /// The cluster peer of the caller.
     pub peer: Option<String>,
+    /// The called service.
     pub to: ServiceName,
+    /// The rule that has decided.
     pub rule: String,
+    /// The revision of that rule.
     pub revision: Option<u64>,
+    /// The number of refusals.
     pub count: u64,
+    /// The time of the last refusal.
     pub last: String,
     /// The datacenter of `to`, if it is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,7 +57,9 @@ pub struct RefusalCountRow {
 pub struct PlainCallersAnswer {
     pub servers: ServersAsked,
     pub callers: Vec<PlainCallerRow>,
+    /// The services whose proxies have not reported these connections.
     pub not_known: BTreeSet<ServiceName>,
+    /// The other datacenters of the federation, which this answer does not cover.
     pub other_datacenters: Vec<Datacenter>,
 }
 
@@ -58,10 +68,15 @@ pub struct PlainCallersAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PlainCallerRow {
+    /// The address of the caller. `None`: further addresses beyond the limit.
     pub address: Option<std::net::IpAddr>,
+    /// The called service.
     pub to: ServiceName,
+    /// The addresses and ports that it has called.
     pub called: BTreeSet<std::net::SocketAddr>,
+    /// The number of connections.
     pub connections: u64,
+    /// The time of the last call.
     pub last: String,
 }
 
@@ -72,8 +87,11 @@ pub struct PlainCallerRow {
 pub struct OutsideAnswer {
     pub servers: ServersAsked,
     pub calls: Vec<OutsideRow>,
+    /// The services whose proxies have not reported these connections.
     pub not_known: BTreeSet<ServiceName>,
+    /// The services with proxies that are not transparent, and so do not see these connections.
     pub not_transparent: BTreeSet<ServiceName>,
+    /// The other datacenters of the federation, which this answer does not cover.
     pub other_datacenters: Vec<Datacenter>,
 }
 
@@ -82,15 +100,25 @@ pub struct OutsideAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "OutsideCall"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OutsideRow {
+    /// The calling service.
     pub from: ServiceName,
+    /// The name or address of the host. `None`: further hosts beyond the limit.
     pub host: Option<String>,
+    /// The called port.
     pub port: u16,
+    /// The addresses at which the host was called.
     pub addresses: BTreeSet<std::net::IpAddr>,
+    /// The number of connections.
     pub connections: u64,
+    /// The number of refused connections.
     pub refused: u64,
+    /// The time of the last call.
     pub last: Option<String>,
+    /// The service that declares the host as its destination.
     pub destination: Option<ServiceName>,
+    /// Whether such connections are allowed now.
     pub allowed: bool,
+    /// The rule that decides.
     pub rule: String,
     /// Whether the host has joined the mesh since, so that new connections reach its sidecar.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -123,21 +151,33 @@ pub enum TapLine {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TappedRequest"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TappedRow {
+    /// The time of the request.
     pub time: String,
+    /// The calling service.
     pub from: Option<ServiceName>,
+    /// The cluster peer of the caller.
     pub peer: Option<String>,
+    /// The called service.
     pub to: Option<ServiceName>,
+    /// The node of the reporting proxy.
     pub node: NodeName,
+    /// The ID of the reporting proxy.
     pub proxy: String,
     /// `inbound` or `outbound`.
     pub direction: String,
+    /// The HTTP method.
     pub method: String,
+    /// The path of the request.
     pub path: String,
+    /// The HTTP status of the response.
     pub status: Option<u16>,
     /// In milliseconds.
     pub duration: Option<f64>,
+    /// The proxy's reason for that status.
     pub details: String,
+    /// The rule that has decided.
     pub rule: Option<String>,
+    /// The revision of that rule.
     pub revision: Option<u64>,
 }
 

@@ -72,21 +72,28 @@ pub struct TokenRow {
     #[serde(rename = "SecretID", skip_serializing_if = "Option::is_none")]
     pub secret_id: Option<String>,
     pub description: String,
+    /// The linked policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
     pub policies: Vec<LinkBody>,
+    /// The linked roles.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
     pub roles: Vec<LinkBody>,
     #[serde(flatten)]
     pub identities: IdentityRows,
+    /// Whether the token is valid only in this datacenter.
     pub local: bool,
+    /// The auth method whose login has created the token.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
     /// Who has logged in, for the token of a login. Not part of Consul.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub person: String,
+    /// When the token expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration_time: Option<String>,
+    /// When the token was created.
     pub create_time: String,
+    /// A hash of the content.
     #[serde(deserialize_with = "or_default")]
     pub hash: String,
     pub create_index: u64,
@@ -100,14 +107,19 @@ pub struct TokenRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Expanded {
+    /// The policies of the token and of its roles.
     #[serde(deserialize_with = "or_default")]
     pub expanded_policies: Vec<PolicyRow>,
+    /// The roles of the token.
     #[serde(deserialize_with = "or_default")]
     pub expanded_roles: Vec<RoleRow>,
+    /// The agent's `acl.default_policy`.
     #[serde(rename = "AgentACLDefaultPolicy", skip_deserializing)]
     pub(crate) agent_acl_default_policy: &'static str,
+    /// The agent's `acl.down_policy`.
     #[serde(rename = "AgentACLDownPolicy", skip_deserializing)]
     pub(crate) agent_acl_down_policy: &'static str,
+    /// The name of the agent that has answered.
     #[serde(skip_deserializing)]
     pub(crate) resolved_by_agent: String,
 }
@@ -150,8 +162,10 @@ fn hash(value: &impl Serialize) -> String {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PolicyRow {
+    /// The UUID of the policy, which the servers choose.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The unique name of the policy.
     pub name: String,
     pub description: String,
     /// `None` in lists.
@@ -161,6 +175,7 @@ pub struct PolicyRow {
     /// omits the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datacenters: Option<Option<Vec<String>>>,
+    /// A hash of the content.
     #[serde(deserialize_with = "or_default")]
     pub hash: String,
     pub create_index: u64,
@@ -193,14 +208,18 @@ impl PolicyRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RoleRow {
+    /// The UUID of the role, which the servers choose.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The unique name of the role.
     pub name: String,
     pub description: String,
+    /// The linked policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
     pub policies: Vec<LinkBody>,
     #[serde(flatten)]
     pub identities: IdentityRows,
+    /// A hash of the content.
     #[serde(deserialize_with = "or_default")]
     pub hash: String,
     pub create_index: u64,
@@ -228,15 +247,20 @@ impl RoleRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MethodRow {
+    /// The unique name of the auth method.
     pub name: String,
+    /// `kubernetes`, `jwt` or `oidc`.
     #[serde(rename = "Type")]
     pub kind: String,
+    /// A name for people.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub display_name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
+    /// How long the token of a login is valid.
     #[serde(rename = "MaxTokenTTL", skip_serializing_if = "GoDuration::is_zero")]
     pub max_token_ttl: GoDuration,
+    /// Whether logins create `local` tokens, which is the default, or `global` ones.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[cfg_attr(test, schemars(with = "weft_model::acl::TokenLocality"))]
     pub token_locality: String,
@@ -301,13 +325,18 @@ pub struct OidcMethodRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RuleRow {
+    /// The UUID of the binding rule.
     #[serde(rename = "ID")]
     pub id: String,
     pub description: String,
+    /// The auth method to whose logins the rule applies.
     pub auth_method: String,
+    /// An expression that a login's identity must match; empty for all.
     pub selector: String,
+    /// What a login gets: `service`, `node`, `role`, `policy` or `templated-policy`.
     #[cfg_attr(test, schemars(with = "weft_model::acl::BindType"))]
     pub bind_type: String,
+    /// The name of what a login gets. It may contain variables of the identity.
     pub bind_name: String,
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     bind_vars: Option<VariablesBody>,
@@ -337,9 +366,12 @@ impl From<&Indexed<BindingRule>> for RuleRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TemplateRow {
+    /// The name of the template, such as `builtin/service`.
     pub template_name: Cow<'static, str>,
+    /// The JSON Schema of its variables.
     #[serde(skip_deserializing)]
     pub(crate) schema: &'static str,
+    /// Its rules, with placeholders for the variables.
     pub template: String,
     pub description: Cow<'static, str>,
 }
@@ -349,10 +381,14 @@ pub struct TemplateRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AclVerdict"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Allowed {
+    /// The kind of resource, such as `service` or `key`.
     pub(crate) resource: String,
+    /// The name of the resource.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) segment: String,
+    /// The kind of access, such as `read` or `write`.
     pub(crate) access: String,
+    /// Whether the token has the permission.
     pub(crate) allow: bool,
 }
 
@@ -361,19 +397,29 @@ pub(crate) struct Allowed {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Replication {
+    /// Whether this datacenter copies ACL objects from a primary.
     pub(crate) enabled: bool,
+    /// Whether the replication is running.
     pub(crate) running: bool,
+    /// The primary datacenter.
     pub(crate) source_datacenter: weft_model::Datacenter,
+    /// `tokens`, which includes policies and roles.
     pub(crate) replication_type: &'static str,
+    /// The primary's index up to which policies are copied.
     pub(crate) replicated_index: u64,
+    /// The primary's index up to which roles are copied.
     pub(crate) replicated_role_index: u64,
+    /// The primary's index up to which tokens are copied.
     pub(crate) replicated_token_index: u64,
+    /// The time of the last successful copy.
     #[serde(serialize_with = "time_or_never")]
     #[cfg_attr(test, schemars(with = "String"))]
     pub(crate) last_success: Option<weft_model::Timestamp>,
+    /// The time of the last failure.
     #[serde(serialize_with = "time_or_never")]
     #[cfg_attr(test, schemars(with = "String"))]
     pub(crate) last_error: Option<weft_model::Timestamp>,
+    /// The reason for that failure.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) last_error_message: String,
 }

@@ -20,14 +20,17 @@ use super::service::AgentService;
 pub struct SelfRow {
     #[serde(rename = "Config")]
     pub config: Config,
+    /// Settings of the running agent, under Consul's internal names.
     #[serde(rename = "DebugConfig", skip_deserializing)]
     #[cfg_attr(test, schemars(with = "BTreeMap<String, Value>"))]
     pub(crate) debug_config: Value,
+    /// The network coordinate of the agent.
     #[serde(rename = "Coord", skip_deserializing)]
     #[cfg_attr(test, schemars(with = "super::coordinate::CoordinateRow"))]
     pub(crate) coord: Value,
     #[serde(rename = "Member", skip_deserializing)]
     pub(crate) member: Member,
+    /// Figures of the agent, by subsystem.
     #[serde(rename = "Stats", deserialize_with = "or_default")]
     pub stats: BTreeMap<String, BTreeMap<String, String>>,
     #[serde(rename = "Meta", skip_deserializing)]
@@ -66,7 +69,9 @@ pub struct XdsAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentNode {
+    /// The name of the datacenter.
     pub datacenter: String,
+    /// The name of the node.
     pub node_name: String,
 }
 
@@ -83,9 +88,12 @@ pub struct DebugPorts {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "XdsServer"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct XdsRow {
+    /// The supported versions, by kind of proxy.
     #[serde(skip_deserializing)]
     pub(crate) supported_proxies: BTreeMap<&'static str, Vec<String>>,
+    /// The port for clients that do not read `Ports`.
     pub port: Option<i32>,
+    /// The named ports of an instance that has several.
     pub ports: XdsPorts,
 }
 
@@ -93,8 +101,10 @@ pub struct XdsRow {
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct XdsPorts {
+    /// The port without TLS.
     #[serde(rename = "Plaintext")]
     pub plaintext: Option<i32>,
+    /// The port with TLS.
     #[serde(rename = "TLS")]
     pub tls: Option<i32>,
 }
@@ -104,20 +114,28 @@ pub struct XdsPorts {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AgentIdentity"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Config {
+    /// The name of the datacenter.
     pub datacenter: String,
+    /// The primary datacenter of the federation.
     #[serde(skip_deserializing)]
     pub(crate) primary_datacenter: String,
+    /// The name of the node.
     pub node_name: String,
+    /// The UUID of the node.
     #[serde(rename = "NodeID", skip_deserializing)]
     pub(crate) node_id: String,
+    /// The commit from which the binary was built.
     #[serde(skip_deserializing)]
     pub(crate) revision: String,
+    /// Whether the agent is a server.
     #[serde(skip_deserializing)]
     pub(crate) server: bool,
     /// The Consul version that the agent reports.
     pub version: String,
+    /// The version of weft.
     #[serde(skip_deserializing)]
     pub(crate) weft_version: String,
+    /// The date of the build.
     #[serde(skip_deserializing)]
     pub(crate) build_date: &'static str,
 }
@@ -127,23 +145,33 @@ pub struct Config {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Member {
+    /// The name of the node.
     pub name: String,
+    /// Its address.
     pub addr: String,
+    /// Its port for other members.
     pub port: u16,
+    /// Its properties, such as `role` and `dc`.
     #[serde(deserialize_with = "or_default")]
     pub tags: BTreeMap<String, String>,
     /// The status of the member: 1 alive, 3 left, 4 failed.
     pub status: u8,
+    /// A constant for clients of Consul.
     #[serde(skip_deserializing)]
     pub(crate) protocol_min: u8,
+    /// A constant for clients of Consul.
     #[serde(skip_deserializing)]
     pub(crate) protocol_max: u8,
+    /// A constant for clients of Consul.
     #[serde(skip_deserializing)]
     pub(crate) protocol_cur: u8,
+    /// A constant for clients of Consul.
     #[serde(skip_deserializing)]
     pub(crate) delegate_min: u8,
+    /// A constant for clients of Consul.
     #[serde(skip_deserializing)]
     pub(crate) delegate_max: u8,
+    /// A constant for clients of Consul.
     #[serde(skip_deserializing)]
     pub(crate) delegate_cur: u8,
 }
@@ -189,6 +217,7 @@ impl Serialize for ServiceHealth {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Verdict<'a> {
+    /// The worst status of the checks.
     #[cfg_attr(test, schemars(extend("enum" = ["passing", "warning", "critical", "maintenance"])))]
     aggregated_status: &'static str,
     service: Option<AgentService<'a>>,

@@ -16,10 +16,14 @@ use super::explain::{InForce, RuleRow};
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct ArrivalRow {
     endpoints: InstanceCount,
+    /// The instances behind the terminating gateways, if the endpoints are such gateways.
     terminated: Option<InstanceCount>,
     outage: Option<Outage>,
+    /// The rule that decides.
     decision: Option<RuleRow>,
+    /// Why the call fails although no intention refuses it.
     fails: Option<String>,
+    /// Why the result is not known.
     unknown: Option<String>,
     pub(crate) in_force: InForce,
 }

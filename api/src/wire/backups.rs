@@ -40,11 +40,15 @@ pub struct Backups {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "BackupJob"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobRow {
+    /// The name of the job.
     pub name: String,
+    /// When it has last saved a snapshot.
     pub last_success: Option<String>,
     /// The time since the last success.
     pub age_seconds: Option<u64>,
+    /// The time within which the next success is expected.
     pub max_age: Option<GoDuration>,
+    /// Whether that time has passed.
     pub overdue: bool,
     /// Why the last attempt has failed.
     pub error: Option<String>,

@@ -15,8 +15,10 @@ use super::time;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Roots<'a> {
+    /// The ID of the root that signs new certificates.
     #[serde(rename = "ActiveRootID")]
     active_root_id: &'a str,
+    /// The trust domain in the SPIFFE IDs of the mesh.
     trust_domain: &'a str,
     roots: Vec<Root<'a>>,
 }
@@ -26,24 +28,37 @@ pub(crate) struct Roots<'a> {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 struct Root<'a> {
+    /// The fingerprint of the certificate.
     #[serde(rename = "ID")]
     id: &'a str,
+    /// A name for people.
     name: &'a str,
+    /// The serial number of the certificate.
     serial_number: u64,
+    /// The ID of the key that signs the certificates of services.
     #[serde(rename = "SigningKeyID")]
     signing_key_id: &'a str,
+    /// The ID of the cluster in the trust domain.
     external_trust_domain: &'a str,
+    /// When the certificate becomes valid.
     #[serde(serialize_with = "time")]
     #[cfg_attr(test, schemars(with = "String"))]
     not_before: Timestamp,
+    /// When the certificate expires.
     #[serde(serialize_with = "time")]
     #[cfg_attr(test, schemars(with = "String"))]
     not_after: Timestamp,
+    /// The certificate in PEM.
     root_cert: &'a str,
+    /// The intermediate certificates in PEM.
     intermediate_certs: Option<&'a [String]>,
+    /// Whether new certificates are issued under this root.
     active: bool,
+    /// `ec` or `rsa`.
     private_key_type: &'a str,
+    /// The size of the key.
     private_key_bits: u32,
+    /// When another root has replaced it.
     #[serde(skip_serializing_if = "Option::is_none")]
     rotated_out_at: Option<String>,
     create_index: u64,
@@ -92,10 +107,14 @@ impl Serialize for RootList {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Configuration {
+    /// The name of the CA provider.
     provider: String,
+    /// The settings of the provider.
     config: Map<String, Value>,
+    /// Always null.
     #[cfg_attr(test, schemars(with = "Value"))]
     state: (),
+    /// Whether a new root may be used without a signature of the former one.
     force_without_cross_signing: bool,
     create_index: u64,
     modify_index: u64,
@@ -146,17 +165,24 @@ fn is_secret(key: &str) -> bool {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct LeafRow {
+    /// The serial number of the certificate.
     serial_number: String,
+    /// The certificate and its intermediates in PEM.
     #[serde(rename = "CertPEM")]
     cert_pem: String,
+    /// The private key in PEM.
     #[serde(rename = "PrivateKeyPEM")]
     private_key_pem: String,
+    /// The name of the service.
     service: String,
+    /// The SPIFFE ID of the service.
     #[serde(rename = "ServiceURI")]
     service_uri: String,
+    /// When the certificate becomes valid.
     #[serde(serialize_with = "time")]
     #[cfg_attr(test, schemars(with = "String"))]
     valid_after: Timestamp,
+    /// When the certificate expires.
     #[serde(serialize_with = "time")]
     #[cfg_attr(test, schemars(with = "String"))]
     valid_before: Timestamp,

@@ -10,12 +10,14 @@ use weft_model::rfc3339;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CanaryRow {
+    /// The name of the service.
     pub name: String,
     pub settings: Canary,
     #[serde(flatten)]
     pub status: Status,
     /// The old and the new version.
     pub versions: [Version; 2],
+    /// The steps in words.
     pub steps: Vec<String>,
     /// Tells the runs of one service apart; `None` until the leader has seen the canary.
     pub started: Option<String>,
@@ -24,6 +26,7 @@ pub struct CanaryRow {
     pub events: Vec<EventRow>,
     /// The figures of the step so far, and what the canary waits for. Only the read of one canary has them.
     pub figures: Option<[Summary; 2]>,
+    /// What the canary waits for.
     pub waiting: Option<String>,
 }
 
@@ -32,10 +35,13 @@ pub struct CanaryRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CanaryEvent"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EventRow {
+    /// The time of the change.
     pub time: String,
+    /// The index of its revision.
     pub revision: u64,
     #[serde(flatten)]
     pub status: Status,
+    /// The figures of the old and the new version.
     pub figures: Option<[Summary; 2]>,
 }
 

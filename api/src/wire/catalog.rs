@@ -19,36 +19,50 @@ use super::service::{ConnectRow, ServiceRow};
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CatalogService"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CatalogRow<'a> {
+    /// The UUID of the node, if it has one.
     #[serde(rename = "ID")]
     pub id: Cow<'a, str>,
+    /// The name of the node.
     pub node: Cow<'a, NodeName>,
+    /// The address of the node.
     pub address: Cow<'a, str>,
+    /// The name of the datacenter.
     pub datacenter: Cow<'a, Datacenter>,
     pub tagged_addresses: Option<Cow<'a, BTreeMap<String, String>>>,
     pub node_meta: Option<Cow<'a, Meta>>,
+    /// The kind of proxy or gateway; empty for an application.
     #[serde(skip_deserializing)]
     #[cfg_attr(test, schemars(with = "weft_model::catalog::ServiceKind"))]
     service_kind: &'static str,
     #[serde(rename = "ServiceID", skip_deserializing)]
     service_id: &'a str,
+    /// The name of the service.
     #[serde(skip_deserializing)]
     service_name: &'a str,
+    /// The tags of the service instance.
     #[serde(skip_deserializing)]
     service_tags: &'a [String],
+    /// The address of the instance; empty for that of the node.
     #[serde(skip_deserializing)]
     service_address: &'a str,
+    /// Further addresses of the instance, by names such as `lan` and `wan`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", skip_deserializing)]
     service_tagged_addresses: Cow<'a, BTreeMap<String, ServiceAddress>>,
     #[serde(skip_deserializing)]
     service_weights: Weights,
+    /// The metadata of the service instance.
     #[serde(skip_deserializing)]
     service_meta: Cow<'a, Meta>,
+    /// The port of the instance.
     #[serde(skip_deserializing)]
     service_port: u16,
+    /// The named ports of an instance that has several.
     #[serde(skip_serializing_if = "<[_]>::is_empty", skip_deserializing)]
     service_ports: &'a [ServicePort],
+    /// The Unix socket of the instance, instead of an address and a port.
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     service_socket_path: &'a str,
+    /// Whether the agent keeps tags that were changed in the catalog.
     #[serde(skip_deserializing)]
     service_enable_tag_override: bool,
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
@@ -138,5 +152,6 @@ impl Serialize for NodeServices {
 pub struct NodeServicesRow<'a, T> {
     #[serde(skip_deserializing)]
     node: Option<NodeRow<'a>>,
+    /// The service instances on the node.
     pub services: T,
 }

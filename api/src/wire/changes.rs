@@ -16,8 +16,11 @@ use super::OpenEnum;
 pub struct ChangeReport {
     /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet.
     pub change: u64,
+    /// Whether all concerned proxies are known to enforce the change.
     pub complete: bool,
+    /// The number of proxies that enforce it.
     pub enforced: usize,
+    /// The number of proxies that it concerns.
     pub concerned: usize,
     pub open: Vec<OpenRow>,
     #[serde(skip_deserializing)]
@@ -37,10 +40,14 @@ pub struct OpenRow {
     /// `None`: this datacenter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<Datacenter>,
+    /// The name of the node.
     pub node: NodeName,
+    /// The ID of the proxy.
     pub proxy: ServiceId,
+    /// The name of the service.
     pub service: ServiceName,
     pub standing: OpenEnum<UnconfirmedReason>,
+    /// The reason in words.
     pub why: String,
 }
 
@@ -49,7 +56,9 @@ pub struct OpenRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DatacenterReport {
+    /// The name of the datacenter.
     pub name: Datacenter,
+    /// Whether all concerned proxies are known to enforce the change.
     pub complete: bool,
     /// Why nothing is known about the proxies of the datacenter; `None` if it has reported them.
     #[serde(skip_serializing_if = "Option::is_none")]

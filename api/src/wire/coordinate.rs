@@ -13,7 +13,9 @@ use super::row_list;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NodeCoordinateRow<'a> {
+    /// The name of the node.
     node: &'a NodeName,
+    /// Always empty, because there are no network segments.
     segment: &'a str,
     coord: CoordinateRow,
 }
@@ -23,12 +25,16 @@ pub(crate) struct NodeCoordinateRow<'a> {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CoordinateRow {
+    /// The position in Euclidean space, in seconds.
     #[cfg_attr(test, schemars(with = "Vec<f64>"))]
     vec: Vec<Number>,
+    /// The estimated error of the position.
     #[cfg_attr(test, schemars(with = "f64"))]
     error: Number,
+    /// A correction of distances, in seconds.
     #[cfg_attr(test, schemars(with = "f64"))]
     adjustment: Number,
+    /// The latency of the node's own link, in seconds.
     #[cfg_attr(test, schemars(with = "f64"))]
     height: Number,
 }
@@ -60,9 +66,12 @@ row_list!(pub(crate) NodeCoordinateRows of NodeCoordinate as NodeCoordinateRow);
 #[serde(rename_all = "PascalCase", default)]
 #[cfg_attr(test, schemars(!default))]
 pub struct DatacenterRow<C> {
+    /// The name of the datacenter.
     pub datacenter: Datacenter,
+    /// Always `wan`.
     #[serde(rename = "AreaID")]
     pub area_id: Cow<'static, str>,
+    /// The coordinate of each server.
     pub coordinates: C,
 }
 

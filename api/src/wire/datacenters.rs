@@ -18,11 +18,14 @@ use super::impact::RevivedRow;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Overview {
+    /// The name of the datacenter.
     pub datacenter: Datacenter,
     pub role: OpenEnum<DatacenterRole>,
     /// Empty for an independent datacenter.
     pub primary: Datacenter,
+    /// The `primary_datacenter` in the agent's configuration.
     pub configured_primary: Datacenter,
+    /// The number of promotions so far.
     #[serde(skip_deserializing)]
     epoch: u64,
     /// The secondary that is being promoted.
@@ -34,7 +37,9 @@ pub struct Overview {
     pub(crate) lag_ms: Option<u64>,
     /// What an independent datacenter would lose as a secondary.
     pub own_data: Option<OwnData>,
+    /// The number of objects that were set aside when the datacenter joined.
     pub set_aside: usize,
+    /// What is wrong with the federation.
     pub problems: Vec<String>,
     pub others: Vec<Other>,
 }
@@ -44,10 +49,15 @@ pub struct Overview {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OwnData {
+    /// The number of config entries.
     pub config_entries: usize,
+    /// The number of ACL policies.
     pub policies: usize,
+    /// The number of ACL roles.
     pub roles: usize,
+    /// The number of ACL tokens.
     pub tokens: usize,
+    /// Whether its own CA has issued certificates.
     #[serde(skip_deserializing)]
     issued_certificates: bool,
 }
@@ -57,15 +67,21 @@ pub struct OwnData {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "OtherDatacenter"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Other {
+    /// The name of the datacenter.
     pub name: Datacenter,
     pub role: OpenEnum<DatacenterRole>,
+    /// Whether its servers answer.
     pub reachable: bool,
+    /// Why the last request to it has failed.
     pub error: String,
+    /// The duration of a request to it.
     #[serde(skip_deserializing)]
     round_trip: Option<GoDuration>,
+    /// When it has last answered.
     #[serde(skip_deserializing)]
     last_contact: Option<String>,
     pub servers: Vec<Server>,
+    /// The addresses of its mesh gateways.
     pub gateways: Vec<String>,
 }
 
@@ -74,8 +90,10 @@ pub struct Other {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DatacenterServer"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Server {
+    /// The name of the server's node.
     #[serde(skip_deserializing)]
     name: NodeName,
+    /// The address and port at which other servers reach it.
     pub address: String,
 }
 
@@ -158,8 +176,11 @@ impl Other {
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct SetAsideRows {
     config_entries: Vec<Entry>,
+    /// The ACL policies.
     policies: Vec<AclRow>,
+    /// The ACL roles.
     roles: Vec<AclRow>,
+    /// The ACL tokens, without their secrets.
     tokens: Vec<AclRow>,
     /// What this datacenter had deleted, and the copy has brought back.
     revived: Vec<RevivedRow>,
@@ -173,13 +194,17 @@ struct AclRow {
     /// For a token, its accessor ID.
     #[serde(rename = "ID")]
     id: Uuid,
+    /// The name of a policy or role.
     #[serde(skip_serializing_if = "String::is_empty")]
     name: String,
     description: String,
+    /// The rules of a policy.
     #[serde(skip_serializing_if = "String::is_empty")]
     rules: String,
+    /// The IDs of the linked policies.
     #[serde(rename = "PolicyIDs", skip_serializing_if = "Vec::is_empty")]
     policies: Vec<Uuid>,
+    /// The IDs of the linked roles.
     #[serde(rename = "RoleIDs", skip_serializing_if = "Vec::is_empty")]
     roles: Vec<Uuid>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -220,6 +245,7 @@ impl SetAsideRows {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Datacenter"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JoinTokenRequest {
+    /// The name of the datacenter.
     pub datacenter: String,
     /// How long the token is valid, such as `1h`.
     #[serde(rename = "TTL")]
@@ -231,5 +257,6 @@ pub struct JoinTokenRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JoinTokenAnswer {
+    /// The secret with which to join.
     pub token: String,
 }

@@ -13,6 +13,7 @@ use super::OpenEnum;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Defaults {
+    /// The name of the datacenter.
     pub datacenter: Datacenter,
     /// The datacenter that owns the config entries and their history.
     pub primary: Datacenter,
@@ -32,16 +33,19 @@ pub struct Defaults {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SettingRow {
+    /// The name of the setting.
     pub key: String,
     /// For a value of the Helm chart: the cluster that has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kubernetes_cluster: Option<String>,
+    /// The value in force.
     pub value: Value,
     pub source: OpenEnum<Source>,
     /// The source in words.
     pub reason: String,
     /// The value in a new installation.
     pub default: Value,
+    /// What the setting does.
     pub summary: String,
     /// If the value turns a protection off: what can happen.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -18,11 +18,14 @@ use weft_policy::verdicts::unused::{self, UnusedRow};
 pub struct EdgesAnswer {
     /// In milliseconds.
     pub window: u128,
+    /// The most recent start of an answering server. A restart loses that server's reports.
     pub since: String,
     pub servers: ServersAsked,
+    /// The number of edges for which a server had no room.
     pub omitted: usize,
     pub edges: Vec<EdgeRow>,
     pub services: Vec<CalledRow>,
+    /// The sum of the edges.
     pub total: TrafficStatsRow,
     /// `None` from a server of 0.1.0.
     pub unused: Option<Vec<UnusedRow>>,
@@ -43,8 +46,11 @@ pub struct EdgesAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RemoteService"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RemoteRow {
+    /// The name of the service.
     pub name: ServiceName,
+    /// The datacenter of the called service, if it is another one.
     pub datacenter: Datacenter,
+    /// The cluster peer of the called service.
     pub peer: String,
     #[serde(flatten)]
     pub calls: TrafficStatsRow,
@@ -58,7 +64,9 @@ pub struct TrafficStatsRow {
     #[serde(flatten)]
     pub figures: TrafficStats,
     state: Option<Health>,
+    /// Whether there were any requests, errors, connections or bytes.
     used: bool,
+    /// The verdict for each named port.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     port_states: BTreeMap<String, Health>,
 }
@@ -93,15 +101,23 @@ impl From<TrafficStats> for TrafficStatsRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EdgeRow {
+    /// The calling service.
     pub from: ServiceName,
+    /// The called service.
     pub to: ServiceName,
+    /// The datacenter of the called service, if it is another one.
     pub datacenter: Datacenter,
+    /// The cluster peer of the called service.
     pub peer: String,
     #[serde(flatten)]
     pub calls: TrafficStatsRow,
+    /// The time of the last report with a call.
     pub last_call: Option<String>,
+    /// The time of the caller's last report of any kind.
     pub last_heard: String,
+    /// Whether intentions now allow any of these calls. `None`: not known.
     pub allowed: Option<bool>,
+    /// The rule that decides.
     pub allowed_by: Option<String>,
     /// Whether the calls need a new intention, if the request has asked.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -119,11 +135,15 @@ pub struct EdgeRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CalledService"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CalledRow {
+    /// The name of the service.
     pub name: ServiceName,
     #[serde(flatten)]
     pub calls: TrafficStatsRow,
+    /// The request rate in up to 30 equal steps.
     pub trend: Vec<Option<f64>>,
+    /// The number of its proxies that have missed fewer than three reports.
     pub reporting: usize,
+    /// The time of their earliest report.
     pub reporting_since: Option<String>,
     /// Whether peers can call the service. They do not report their requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -12,20 +12,28 @@ use super::row_list;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EventRow<'a> {
+    /// The UUID of the event.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The name of the event.
     #[serde(skip_deserializing)]
     name: &'a str,
+    /// The data in Base64.
     #[serde(skip_deserializing)]
     payload: Option<String>,
+    /// A regular expression for the nodes that get the event.
     #[serde(skip_deserializing)]
     node_filter: &'a str,
+    /// A regular expression for the services whose nodes get it.
     #[serde(skip_deserializing)]
     service_filter: &'a str,
+    /// A regular expression for the tags of these services.
     #[serde(skip_deserializing)]
     tag_filter: &'a str,
+    /// The version of the format.
     #[serde(skip_deserializing)]
     version: u8,
+    /// A logical time that orders the events.
     #[serde(rename = "LTime", skip_deserializing)]
     time: u64,
 }

@@ -20,6 +20,7 @@ use super::revision::RevisionRow;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExplanationRow {
+    /// The rule that decides.
     pub decision: Option<RuleRow>,
     /// Why the call fails although no intention refuses it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,6 +57,7 @@ pub struct ExplanationRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RoutingRevision"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Routed {
+    /// The name of the service.
     pub service: ServiceName,
     pub revision: RevisionRow,
 }
@@ -65,8 +67,11 @@ pub struct Routed {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InForce {
+    /// The name of the service.
     pub service: ServiceName,
+    /// The number of its proxies that enforce them.
     pub enforcing: usize,
+    /// The number of all its proxies.
     pub total: usize,
     pub servers: ServersAsked,
 }
@@ -78,17 +83,22 @@ pub struct InForce {
 pub struct RuleRow {
     pub action: OpenEnum<Action>,
     pub by: By,
+    /// The source of the intention.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<ServiceName>,
+    /// The cluster peer of that source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_peer: Option<String>,
+    /// The destination of the intention.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub destination: Option<ServiceName>,
+    /// The position of the permission, from 0. `None`: the intention as a whole.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub permission: Option<usize>,
     /// The name of the grant, if the intention is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grant: Option<String>,
+    /// The rule in words.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub text: String,
 }
@@ -138,7 +148,9 @@ impl From<ListedRule> for RuleRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedUpstream"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamRow {
+    /// The number of the caller's sidecars.
     pub sidecars: usize,
+    /// The number of those with the upstream.
     pub configured: usize,
     /// In a federation: the datacenter in which they are counted.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -150,10 +162,13 @@ pub struct UpstreamRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedRoute"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteRow {
+    /// The position among the routes, from 0.
     #[serde(skip_deserializing)]
     pub(crate) position: usize,
+    /// The name of the route.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// Its conditions in words.
     pub conditions: Vec<String>,
     /// The first condition that the caller or its request does not meet.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -176,10 +191,13 @@ pub struct RouteRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TimeoutsRow {
+    /// The time limit for a request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_timeout: Option<GoDuration>,
+    /// The time limit for each attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub per_try_timeout: Option<GoDuration>,
+    /// The time limit for a request without activity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_timeout: Option<GoDuration>,
 }
@@ -199,13 +217,18 @@ impl From<Timeouts> for TimeoutsRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RetriesRow {
+    /// The maximum number of retries.
     pub num_retries: u32,
+    /// The time after which a further attempt starts beside the first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hedge_after: Option<GoDuration>,
+    /// The failures that are retried.
     #[serde(default)]
     pub retry_on: Vec<String>,
+    /// The HTTP statuses that are retried.
     #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing)]
     retry_on_status_codes: Vec<u32>,
+    /// The HTTP methods that are retried; empty for all.
     #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing)]
     retry_methods: Vec<String>,
 }
@@ -227,12 +250,14 @@ impl From<Retries> for RetriesRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedLeg"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LegRow {
+    /// The percentage of the route's requests.
     pub percent: f64,
     /// The target, then its failover targets.
     pub targets: Vec<TargetRow>,
     /// The path that the target receives.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// The rule that decides.
     pub decision: Option<RuleRow>,
     /// The position of the target that gets the requests, if there are several.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -262,12 +287,16 @@ impl LegRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExplainedTarget"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TargetRow {
+    /// The name of the service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceName>,
+    /// The subset of the service; empty for all instances.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
+    /// The number of healthy instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healthy: Option<usize>,
+    /// The number of all instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<usize>,
     /// The peer of the target. `healthy` and `instances` then count its mesh gateways.
@@ -279,6 +308,7 @@ pub struct TargetRow {
     /// The datacenter of the target, if it is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<Datacenter>,
+    /// The mesh gateways through which the calls go.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mesh_gateway_mode: Option<Cow<'static, str>>,
     /// The datacenter on the way to the target that has no healthy mesh gateway.

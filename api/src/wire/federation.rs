@@ -12,12 +12,15 @@ use super::health::HealthRow;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct FederationState {
+    /// The name of the datacenter.
     datacenter: Datacenter,
+    /// The instances of its mesh gateways.
     #[serde(skip_serializing_if = "Gateways::is_empty")]
     #[cfg_attr(test, schemars(with = "Vec<HealthRow<'static>>"))]
     mesh_gateways: Gateways,
     /// Go's zero time, because the time of the last update is not stored.
     updated_at: &'static str,
+    /// The same as `ModifyIndex`.
     primary_modify_index: u64,
     create_index: u64,
     modify_index: u64,

@@ -27,6 +27,7 @@ pub struct Impact {
 pub struct StoppedCall {
     #[serde(flatten)]
     pub call: KnownCall,
+    /// The reason in words.
     pub reason: String,
 }
 
@@ -45,7 +46,9 @@ pub(crate) struct KnownCalls {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KnownCall {
+    /// The caller.
     pub from: CallEnd,
+    /// The called service.
     pub to: CallEnd,
     /// `None`: no proxy has reported such a call.
     pub last_call: Option<String>,
@@ -56,9 +59,11 @@ pub struct KnownCall {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CallEnd {
+    /// The name of the service.
     pub service: ServiceName,
     /// For a service of a peer, the datacenter that has the peering.
     pub datacenter: Datacenter,
+    /// The cluster peer of the service; empty for this cluster.
     pub peer: String,
 }
 
@@ -80,8 +85,10 @@ pub struct RevivedRow {
     pub kind: String,
     /// The name or the ID; of an intention, its destination.
     pub name: String,
+    /// The source of the intention.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub source: String,
+    /// The cluster peer of that source.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub source_peer: String,
     /// The description of a token, the name of a role or a policy, or the action of an intention.

@@ -19,6 +19,7 @@ use super::{OpenEnum, or_default, row_list, stable_hash};
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(!default))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionRow<'a, P = &'a [Permission]> {
+    /// The UUID of an intention that was created with `POST`.
     #[serde(rename = "ID", skip_serializing_if = "str::is_empty")]
     pub id: Cow<'a, str>,
     /// A note for people.
@@ -41,21 +42,28 @@ pub struct IntentionRow<'a, P = &'a [Permission]> {
     source_type: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<OpenEnum<Action>>,
+    /// Rules for HTTP requests, instead of `Action`. The first one that matches decides.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub permissions: Option<P>,
+    /// Whether calls that the intention would refuse are only reported.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub audit: bool,
+    /// Always empty.
     #[serde(skip_deserializing)]
     default_addr: &'static str,
+    /// Always 0.
     #[serde(skip_deserializing)]
     default_port: u16,
     #[serde(deserialize_with = "or_default")]
     pub meta: Meta,
     /// Of the intentions that match a call, the one with the highest precedence decides.
     pub precedence: u8,
+    /// When an intention with an ID was created.
     pub created_at: String,
+    /// When an intention with an ID was last changed.
     #[serde(skip_deserializing)]
     updated_at: String,
+    /// A hash of the content.
     #[serde(skip_deserializing)]
     hash: String,
     #[serde(skip_deserializing)]
@@ -135,6 +143,7 @@ pub(crate) fn intention_value(intention: &Intention) -> Result<Value, weft_codec
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckAnswer {
+    /// Whether the intentions allow the connection.
     pub allowed: Option<bool>,
 }
 
@@ -143,5 +152,6 @@ pub struct CheckAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct DefaultPolicyDocument<P = DefaultPolicy> {
+    /// What happens to calls that no intention matches.
     pub default_policy: P,
 }

@@ -17,6 +17,7 @@ use weft_model::{Key, KvEntry, SessionId};
 pub struct KvRow<'a> {
     /// How often the lock was acquired.
     pub lock_index: u64,
+    /// The full path of the key.
     pub key: Cow<'a, str>,
     /// A number that is stored with the key, for the client's own use.
     pub flags: u64,

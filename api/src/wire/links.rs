@@ -23,15 +23,20 @@ pub struct Links {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DatacenterLink"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DatacenterRow {
+    /// The name of the datacenter.
     pub name: Datacenter,
     pub role: OpenEnum<DatacenterRole>,
+    /// Whether its servers answer.
     pub reachable: bool,
     /// Why the datacenter has not told its lag, its problems and its trust.
     pub not_known: Option<String>,
+    /// The duration of a request to it, in milliseconds.
     pub round_trip_ms: Option<f64>,
+    /// When it has last answered.
     pub last_contact: Option<String>,
     /// Of a secondary: the time since its copy was last known to be complete.
     pub lag_ms: Option<u64>,
+    /// What is wrong with the link.
     pub problems: Vec<String>,
     /// `None` for a datacenter outside the federation.
     pub gateways: Option<Vec<GatewayRow>>,
@@ -56,8 +61,11 @@ pub struct PeerRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LinkGateway"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GatewayRow {
+    /// The address of the gateway.
     pub address: String,
+    /// Its port.
     pub port: u16,
+    /// Whether it counts as healthy.
     pub healthy: bool,
 }
 
@@ -66,6 +74,7 @@ pub struct GatewayRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LinkTrust"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrustRow {
+    /// The trust domain of the other cluster.
     pub domain: String,
     /// When the active root expires; of a peer, the last of its roots.
     pub expires: Option<String>,

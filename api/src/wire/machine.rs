@@ -9,10 +9,13 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MachineTokenRequest {
+    /// The node name of the machine.
     pub node: String,
+    /// The services that the machine may run.
     pub services: Vec<String>,
     /// The kind of each gateway, by its service name.
     pub gateways: BTreeMap<String, String>,
+    /// How long the token is valid; by default `1h`.
     #[serde(rename = "TTL")]
     pub ttl: String,
     /// Whether the node may exist already.
@@ -24,10 +27,13 @@ pub struct MachineTokenRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MachineRow {
+    /// The node name of the machine.
     pub node: String,
     /// The names of the services and gateways.
     pub services: Vec<String>,
+    /// When the machine has joined.
     pub joined_at: Option<String>,
+    /// When its unused token expires.
     pub token_expires_at: Option<String>,
     /// The group, if the machine has joined with the token of one.
     #[serde(skip_serializing_if = "Option::is_none")]

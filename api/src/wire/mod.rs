@@ -57,6 +57,7 @@ use weft_host::Contact;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Identified {
+    /// The UUID of the object.
     #[serde(rename = "ID")]
     pub id: String,
 }
@@ -66,9 +67,13 @@ pub struct Identified {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct QueryMeta {
+    /// The Raft index of the answer.
     index: u64,
+    /// The time since the server's last contact with the leader.
     last_contact: u64,
+    /// Whether the server knows a leader.
     known_leader: bool,
+    /// The consistency mode of the read.
     consistency_level: &'static str,
 }
 

@@ -18,6 +18,7 @@ use super::{QueryMeta, or_default};
 pub struct RaftAnswer {
     #[serde(deserialize_with = "or_default")]
     pub servers: Vec<RaftRow>,
+    /// The Raft index of the configuration.
     #[serde(skip_deserializing)]
     index: u64,
 }
@@ -27,13 +28,20 @@ pub struct RaftAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RaftServer"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RaftRow {
+    /// The UUID of the server's node.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The name of the node.
     pub node: String,
+    /// The address and port at which other servers reach it.
     pub address: String,
+    /// Whether the server is the leader.
     pub leader: bool,
+    /// A constant for clients of Consul.
     pub protocol_version: Cow<'static, str>,
+    /// Whether the server votes in elections.
     pub voter: bool,
+    /// The index of its last log entry.
     #[serde(skip_deserializing)]
     last_index: u64,
 }
@@ -75,7 +83,9 @@ impl From<Indexed<AutopilotConfig>> for AutopilotRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct HealthAnswer {
+    /// Whether all servers are healthy.
     healthy: bool,
+    /// How many voters can fail without a loss of the quorum.
     failure_tolerance: u32,
     servers: Vec<HealthRow>,
 }
@@ -85,20 +95,33 @@ pub(crate) struct HealthAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerHealth"))]
 #[serde(rename_all = "PascalCase")]
 struct HealthRow {
+    /// The UUID of the server's node.
     #[serde(rename = "ID")]
     id: String,
+    /// The name of the server's node.
     name: String,
+    /// The address and port at which other servers reach it.
     address: String,
+    /// Its status as a member, such as `alive`.
     #[cfg_attr(test, schemars(extend("enum" = ["alive", "left", "failed"])))]
     serf_status: &'static str,
+    /// The version that it reports.
     version: String,
+    /// Whether the server is the leader.
     leader: bool,
+    /// The time since its last contact with the leader.
     last_contact: String,
+    /// The term of its last log entry.
     last_term: u64,
+    /// The index of its last log entry.
     last_index: u64,
+    /// Whether autopilot considers it healthy.
     healthy: bool,
+    /// Whether the server votes in elections.
     voter: bool,
+    /// When its health has last changed.
     stable_since: String,
+    /// The state of the disk of its data directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     disk: Option<String>,
 }
@@ -139,16 +162,22 @@ fn last_contact(server: &ServerHealth) -> String {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StateAnswer {
+    /// Whether all servers are healthy.
     pub healthy: bool,
+    /// How many voters can fail without a loss of the quorum.
     pub failure_tolerance: u32,
     /// The number of voters that may fail without loss of quorum after all changes that autopilot could still make. It
     /// equals `failure_tolerance`, because autopilot has nothing left to change.
     pub optimistic_failure_tolerance: Option<u32>,
+    /// The servers by ID.
     #[serde(deserialize_with = "or_default")]
     pub servers: BTreeMap<String, StateRow>,
+    /// The ID of the leader.
     pub leader: String,
+    /// The IDs of the voters.
     #[serde(deserialize_with = "or_default")]
     pub voters: Vec<String>,
+    /// The IDs of the read replicas.
     #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing)]
     read_replicas: Vec<String>,
 }
@@ -158,25 +187,38 @@ pub struct StateAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerState"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StateRow {
+    /// The UUID of the server's node.
     #[serde(rename = "ID", skip_deserializing)]
     id: String,
+    /// The name of the server's node.
     pub name: String,
+    /// The address and port at which other servers reach it.
     pub address: String,
+    /// Its status as a member, such as `alive`.
     #[cfg_attr(test, schemars(extend("enum" = ["alive", "left", "failed"])))]
     pub node_status: Cow<'static, str>,
+    /// The version that it reports.
     pub version: String,
+    /// The time since its last contact with the leader.
     pub last_contact: String,
+    /// The term of its last log entry.
     pub last_term: u64,
+    /// The index of its last log entry.
     pub last_index: u64,
+    /// Whether autopilot considers it healthy.
     pub healthy: bool,
+    /// When its health has last changed.
     #[serde(skip_deserializing)]
     stable_since: String,
+    /// Whether it is configured never to vote.
     #[serde(skip_deserializing)]
     read_replica: bool,
+    /// Its role, such as `leader` or `voter`.
     #[cfg_attr(test, schemars(extend("enum" = ["leader", "voter", "non-voter"])))]
     pub status: Cow<'static, str>,
     #[serde(skip_deserializing)]
     meta: BTreeMap<String, String>,
+    /// `voter` or `read-replica`.
     #[cfg_attr(test, schemars(extend("enum" = ["voter", "read-replica"])))]
     pub node_type: Cow<'static, str>,
     /// `low` or `full`, if the disk of the server's data directory lacks space.
@@ -232,6 +274,7 @@ fn state_row(server: &ServerHealth) -> StateRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct UsageAnswer {
+    /// The numbers by datacenter.
     pub(crate) usage: BTreeMap<String, Usage>,
     #[serde(flatten)]
     pub(crate) meta: QueryMeta,
@@ -242,10 +285,15 @@ pub(crate) struct UsageAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Usage {
+    /// The number of nodes.
     pub(crate) nodes: usize,
+    /// The number of service names.
     pub(crate) services: usize,
+    /// The number of service instances.
     pub(crate) service_instances: usize,
+    /// The numbers of proxies, gateways and native instances, by kind.
     pub(crate) connect_service_instances: BTreeMap<&'static str, usize>,
+    /// The number of instances other than proxies, gateways and servers.
     pub(crate) billable_service_instances: usize,
 }
 

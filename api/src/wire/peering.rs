@@ -43,20 +43,27 @@ pub(crate) struct StoredPeering {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringRow {
+    /// The UUID of the peering.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The name of the peer in this cluster.
     pub name: String,
+    /// When the deletion of the peering has begun.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deleted_at: Option<String>,
     #[serde(skip_serializing_if = "Meta::is_empty", deserialize_with = "or_default")]
     pub meta: Meta,
     pub state: OpenEnum<PeeringState>,
+    /// The UUID of the peering in the other cluster.
     #[serde(rename = "PeerID", skip_serializing_if = "Option::is_none")]
     pub peer_id: Option<String>,
+    /// The root certificates of the peer in PEM.
     #[serde(rename = "PeerCAPems", skip_serializing_if = "BTreeSet::is_empty", skip_deserializing)]
     peer_ca_pems: BTreeSet<String>,
+    /// The TLS server name of the peer's servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_server_name: Option<String>,
+    /// The addresses at which this cluster dials the peer.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
     pub peer_server_addresses: Vec<String>,
     #[serde(deserialize_with = "or_default")]
@@ -74,12 +81,17 @@ pub struct PeeringRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PeeringStream"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StreamRow {
+    /// The services that the peer exports to this cluster.
     #[serde(deserialize_with = "or_default")]
     pub imported_services: Vec<ServiceName>,
+    /// The services that this cluster exports to the peer.
     #[serde(deserialize_with = "or_default")]
     pub exported_services: BTreeSet<ServiceName>,
+    /// When the last heartbeat has arrived.
     pub last_heartbeat: Option<String>,
+    /// When the last message has arrived.
     pub last_receive: Option<String>,
+    /// When the last message was sent.
     pub last_send: Option<String>,
     /// Why a peering is failing. Not part of Consul.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,6 +105,7 @@ pub struct StreamRow {
 pub struct Remote {
     #[serde(skip_deserializing)]
     partition: &'static str,
+    /// The name of the datacenter.
     pub datacenter: Datacenter,
 }
 
@@ -224,5 +237,6 @@ pub struct EstablishRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringTokenAnswer {
+    /// The secret with which the other cluster establishes the peering.
     pub peering_token: String,
 }

@@ -49,6 +49,7 @@ pub struct PlannedChange {
 pub struct PlannedProxies {
     /// The totals include the services that the token may not read.
     pub changed: usize,
+    /// The number of proxies that would close connections, because a listener is replaced or removed.
     pub reconnecting: usize,
     pub services: Vec<ServiceImpact>,
     /// The other datacenters that get the change. Their proxies are not counted.

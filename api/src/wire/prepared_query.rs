@@ -16,10 +16,14 @@ use super::{QueryMeta, row_list};
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PreparedQuery"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct QueryRow<'a> {
+    /// The UUID of the query.
     #[serde(rename = "ID")]
     id: Uuid,
+    /// The name by which the query can be executed.
     name: &'a str,
+    /// The session with whose end the query is deleted.
     session: String,
+    /// The ACL token with which the query runs; hidden without `acl:write`.
     token: &'a str,
     template: &'a Template,
     service: ServiceRow<'a>,
@@ -34,16 +38,25 @@ pub(crate) struct QueryRow<'a> {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceQueryShown"))]
 #[serde(rename_all = "PascalCase")]
 struct ServiceRow<'a> {
+    /// The name of the service.
     service: &'a ServiceName,
     failover: FailoverRow<'a>,
+    /// Whether instances with a warning are left out too.
     only_passing: bool,
+    /// The checks whose status is ignored.
     #[serde(rename = "IgnoreCheckIDs")]
     ignore_check_ids: Option<&'a [CheckId]>,
+    /// The node by whose distance the instances are sorted.
     near: &'a str,
+    /// The tags that an instance must have, or with `!` must not have.
     tags: Option<&'a [String]>,
+    /// The metadata that the node must have.
     node_meta: Option<&'a Meta>,
+    /// The metadata that the instance must have.
     service_meta: Option<&'a Meta>,
+    /// Whether only proxies and native instances are selected.
     connect: bool,
+    /// The cluster peer of the service; empty for this cluster.
     #[serde(skip_serializing_if = "str::is_empty")]
     peer: &'a str,
 }
@@ -53,7 +66,9 @@ struct ServiceRow<'a> {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "QueryFailoverShown"))]
 #[serde(rename_all = "PascalCase")]
 struct FailoverRow<'a> {
+    /// How many of the nearest datacenters are tried.
     nearest_n: i64,
+    /// The datacenters that are tried after these.
     datacenters: Option<&'a [String]>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     targets: &'a [FailoverTarget],
@@ -143,13 +158,17 @@ impl Serialize for Explanation {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ExecutionRow<'a> {
+    /// The name of the service.
     service: &'a ServiceName,
     nodes: Vec<HealthRow<'a>>,
     #[serde(rename = "DNS")]
     dns: &'a DnsOptions,
+    /// The datacenter of the instances.
     datacenter: &'a Datacenter,
+    /// The cluster peer of the instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     peer_name: Option<&'a str>,
+    /// The number of other datacenters and peers that were tried.
     failovers: u32,
     #[serde(flatten)]
     meta: QueryMeta,

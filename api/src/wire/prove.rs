@@ -27,6 +27,7 @@ pub struct ProofsRow {
     /// The log index of the state that the proofs have read.
     pub index: u64,
     pub proofs: Vec<ProofRow>,
+    /// The ways to a service that intentions do not guard.
     pub not_covered: Vec<String>,
 }
 
@@ -35,10 +36,13 @@ pub struct ProofsRow {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProofRow {
+    /// The name of the invariant.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub invariant: String,
+    /// The assertion in words.
     pub assertion: String,
     pub result: OpenEnum<ProofResult>,
+    /// The rules because of which it holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rests_on: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,15 +67,21 @@ pub enum ProofResult {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Counterexample"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExampleRow {
+    /// The call in words.
     pub text: String,
+    /// The calling service.
     #[serde(skip_deserializing)]
     from: ServiceName,
+    /// The cluster peer of the caller.
     #[serde(skip_serializing_if = "String::is_empty", skip_deserializing)]
     peer: String,
+    /// The services between the caller and the destination. The last one sends the request.
     #[serde(skip_deserializing)]
     via: Vec<ServiceName>,
+    /// The name of the called port.
     #[serde(skip_serializing_if = "String::is_empty", skip_deserializing)]
     port: String,
+    /// The service to which routes lead the call.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     routed_to: Option<ServiceName>,
     /// `None`: a TCP connection.
@@ -85,7 +95,9 @@ pub struct ExampleRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExampleRequest"))]
 #[serde(rename_all = "PascalCase")]
 struct RequestRow {
+    /// The HTTP method.
     method: String,
+    /// The path of the request.
     path: String,
     /// The lines of each header. Each character stands for one byte, as in ISO 8859-1.
     headers: BTreeMap<String, Vec<String>>,
@@ -98,22 +110,34 @@ struct RequestRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AccessChange"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AccessRow {
+    /// The calling service.
     pub from: ServiceName,
+    /// The cluster peer of the caller.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer: String,
+    /// The called service.
     pub to: ServiceName,
+    /// The name of the port, if the change concerns only one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port: Option<String>,
+    /// The services to which routes lead the calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub routed_to: Option<BTreeSet<ServiceName>>,
+    /// Whether the change concerns callers without TLS.
     #[serde(rename = "WithoutTLS", skip_serializing_if = "std::ops::Not::not")]
     pub without_tls: bool,
+    /// Whether this holds only until the end of a grant.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub while_granted: bool,
+    /// The calls allowed before: `everything`, `nothing`, or the rules in their order.
     pub was: String,
+    /// The calls allowed afterwards, in the same form.
     pub is: String,
+    /// An example of a call that becomes allowed.
     pub newly_allowed: Option<String>,
+    /// An example of a call that becomes refused.
     pub newly_refused: Option<String>,
+    /// Why no examples are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unknown: Option<String>,
 }

@@ -22,6 +22,7 @@ pub struct RememberedAnswer {
     pub hosts: Vec<HostRow>,
     pub plain_callers: Vec<PlainRow>,
     pub unused: Vec<UnusedRow>,
+    /// Why `Unused` is empty although intentions may be unused.
     pub unused_not_known: Option<String>,
 }
 
@@ -30,9 +31,11 @@ pub struct RememberedAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ObservedPeriod"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeriodRow {
+    /// When the observation has begun.
     pub since: Option<String>,
     /// The beginning and the end of each time without reports.
     pub gaps: Vec<[String; 2]>,
+    /// What is missing from it, with the reasons.
     pub not_known: Vec<String>,
 }
 
@@ -41,15 +44,23 @@ pub struct PeriodRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RememberedCall"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CallRow {
+    /// The calling service.
     pub from: ServiceName,
+    /// The datacenter of the caller, if it is another one.
     pub from_datacenter: Option<Datacenter>,
     /// `None`: further services, for which the caller has no room.
     pub to: Option<ServiceName>,
+    /// The datacenter of the called service, if it is another one.
     pub datacenter: Datacenter,
+    /// The cluster peer of the called service.
     pub peer: String,
+    /// The time of the first call.
     pub first: String,
+    /// The time of the last call.
     pub last: String,
+    /// Whether intentions now allow any of these calls. `None`: not known.
     pub allowed: Option<bool>,
+    /// The rule that decides.
     pub allowed_by: Option<String>,
     pub need: Option<Need>,
 }
@@ -61,7 +72,9 @@ pub struct CallRow {
 pub struct HostRow {
     #[serde(flatten)]
     pub call: OutsideRow,
+    /// The datacenter of the caller, if it is another one.
     pub from_datacenter: Option<Datacenter>,
+    /// The time of the first call.
     pub first: String,
 }
 
@@ -75,11 +88,17 @@ pub struct PlainRow {
     /// For callers that an intention for their network has admitted: their CIDR block, which begins at `address`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
+    /// The called service.
     pub to: ServiceName,
+    /// The datacenter of the called service, if it is another one.
     pub datacenter: Option<Datacenter>,
+    /// The address that was called last.
     pub called: Option<IpAddr>,
+    /// The port of the application.
     pub port: Option<u16>,
+    /// The time of the first call.
     pub first: String,
+    /// The time of the last call.
     pub last: String,
     /// Whether the caller seems to have joined the mesh since.
     pub joined: bool,
@@ -92,6 +111,7 @@ pub struct PlainRow {
 pub struct LossesRow {
     pub period: PeriodRow,
     pub refused: Vec<LostRow>,
+    /// The number of further edges, which are not listed.
     pub omitted: usize,
     /// Whether these edges stop a trial or a saved plan.
     pub binding: bool,
@@ -104,9 +124,13 @@ pub struct LossesRow {
 pub struct LostRow {
     /// For example `cron -> api`.
     pub edge: String,
+    /// The time of the first call.
     pub first: String,
+    /// The time of the last call.
     pub last: String,
+    /// Whether all calls of the edge would be refused.
     pub certain: bool,
+    /// Whether the end outside the mesh seems to have joined it since.
     pub joined: bool,
 }
 

@@ -15,12 +15,15 @@ use super::config_entry::entry_value;
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RevisionSummary"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevisionRow {
+    /// The Raft index, which identifies the revision.
     pub index: u64,
+    /// When it was made.
     pub time: String,
     /// The description of the token, the address of the client, or the task of the leader; empty if unknown.
     pub author: String,
     #[serde(rename = "AccessorID", skip_serializing_if = "String::is_empty")]
     pub accessor: String,
+    /// The note of its author.
     pub note: String,
     pub cause: OpenEnum<Cause>,
 }
@@ -44,7 +47,9 @@ impl RevisionRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PolicyObject"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SubjectRow {
+    /// The kind of the object.
     pub kind: Cow<'static, str>,
+    /// The name of the object.
     pub name: String,
 }
 
@@ -62,7 +67,9 @@ impl From<&Subject> for SubjectRow {
 pub struct ChangeRow {
     #[serde(flatten)]
     pub subject: SubjectRow,
+    /// The object before the change.
     pub before: Option<Value>,
+    /// The object after the change.
     pub after: Option<Value>,
 }
 
@@ -99,7 +106,9 @@ pub struct HistoryAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "HistoryFloor"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FloorRow {
+    /// The Raft index at which the history begins.
     pub index: u64,
+    /// The time at which it begins.
     pub time: String,
 }
 
@@ -128,7 +137,9 @@ pub struct RevisionAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DiffAnswer {
+    /// The revision from which the comparison starts.
     pub from: u64,
+    /// The revision with which it is compared.
     pub to: u64,
     pub changes: Vec<ChangeRow>,
 }

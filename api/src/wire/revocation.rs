@@ -15,6 +15,7 @@ pub struct RevocationRequest {
     pub accessor_id: Uuid,
     /// The services for which another datacenter knows that the token has certificates.
     pub services: BTreeSet<ServiceName>,
+    /// What is revoked, for people, such as `machine web-1`.
     pub subject: String,
     /// For how long another datacenter knows that they are valid.
     pub valid_seconds: u32,
@@ -25,12 +26,16 @@ pub struct RevocationRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevocationRow {
+    /// The ID of the holder in its certificates.
     pub holder: String,
     /// The token that held the certificates, if it is known.
     #[serde(rename = "AccessorID", skip_serializing_if = "Option::is_none")]
     pub accessor_id: Option<Uuid>,
+    /// What is revoked, for people, such as `machine web-1`.
     pub subject: String,
+    /// The services for which it has certificates.
     pub services: BTreeSet<ServiceName>,
+    /// When the last of them expires.
     pub until: String,
 }
 

@@ -16,6 +16,7 @@ use super::changes::ChangeReport;
 pub struct RotationAnswer {
     pub phase: OpenEnum<RotationPhase>,
     pub roots: Vec<RootRow>,
+    /// Whether a signing request waits for its certificate from an outside CA.
     pub request_pending: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub distribution: Option<Distribution>,
@@ -26,11 +27,15 @@ pub struct RotationAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RotationRoot"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RootRow {
+    /// The fingerprint of the certificate.
     #[serde(rename = "ID")]
     pub id: String,
+    /// Whether the root signs, waits for its activation or was replaced.
     #[cfg_attr(test, schemars(extend("enum" = ["staged", "active", "former"])))]
     pub role: Cow<'static, str>,
+    /// When the certificate expires.
     pub not_after: String,
+    /// Whether a CA outside the mesh has signed the signing certificate.
     #[serde(rename = "OutsideCA")]
     pub outside_ca: bool,
     /// When a former root is removed.
@@ -44,9 +49,11 @@ pub struct RootRow {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Distribution {
     pub proxies: ChangeReport,
+    /// The secondary datacenters that have not confirmed the root.
     pub open_datacenters: Vec<Datacenter>,
     /// These datacenters again, and the peers of all datacenters.
     pub open_clusters: Vec<OpenCluster>,
+    /// The time after which disconnected proxies no longer delay the activation.
     pub absent_count_until: String,
 }
 

@@ -13,17 +13,23 @@ use weft_model::{CheckId, NodeName, Session};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SessionRow<'a> {
+    /// The UUID of the session.
     #[serde(rename = "ID")]
     pub id: String,
+    /// A name for people.
     pub name: Cow<'a, str>,
+    /// The name of the node.
     pub node: Cow<'a, NodeName>,
     /// The lock delay in nanoseconds; Consul does not use a duration text here.
     #[serde(skip_deserializing)]
     lock_delay: u64,
+    /// What happens to its locked keys when it ends: `release` or `delete`.
     #[cfg_attr(test, schemars(extend("enum" = ["release", "delete"])))]
     pub behavior: Cow<'static, str>,
+    /// How long the session lives at least without renewal.
     #[serde(rename = "TTL")]
     pub ttl: Cow<'a, str>,
+    /// The checks of the node whose failure ends the session.
     #[serde(skip_deserializing)]
     node_checks: &'a [CheckId],
     #[serde(skip_deserializing)]
@@ -59,6 +65,7 @@ super::row_list!(pub(crate) SessionRows of Indexed<Session> as SessionRow);
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CreateRequest {
+    /// A name for people.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// The node of the session; by default that of the agent.
@@ -90,10 +97,12 @@ pub struct CreateRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceCheckRequest {
+    /// The ID of the check.
     #[serde(rename = "ID")]
     pub id: CheckId,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _name: Value,
 }

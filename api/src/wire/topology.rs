@@ -27,7 +27,9 @@ pub struct Topology {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TopologyService"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceRow {
+    /// The name of the service.
     pub name: ServiceName,
+    /// The kind of proxy or gateway; empty for an application.
     #[serde(skip_deserializing)]
     pub(crate) kind: &'static str,
     /// `Meta.group`, else the name up to its first `-`.
@@ -35,10 +37,13 @@ pub struct ServiceRow {
     /// Passing or critical if all instances are, otherwise warning.
     pub(crate) status: Option<CheckStatus>,
     pub(crate) state: Option<Health>,
+    /// The number of all instances.
     pub instances: usize,
     /// The number of instances whose checks pass, including those of their nodes and sidecars.
     pub passing: usize,
+    /// Whether the service is in the mesh.
     pub mesh: bool,
+    /// The protocol of the service.
     pub protocol: String,
 }
 
@@ -55,10 +60,13 @@ impl ServiceRow {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TopologyCall"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CallRow {
+    /// The calling service.
     pub(crate) from: ServiceName,
+    /// The called service.
     pub(crate) to: ServiceName,
     /// The datacenter of `to`; empty for this one, and for a service of a peer.
     pub(crate) datacenter: Datacenter,
+    /// The cluster peer of the called service.
     pub(crate) peer: String,
     /// Whether a proxy of the caller has the upstream; otherwise only an intention names the call.
     pub(crate) upstream: bool,

@@ -14,15 +14,23 @@ pub struct TrialReport {
     /// 0: no trial can judge the candidate.
     #[serde(rename = "ID")]
     pub id: Option<u64>,
+    /// When the trial ends.
     pub until: String,
+    /// The services whose intentions are tried.
     pub services: Vec<ServiceName>,
+    /// The number of their proxies.
     pub proxies: usize,
+    /// The number of those that report.
     pub reporting: usize,
+    /// The number of observed requests and connections.
     pub requests: u64,
+    /// How many of them the candidate would newly refuse.
     pub refused: u64,
+    /// How many of them the candidate would newly allow.
     pub allowed: u64,
     pub pairs: Vec<TrialPairRow>,
     pub result: OpenEnum<TrialResult>,
+    /// The reasons for the result.
     pub reasons: Vec<String>,
     /// Whether the result may become known when proxies that have started during the trial report.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -37,15 +45,22 @@ pub struct TrialReport {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrialPairRow {
+    /// The calling service.
     pub from: Option<ServiceName>,
+    /// The cluster peer of the caller.
     pub peer: Option<String>,
+    /// The called service.
     pub to: ServiceName,
     /// `http` or `tcp`.
     #[cfg_attr(test, schemars(extend("enum" = ["http", "tcp"])))]
     pub protocol: String,
+    /// The number of observed requests and connections.
     pub requests: u64,
+    /// How many of them the candidate would newly refuse.
     pub refused: u64,
+    /// How many of them the candidate would newly allow.
     pub allowed: u64,
+    /// The first different requests that would be refused.
     pub examples: Vec<String>,
 }
 

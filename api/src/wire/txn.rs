@@ -19,6 +19,7 @@ use super::service::ServiceRow;
 #[serde(rename_all = "PascalCase", default)]
 #[cfg_attr(test, schemars(!default))]
 pub struct TxnAnswer<R> {
+    /// The results of a successful transaction.
     pub results: Option<R>,
     pub errors: Option<Vec<ErrorRow>>,
     /// The query metadata, only for read-only transactions.
@@ -43,10 +44,13 @@ pub enum ResultRow<'a> {
     Service(Box<ServiceRow<'a>>),
     #[serde(skip_deserializing)]
     Check(Box<CheckRow<'a>>),
+    /// The config entry that was written.
     #[serde(rename_all = "PascalCase")]
     Config {
+        /// The kind of the object.
         #[serde(skip_deserializing)]
         kind: &'static str,
+        /// The name of the object.
         #[serde(skip_deserializing)]
         name: &'a str,
         modify_index: u64,
@@ -78,7 +82,9 @@ impl Serialize for Results {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnError"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ErrorRow {
+    /// The position of the operation, from 0.
     pub op_index: Option<usize>,
+    /// The error message.
     pub what: String,
 }
 
@@ -96,10 +102,12 @@ pub const CONFIG_OPS_MAX: usize = 1024;
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnConfigOperation"))]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ConfigRequest {
+    /// `set`, `cas`, `delete` or `delete-cas`.
     #[cfg_attr(test, schemars(extend("enum" = ["set", "cas", "delete", "delete-cas"])))]
     pub verb: String,
     /// The modify index that `cas` and `delete-cas` expect.
     pub index: u64,
+    /// The document. A deletion needs only its kind and name.
     #[cfg_attr(test, schemars(extend("$ref" = "#/components/schemas/PolicyDocument")))]
     pub entry: Value,
 }

@@ -23,9 +23,12 @@ pub(crate) struct NodeDump {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct DumpRow<'a> {
+    /// The UUID of the node, if it has one.
     #[serde(rename = "ID")]
     id: &'a str,
+    /// The name of the node.
     node: &'a NodeName,
+    /// The address of the node.
     address: &'a str,
     tagged_addresses: Option<&'a BTreeMap<String, String>>,
     meta: Option<&'a Meta>,
@@ -56,25 +59,39 @@ impl Serialize for NodeDump {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceSummary"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Summary {
+    /// The kind of proxy or gateway; empty for an application.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(crate) kind: &'static str,
+    /// The name of the service.
     pub(crate) name: String,
+    /// The name of the datacenter.
     pub(crate) datacenter: String,
+    /// The tags of its instances.
     pub(crate) tags: Option<Vec<String>>,
+    /// The nodes of its instances.
     pub(crate) nodes: Option<Vec<String>>,
+    /// The values of `external-source` in the metadata of its instances.
     pub(crate) external_sources: Option<Vec<String>>,
+    /// The number of its instances.
     pub(crate) instance_count: usize,
+    /// For a proxy: the services that it represents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proxy_for: Option<Vec<String>>,
+    /// The number of passing checks.
     pub(crate) checks_passing: usize,
+    /// The number of checks with a warning.
     pub(crate) checks_warning: usize,
+    /// The number of critical checks.
     pub(crate) checks_critical: usize,
     pub(crate) gateway_config: GatewayConfig,
+    /// Whether its proxies are transparent.
     pub(crate) transparent_proxy: bool,
+    /// Whether it is in the mesh without a sidecar.
     pub(crate) connect_native: bool,
     /// Only in lists: whether the service has a sidecar, and whether a gateway exposes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) connected_with_proxy: Option<bool>,
+    /// Whether it is behind a gateway.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) connected_with_gateway: Option<bool>,
 }
@@ -84,8 +101,10 @@ pub(crate) struct Summary {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct GatewayConfig {
+    /// The number of services behind the gateway.
     #[serde(skip_serializing_if = "is_none")]
     pub(crate) associated_service_count: usize,
+    /// The addresses of the service on the gateway.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) addresses: Vec<String>,
 }
@@ -101,10 +120,15 @@ fn is_none(count: &usize) -> bool {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Topology {
+    /// The protocol of the service.
     pub(crate) protocol: String,
+    /// Whether its proxies are transparent.
     pub(crate) transparent_proxy: bool,
+    /// The services that it calls.
     pub(crate) upstreams: Vec<Neighbour>,
+    /// The services that call it.
     pub(crate) downstreams: Vec<Neighbour>,
+    /// Whether services are missing because the token may not read them.
     #[serde(rename = "FilteredByACLs")]
     pub(crate) filtered_by_acls: bool,
 }
@@ -144,9 +168,13 @@ pub(crate) enum Source {
 // The many booleans are fields of Consul's API.
 #[allow(clippy::struct_excessive_bools)]
 pub(crate) struct Decision {
+    /// Whether the default policy allows calls.
     pub(crate) default_allow: bool,
+    /// Whether connections are allowed.
     pub(crate) allowed: bool,
+    /// Whether the intention has rules for HTTP requests.
     pub(crate) has_permissions: bool,
+    /// The tool that manages the intention.
     pub(crate) external_source: String,
     /// Whether neither the source nor the destination of the deciding intention is a wildcard.
     pub(crate) has_exact: bool,
@@ -157,11 +185,16 @@ pub(crate) struct Decision {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Tally {
+    /// The name of what is counted.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) name: String,
+    /// The number of all.
     pub(crate) total: usize,
+    /// The number of passing ones.
     pub(crate) passing: usize,
+    /// The number of those with a warning.
     pub(crate) warning: usize,
+    /// The number of critical ones.
     pub(crate) critical: usize,
 }
 
@@ -170,7 +203,10 @@ pub(crate) struct Tally {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Overview {
+    /// The health of the nodes.
     pub(crate) nodes: Vec<Tally>,
+    /// The health of the instances, by service.
     pub(crate) services: Vec<Tally>,
+    /// The statuses of the checks, by name.
     pub(crate) checks: Vec<Tally>,
 }

@@ -39,20 +39,13 @@ fn the_components_are_current() {
 }
 
 #[test]
-fn each_schema_and_each_field_of_policy_is_described() {
+fn each_schema_and_each_field_is_described() {
     let schemas = components();
     let mut missing = Vec::from_iter(schemas.keys().filter(|name| schemas[*name]["description"].is_null()).cloned());
 
-    for name in reachable(&schemas, "PolicyDocument") {
-        for (key, field) in fields(&schemas[&name]) {
-            // The description of a field's own type will do.
-            let own_type = target(field).or(target(&field["items"])).or(target(&field["anyOf"][0]));
-            if field["description"].is_null()
-                && own_type.is_none_or(|name| ["Duration", "Pairs", "AnyObject"].contains(&name))
-            {
-                missing.push(format!("{name}.{key}"));
-            }
-        }
+    for (name, schema) in &schemas {
+        let bare = fields(schema).filter(|(_, field)| field["description"].is_null());
+        missing.extend(bare.map(|(key, _)| format!("{name}.{key}")));
     }
     assert!(missing.is_empty(), "these need a doc comment: {missing:?}");
 }
@@ -88,6 +81,7 @@ fn components() -> Schemas {
     edges::add(&mut schemas);
     plain::name_inner_objects(&mut schemas);
     plain::name_maps(&mut schemas);
+    plain::describe_by_types(&mut schemas);
     schemas.sort_keys();
     schemas
 }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 use serde_json::{Value, json};
 
-use super::{Schemas, fields, fields_mut, reference, take};
+use super::{Schemas, fields, fields_mut, reference, take, target};
 
 /// A link of rustdoc, with its text.
 static LINK: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\[([^\]]+)\]\([^)]*\)|\[(`[^\]]+`)\]").unwrap());
@@ -15,6 +15,9 @@ static SNAKE_CASE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"`([a-z]+_\w+)
 
 /// The fields that use all 64 bits. Other numbers get signed formats, because many generators know no others.
 const UNSIGNED: [&str; 3] = ["Flags", "SerialNumber", "LTime"];
+
+/// The types that do not tell what a field means.
+const GENERAL: [&str; 4] = ["AnyObject", "Duration", "Pairs", "Timestamp"];
 
 /// Simplifies a schema whose inner schemas are simple already.
 pub(super) fn simplify(schema: &mut Value) {
@@ -106,10 +109,17 @@ fn add_variant(schema: &mut Value, variant: &Value) {
         }
     }
 
+    let of_enum = schema["description"].clone();
     for (key, field) in fields(variant) {
         let known = &mut schema["properties"][key];
         if known.is_null() {
             *known = field.clone();
+
+            // The comment of a variant describes its content, and that of the enum its tag.
+            let comment = if field["enum"].is_array() { &of_enum } else { &variant["description"] };
+            if known["description"].is_null() && comment.is_string() {
+                known["description"] = comment.clone();
+            }
         } else {
             add_variant(known, field);
         }
@@ -132,8 +142,7 @@ pub(super) fn name_inner_objects(schemas: &mut Schemas) {
     for (outer, schema) in schemas.iter_mut() {
         for (key, field) in fields_mut(schema).filter(|(_, field)| field["properties"].is_object()) {
             let name = format!("{outer}{key}");
-            let mut inner = std::mem::replace(field, reference(&name));
-            inner["description"] = format!("The field `{key}` of `{outer}`.").into();
+            let inner = std::mem::replace(field, reference(&name));
             named.insert(name, inner);
         }
     }
@@ -156,5 +165,22 @@ pub(super) fn name_maps(schemas: &mut Schemas) {
         }
         schemas
             .insert(name.into(), json!({"description": description, "type": "object", "additionalProperties": values}));
+    }
+}
+
+/// Gives each field without a comment the description of its type, because generators do not follow references for it.
+pub(super) fn describe_by_types(schemas: &mut Schemas) {
+    let types = schemas.clone();
+    let of_type = |schema: &Value| {
+        let name = target(schema).or(target(&schema["anyOf"][0])).filter(|name| !GENERAL.contains(name))?;
+        types[name]["description"].as_str()
+    };
+
+    for (_, field) in schemas.values_mut().flat_map(fields_mut).filter(|(_, field)| field["description"].is_null()) {
+        if let Some(text) = of_type(field) {
+            field["description"] = text.into();
+        } else if let Some(text) = of_type(&field["items"]) {
+            field["description"] = format!("Each item: {text}").into();
+        }
     }
 }

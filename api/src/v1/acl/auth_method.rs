@@ -24,22 +24,29 @@ const DECODE_FAILED: &str = "Bad request: AuthMethod decoding failed";
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Type"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct MethodBody {
+    /// The unique name of the auth method.
     name: String,
+    /// `kubernetes`, `jwt` or `oidc`.
     #[serde(rename = "Type")]
     kind: String,
+    /// A name for people.
     display_name: String,
     description: String,
     /// The lifetime of the tokens of logins.
     #[serde(rename = "MaxTokenTTL")]
     max_token_ttl: GoDuration,
+    /// Whether logins create `local` tokens, which is the default, or `global` ones.
     #[cfg_attr(test, schemars(with = "weft_model::acl::TokenLocality"))]
     token_locality: String,
     /// The settings of the method's type.
     config: Map<String, Value>,
+    /// Not supported; must be empty.
     namespace_rules: Value,
     _namespace: Value,
     _partition: DefaultPartition,
+    /// Ignored.
     _create_index: Value,
+    /// Ignored.
     _modify_index: Value,
 }
 

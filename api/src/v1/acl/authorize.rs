@@ -23,6 +23,7 @@ pub(crate) struct Question {
     resource: String,
     /// The name of the resource.
     segment: String,
+    /// The kind of access, such as `read` or `write`.
     #[cfg_attr(test, schemars(extend("enum" = ["read", "list", "write"])))]
     access: String,
     namespace: String,

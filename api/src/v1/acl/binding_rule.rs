@@ -22,6 +22,7 @@ const DECODE_FAILED: &str = "Bad request: BindingRule decoding failed";
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct RuleBody {
+    /// The UUID of the binding rule.
     #[serde(rename = "ID")]
     id: String,
     description: String,
@@ -29,6 +30,7 @@ pub(crate) struct RuleBody {
     auth_method: String,
     /// The expression that a login's claims must satisfy; by default all logins match.
     selector: String,
+    /// What a login gets: `service`, `node`, `role`, `policy` or `templated-policy`.
     #[cfg_attr(test, schemars(with = "weft_model::acl::BindType"))]
     bind_type: String,
     /// The name to bind, in which `${...}` stands for a claim.
@@ -36,7 +38,9 @@ pub(crate) struct RuleBody {
     bind_vars: Option<VariablesBody>,
     _namespace: Value,
     _partition: DefaultPartition,
+    /// Ignored.
     _create_index: Value,
+    /// Ignored.
     _modify_index: Value,
 }
 

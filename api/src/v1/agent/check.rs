@@ -107,8 +107,10 @@ async fn note(call: ApiCall, status: CheckStatus) -> ApiResult {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Status"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct CheckUpdate {
+    /// `passing`, `warning` or `critical`.
     #[cfg_attr(test, schemars(extend("enum" = ["passing", "warning", "critical"])))]
     status: String,
+    /// The text of the check's last result.
     output: String,
 }
 

@@ -68,6 +68,7 @@ pub(crate) struct AuthorizeRequest {
     #[serde(rename = "ClientCertURI")]
     #[cfg_attr(test, schemars(extend("pattern" = "^spiffe://[a-z0-9.-]+/ns/[^/]+/dc/[^/]+/svc/[^/]+$")))]
     client_cert_uri: String,
+    /// Ignored.
     _client_cert_serial: String,
     namespace: String,
 }
@@ -77,7 +78,9 @@ pub(crate) struct AuthorizeRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Authorization {
+    /// Whether the connection is allowed.
     authorized: bool,
+    /// The intention or default that decides.
     reason: String,
 }
 

@@ -35,9 +35,13 @@ pub(crate) struct HostAnswer {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OperatingSystem {
+    /// The host name.
     hostname: String,
+    /// The operating system, such as `linux`.
     os: &'static str,
+    /// The architecture of the processor.
     kernel_arch: &'static str,
+    /// The release of the kernel.
     kernel_version: String,
     /// Seconds since the boot.
     uptime: u64,
@@ -48,14 +52,23 @@ pub(crate) struct OperatingSystem {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct DiskUsage {
+    /// The mount point.
     path: &'static str,
+    /// The size in bytes.
     total: u64,
+    /// The available bytes.
     free: u64,
+    /// The bytes in use.
     used: u64,
+    /// The percentage of bytes in use.
     used_percent: f64,
+    /// The number of inodes.
     inodes_total: u64,
+    /// The inodes in use.
     inodes_used: u64,
+    /// The available inodes.
     inodes_free: u64,
+    /// The percentage of inodes in use.
     inodes_used_percent: f64,
 }
 

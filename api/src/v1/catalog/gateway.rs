@@ -20,6 +20,7 @@ use crate::call::ApiCall;
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "GatewayServiceName"))]
 #[serde(rename_all = "PascalCase")]
 struct Name {
+    /// The name of the service.
     name: String,
 }
 
@@ -28,24 +29,35 @@ struct Name {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "GatewayService"))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Link {
+    /// The gateway.
     gateway: Name,
+    /// The service behind it.
     service: Name,
+    /// The kind of the gateway, such as `ingress-gateway`.
     #[cfg_attr(test, schemars(with = "weft_model::catalog::ServiceKind"))]
     gateway_kind: &'static str,
+    /// The port of the gateway's listener.
     #[serde(skip_serializing_if = "crate::wire::is_zero")]
     port: u16,
+    /// The protocol of that listener.
     #[serde(skip_serializing_if = "String::is_empty")]
     protocol: String,
+    /// The host names under which the listener offers the service.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     hosts: Vec<String>,
+    /// The roots with which a terminating gateway verifies the service.
     #[serde(rename = "CAFile", skip_serializing_if = "String::is_empty")]
     ca_file: String,
+    /// The client certificate that it presents.
     #[serde(skip_serializing_if = "String::is_empty")]
     cert_file: String,
+    /// The private key of that certificate.
     #[serde(skip_serializing_if = "String::is_empty")]
     key_file: String,
+    /// The server name that it sends.
     #[serde(rename = "SNI", skip_serializing_if = "String::is_empty")]
     sni: String,
+    /// Whether the config entry names the service only as `*`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     from_wildcard: bool,
     create_index: u64,

@@ -22,6 +22,7 @@ use crate::error::ApiError;
 pub(crate) struct DeregisterRequest {
     /// The node, which is removed whole if the request names no instance and no check.
     node: String,
+    /// The name of the datacenter.
     datacenter: String,
     /// The instance to remove.
     #[serde(rename = "ServiceID")]
@@ -29,9 +30,11 @@ pub(crate) struct DeregisterRequest {
     /// The check to remove.
     #[serde(rename = "CheckID")]
     check_id: String,
+    /// Ignored.
     _address: String,
     namespace: String,
     _partition: DefaultPartition,
+    /// Ignored.
     _write_request: Option<Value>,
 }
 

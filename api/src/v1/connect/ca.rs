@@ -53,14 +53,18 @@ pub(crate) fn configuration(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["Provider"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct ConfigureRequest {
+    /// The name of the CA provider.
     #[cfg_attr(test, schemars(extend("enum" = ["consul", "vault"])))]
     provider: String,
     /// The settings of the provider.
     config: Map<String, Value>,
     /// Changes the root although the former one cannot sign the new one.
     force_without_cross_signing: bool,
+    /// Ignored.
     _state: Value,
+    /// Ignored.
     _create_index: Value,
+    /// Ignored.
     _modify_index: Value,
 }
 

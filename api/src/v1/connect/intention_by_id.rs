@@ -40,19 +40,30 @@ pub(crate) struct IntentionRequest {
     destination_name: String,
     /// Always `consul`.
     source_type: String,
+    /// `allow` or `deny`.
     #[cfg_attr(test, schemars(with = "weft_model::intention::Action"))]
     action: String,
+    /// Whether calls that the intention would refuse are only reported.
     audit: bool,
     meta: Meta,
+    /// Must be empty for a new intention.
     #[serde(rename = "ID")]
     id: Value,
+    /// Ignored.
     _default_addr: Value,
+    /// Ignored.
     _default_port: Value,
+    /// Ignored.
     _precedence: Value,
+    /// Ignored.
     _created_at: Value,
+    /// Ignored.
     _updated_at: Value,
+    /// Ignored.
     _hash: Value,
+    /// Ignored.
     _create_index: Value,
+    /// Ignored.
     _modify_index: Value,
 }
 

@@ -28,26 +28,44 @@ pub(crate) struct ExactRequest {
     /// Always `consul`.
     source_type: String,
     action: Option<Action>,
+    /// Rules for HTTP requests, instead of `Action`. The first one that matches decides.
     permissions: Vec<Permission>,
+    /// Whether calls that the intention would refuse are only reported.
     audit: bool,
+    /// Must be empty.
     meta: Meta,
+    /// Ignored.
     #[serde(rename = "ID")]
     _id: Value,
+    /// Ignored.
     #[serde(rename = "SourceNS")]
     _source_ns: Value,
+    /// Ignored.
     _source_name: Value,
+    /// Ignored.
     _source_partition: DefaultPartition,
+    /// Ignored.
     #[serde(rename = "DestinationNS")]
     _destination_ns: Value,
+    /// Ignored.
     _destination_name: Value,
+    /// Ignored.
     _destination_partition: DefaultPartition,
+    /// Ignored.
     _default_addr: Value,
+    /// Ignored.
     _default_port: Value,
+    /// Ignored.
     _precedence: Value,
+    /// Ignored.
     _created_at: Value,
+    /// Ignored.
     _updated_at: Value,
+    /// Ignored.
     _hash: Value,
+    /// Ignored.
     _create_index: Value,
+    /// Ignored.
     _modify_index: Value,
 }
 

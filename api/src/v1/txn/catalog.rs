@@ -19,6 +19,7 @@ use crate::error::ApiError;
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnNodeOperation"))]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct NodeRequest {
+    /// `get`, `set`, `cas`, `delete` or `delete-cas`.
     #[cfg_attr(test, schemars(extend("enum" = ["set", "cas", "get", "delete", "delete-cas"])))]
     verb: String,
     node: NodeBody,
@@ -29,17 +30,23 @@ pub(super) struct NodeRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnNode"))]
 #[serde(rename_all = "PascalCase", default)]
 struct NodeBody {
+    /// The UUID of the node, if it has one.
     #[serde(rename = "ID")]
     id: String,
+    /// The name of the node.
     node: NodeName,
+    /// The address of the node.
     address: String,
     tagged_addresses: BTreeMap<String, String>,
     meta: Meta,
     modify_index: u64,
+    /// Ignored.
     _datacenter: Value,
     _partition: DefaultPartition,
+    /// Ignored.
     _peer_name: Value,
     locality: Option<Locality>,
+    /// Ignored.
     _create_index: Value,
 }
 
@@ -48,8 +55,10 @@ struct NodeBody {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnServiceOperation"))]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct ServiceRequest {
+    /// `get`, `set`, `cas`, `delete` or `delete-cas`.
     #[cfg_attr(test, schemars(extend("enum" = ["set", "cas", "get", "delete", "delete-cas"])))]
     verb: String,
+    /// The name of the node.
     node: NodeName,
     pub(super) service: ServiceBody,
 }
@@ -59,6 +68,7 @@ pub(super) struct ServiceRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TxnCheckOperation"))]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct CheckRequest {
+    /// `get`, `set`, `cas`, `delete` or `delete-cas`.
     #[cfg_attr(test, schemars(extend("enum" = ["set", "cas", "get", "delete", "delete-cas"])))]
     verb: String,
     check: HealthCheck,

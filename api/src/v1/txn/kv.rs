@@ -18,7 +18,10 @@ pub(super) struct KvRequest {
         "set", "cas", "lock", "unlock", "get", "get-tree", "get-or-empty", "check-index", "check-session",
         "check-not-exists", "delete", "delete-tree", "delete-cas",
     ])))]
+    /// `set`, `cas`, `lock`, `unlock`, `get`, `get-or-empty`, `get-tree`, `check-index`, `check-session`,
+    /// `check-not-exists`, `delete`, `delete-cas` or `delete-tree`.
     verb: String,
+    /// The key, or the prefix of a tree.
     key: String,
     /// The value, in base64.
     value: Option<String>,

@@ -110,6 +110,7 @@ pub struct DatacenterLink {
 pub struct OpenCluster {
     /// For a peer, the datacenter that has the peering.
     pub datacenter: Datacenter,
+    /// The name of the cluster peer; empty for a datacenter.
     pub peer: String,
     /// Whether its servers answer, so that only some of its proxies lack the root.
     pub connected: bool,

@@ -27,17 +27,25 @@ pub const LIMITS: Call<(), Vec<LimitRow>> = Call::new("limits");
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "LimitUsage"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LimitRow {
+    /// The name of the limit.
     pub name: String,
     /// Empty for a limit of the replicated state.
     pub node: String,
+    /// The object whose usage is shown, if the limit applies to each.
     pub object: String,
+    /// The amount in use.
     pub used: usize,
+    /// The limit.
     pub max: usize,
+    /// The usage in percent.
     pub percent: u64,
+    /// Whether the usage is high enough for a warning.
     pub near: bool,
     /// Whether the limit is reached, and makes writes, connections or calls fail.
     pub refusing: bool,
+    /// What the limit counts.
     pub counts: String,
+    /// What happens when it is reached.
     pub when_full: String,
 }
 

@@ -46,6 +46,7 @@ pub trait ProxyLedger: Send + Sync {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceImpact {
+    /// The name of the service.
     pub service: ServiceName,
     /// The number of proxies that get other xDS resources.
     pub changed: usize,

@@ -46,11 +46,15 @@ pub(super) struct Shown {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Report {
+    /// The beginning of the interval.
     timestamp: String,
     gauges: Vec<GaugeRow>,
+    /// Always empty.
     #[cfg_attr(feature = "schema", schemars(with = "Vec<f64>"))]
     points: [(); 0],
+    /// The counters.
     counters: Vec<SampleRow>,
+    /// The timers and other samples.
     samples: Vec<SampleRow>,
 }
 
@@ -59,8 +63,11 @@ pub struct Report {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MetricGauge"))]
 #[serde(rename_all = "PascalCase")]
 struct GaugeRow {
+    /// The name of the metric.
     name: String,
+    /// Its value.
     value: f64,
+    /// Its labels.
     labels: BTreeMap<&'static str, String>,
 }
 
@@ -69,14 +76,23 @@ struct GaugeRow {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MetricSample"))]
 #[serde(rename_all = "PascalCase")]
 struct SampleRow {
+    /// The name of the metric.
     name: String,
+    /// The number of values.
     count: u64,
+    /// Their sum per second.
     rate: f64,
+    /// Their sum.
     sum: f64,
+    /// The smallest value.
     min: f64,
+    /// The largest value.
     max: f64,
+    /// Their mean.
     mean: f64,
+    /// Their standard deviation.
     stddev: f64,
+    /// Its labels.
     labels: BTreeMap<&'static str, String>,
 }
 

@@ -19,8 +19,11 @@ pub struct AutopilotConfig {
     pub min_quorum: u64,
     /// A new server becomes a voter after it has been healthy for this long.
     pub server_stabilization_time: GoDuration,
+    /// Stored for clients of Consul, without effect.
     pub redundancy_zone_tag: String,
+    /// Stored for clients of Consul, without effect.
     pub disable_upgrade_migration: bool,
+    /// Stored for clients of Consul, without effect.
     pub upgrade_version_tag: String,
 }
 

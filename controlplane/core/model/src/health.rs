@@ -142,53 +142,76 @@ impl fmt::Debug for Definition {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "PublicCheckDefinition"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckDefinition {
+    /// The URL of an HTTP check.
     #[serde(rename = "HTTP", skip_serializing_if = "String::is_empty")]
     pub http: String,
+    /// The headers of an HTTP check.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub header: BTreeMap<String, Vec<String>>,
+    /// The method of an HTTP check; by default `GET`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub method: String,
+    /// The request body of an HTTP check.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub body: String,
+    /// The host and port of a TCP check.
     #[serde(rename = "TCP", skip_serializing_if = "String::is_empty")]
     pub tcp: String,
+    /// The host and port of a UDP check.
     #[serde(rename = "UDP", skip_serializing_if = "String::is_empty")]
     pub udp: String,
+    /// The host and port of a gRPC check, optionally with `/` and a service.
     #[serde(rename = "GRPC", skip_serializing_if = "String::is_empty")]
     pub grpc: String,
+    /// The time without an update after which a TTL check becomes critical.
     #[serde(rename = "TTL", skip_serializing_if = "GoDuration::is_zero")]
     pub ttl: GoDuration,
+    /// The time between two runs.
     #[serde(skip_serializing_if = "GoDuration::is_zero")]
     pub interval: GoDuration,
+    /// The time limit for one run.
     #[serde(skip_serializing_if = "GoDuration::is_zero")]
     pub timeout: GoDuration,
+    /// How long the check may be critical before its instance is deregistered.
     #[serde(skip_serializing_if = "GoDuration::is_zero")]
     pub deregister_critical_service_after: GoDuration,
+    /// The instance whose health an alias check mirrors.
     #[serde(skip_serializing_if = "ServiceId::is_empty")]
     pub alias_service: ServiceId,
+    /// The node whose health, or whose instance's health, an alias check mirrors.
     #[serde(skip_serializing_if = "NodeName::is_empty")]
     pub alias_node: NodeName,
+    /// The host and port of an HTTP/2 ping check.
     #[serde(rename = "H2PING", skip_serializing_if = "String::is_empty")]
     pub h2ping: String,
     /// Whether HTTP/2 ping checks use TLS. `None` means true.
     #[serde(rename = "H2PingUseTLS", skip_serializing_if = "Option::is_none")]
     pub h2ping_use_tls: Option<bool>,
+    /// Whether a gRPC check uses TLS.
     #[serde(rename = "GRPCUseTLS", skip_serializing_if = "is_default")]
     pub grpc_use_tls: bool,
+    /// Whether a TCP check uses TLS.
     #[serde(rename = "TCPUseTLS", skip_serializing_if = "is_default")]
     pub tcp_use_tls: bool,
+    /// The server name to send and verify.
     #[serde(rename = "TLSServerName", skip_serializing_if = "String::is_empty")]
     pub tls_server_name: String,
+    /// Whether any certificate is accepted.
     #[serde(rename = "TLSSkipVerify", skip_serializing_if = "is_default")]
     pub tls_skip_verify: bool,
+    /// Whether an HTTP check does not follow redirects.
     #[serde(skip_serializing_if = "is_default")]
     pub disable_redirects: bool,
+    /// The command of a script check, with its arguments.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub script_args: Vec<String>,
+    /// The successes in a row after which the check passes.
     #[serde(skip_serializing_if = "is_default")]
     pub success_before_passing: u32,
+    /// The failures in a row after which the check warns.
     #[serde(skip_serializing_if = "is_default")]
     pub failures_before_warning: u32,
+    /// The failures in a row after which the check is critical.
     #[serde(skip_serializing_if = "is_default")]
     pub failures_before_critical: u32,
     /// The maximum size of the check's output. 0 means the agent's default.
@@ -200,6 +223,7 @@ pub struct CheckDefinition {
     /// Not supported. Empty values are accepted, because Consul's Go client always sends this field.
     #[serde(rename = "OSService", skip_serializing)]
     pub os_service: Unset,
+    /// Not supported.
     #[serde(skip_serializing)]
     pub session_name: Unset,
 }

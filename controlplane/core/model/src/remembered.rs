@@ -43,22 +43,48 @@ pub enum EdgeKind {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum Counterpart {
     /// A called service. `datacenter` and `peer` are empty for one in the caller's datacenter.
-    Service { name: ServiceName, datacenter: Datacenter, peer: String },
+    Service {
+        /// The name of the service.
+        name: ServiceName,
+        /// Its datacenter, if it is another one.
+        datacenter: Datacenter,
+        /// Its cluster peer.
+        peer: String,
+    },
     /// A called host outside the mesh, by its name or address.
-    Host { host: String, port: u16 },
+    Host {
+        /// The name or address.
+        host: String,
+        /// The called port.
+        port: u16,
+    },
     /// A caller without TLS, and the port of the application. Proxies before version 0.4 may report none.
-    Plain { address: IpAddr, port: Option<u16> },
+    Plain {
+        /// The address of the caller.
+        address: IpAddr,
+        /// The port of the application.
+        port: Option<u16>,
+    },
     /// All edges of a kind for which the service has no room.
     Further(EdgeKind),
     /// The callers without TLS in one block of a network that an intention allows.
-    Block { address: IpAddr, bits: u32, port: Option<u16> },
+    Block {
+        /// The first address of the block.
+        address: IpAddr,
+        /// The length of its prefix.
+        bits: u32,
+        /// The port of the application.
+        port: Option<u16>,
+    },
 }
 
 /// The time from a first event to a last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Span {
+    /// The time of the first event, in nanoseconds since 1970.
     pub first: Timestamp,
+    /// The time of the last event, in nanoseconds since 1970.
     pub last: Timestamp,
 }
 
@@ -106,6 +132,7 @@ pub enum EdgesOp {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RememberedEdge {
+    /// The name of the service.
     pub service: ServiceName,
     /// The datacenter of `service`, if it is another one.
     pub datacenter: Option<Datacenter>,

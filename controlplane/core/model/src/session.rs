@@ -31,6 +31,7 @@ pub enum Behavior {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceCheck {
+    /// The ID of the check.
     #[serde(rename = "ID")]
     pub id: CheckId,
     #[serde(default)]

@@ -55,8 +55,11 @@ fn structural(schema: &Value) -> Value {
         of_type(schema)
     };
 
-    if let Some(description) = schema.get("description") {
-        result["description"] = description.clone();
+    // `kubectl explain` prints the description of a list together with that of its items.
+    if let Some(description) = schema["description"].as_str()
+        && result["items"]["description"].as_str().is_none_or(|item| !description.ends_with(item))
+    {
+        result["description"] = description.into();
     }
     result
 }

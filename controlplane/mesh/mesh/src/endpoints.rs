@@ -78,6 +78,7 @@ pub(crate) enum Network {
 pub struct InstanceCount {
     /// The instances that proxies call.
     pub healthy: usize,
+    /// The number of all instances.
     pub all: usize,
 }
 

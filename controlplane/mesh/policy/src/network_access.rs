@@ -30,6 +30,7 @@ pub enum Admission {
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkAccess {
     pub result: Admission,
+    /// The reason in words.
     pub reason: String,
     /// Everything that the service allows without a certificate.
     pub rules: Vec<String>,

@@ -14,8 +14,10 @@ use weft_model::secret::Secret;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclLink"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LinkBody {
+    /// The UUID of the policy or role.
     #[serde(rename = "ID", skip_serializing_if = "String::is_empty")]
     pub id: String,
+    /// Its name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
 }
@@ -25,6 +27,7 @@ pub struct LinkBody {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclServiceIdentity"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceIdentityBody {
+    /// The name of the service.
     pub service_name: String,
     /// The datacenters in which the permissions apply; by default all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -36,7 +39,9 @@ pub struct ServiceIdentityBody {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclNodeIdentity"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeIdentityBody {
+    /// The name of the node.
     pub node_name: String,
+    /// The datacenter in which the permissions apply.
     pub datacenter: String,
 }
 
@@ -47,6 +52,7 @@ pub struct NodeIdentityBody {
 pub struct TemplatedPolicyBody {
     /// The name of the template, such as `builtin/service`.
     pub template_name: String,
+    /// Ignored.
     #[serde(rename = "TemplateID", skip_serializing)]
     pub _template_id: Value,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,6 +67,7 @@ pub struct TemplatedPolicyBody {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclVariables"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct VariablesBody {
+    /// The name of the service, node or gateway for which the template is filled in.
     pub name: String,
 }
 
@@ -77,8 +84,10 @@ pub struct TokenBody {
     pub secret_id: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
+    /// The linked policies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<LinkBody>,
+    /// The linked roles.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<LinkBody>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -89,6 +98,7 @@ pub struct TokenBody {
     pub templated_policies: Vec<TemplatedPolicyBody>,
     /// Makes the token valid in this datacenter only.
     pub local: bool,
+    /// The auth method whose login has created the token.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
     /// The lifetime of a new token.
@@ -98,24 +108,32 @@ pub struct TokenBody {
     /// When the token expires, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration_time: Option<String>,
+    /// Ignored.
     #[serde(rename = "ID", skip_serializing)]
     pub _id: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _rules: Value,
     #[serde(skip_serializing)]
     pub _namespace: Value,
     #[serde(skip_serializing)]
     pub _partition: DefaultPartition,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _auth_method_namespace: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _create_time: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _hash: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _create_index: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _modify_index: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _person: Value,
 }
@@ -135,12 +153,15 @@ pub struct CloneBody {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Name"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RoleBody {
+    /// The UUID of the role, which the servers choose.
     #[serde(rename = "ID", skip_serializing_if = "String::is_empty")]
     pub id: String,
+    /// The unique name of the role.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
+    /// The linked policies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<LinkBody>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -153,10 +174,13 @@ pub struct RoleBody {
     pub _namespace: Value,
     #[serde(skip_serializing)]
     pub _partition: DefaultPartition,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _hash: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _create_index: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _modify_index: Value,
 }
@@ -166,8 +190,10 @@ pub struct RoleBody {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Name"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PolicyBody {
+    /// The UUID of the policy, which the servers choose.
     #[serde(rename = "ID", skip_serializing_if = "String::is_empty")]
     pub id: String,
+    /// The unique name of the policy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -182,10 +208,13 @@ pub struct PolicyBody {
     pub _namespace: Value,
     #[serde(skip_serializing)]
     pub _partition: DefaultPartition,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _hash: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _create_index: Value,
+    /// Ignored.
     #[serde(skip_serializing)]
     pub _modify_index: Value,
 }
@@ -195,6 +224,7 @@ pub struct PolicyBody {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BootstrapRequest {
+    /// The secret, which must be a UUID.
     pub bootstrap_secret: String,
 }
 
@@ -261,6 +291,7 @@ pub struct OidcCallbackRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentTokenRequest {
+    /// The secret of the token.
     pub token: Secret,
 }
 

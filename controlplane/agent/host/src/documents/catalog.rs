@@ -38,12 +38,16 @@ impl Invalid {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Node"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RegisterRequest {
+    /// The UUID of the node, if it has one.
     #[serde(rename = "ID")]
     id: String,
+    /// The name of the node.
     node: String,
+    /// The address of the node.
     address: String,
     tagged_addresses: BTreeMap<String, String>,
     node_meta: Meta,
+    /// The name of the datacenter.
     pub datacenter: String,
     pub service: Option<ServiceBody>,
     check: Option<HealthCheck>,
@@ -51,7 +55,9 @@ pub struct RegisterRequest {
     /// Leaves an existing node as it is.
     skip_node_update: bool,
     locality: Option<Locality>,
+    /// Ignored.
     _peer_name: String,
+    /// Ignored.
     _write_request: Option<Value>,
     pub namespace: String,
     _partition: DefaultPartition,
@@ -64,14 +70,20 @@ pub struct RegisterRequest {
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceBody {
     kind: ServiceKind,
+    /// The ID of the instance, which is unique on its node.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The name of the service.
     pub service: ServiceName,
+    /// The tags of the service instance.
     tags: Vec<String>,
+    /// The address of the instance; empty for that of the node.
     address: String,
     tagged_addresses: BTreeMap<String, ServiceAddress>,
     meta: Meta,
+    /// The port of the instance.
     port: u16,
+    /// The named ports of an instance that has several.
     ports: Vec<ServicePort>,
     /// The Unix socket of the instance, instead of an address and a port.
     socket_path: String,
@@ -82,10 +94,14 @@ pub struct ServiceBody {
     connect: ConnectRequest,
     pub namespace: String,
     partition: String,
+    /// Ignored.
     _content_hash: String,
+    /// Ignored.
     _datacenter: String,
     locality: Option<Locality>,
+    /// Ignored.
     _peer_name: String,
+    /// Ignored.
     _create_index: u64,
     /// The `ModifyIndex` that `cas` operations of transactions compare with the stored one.
     pub modify_index: u64,
@@ -109,22 +125,32 @@ pub struct HealthCheck {
     pub node: String,
     #[serde(rename = "CheckID")]
     check_id: String,
+    /// The name of the check.
     name: String,
+    /// `passing`, `warning` or `critical`.
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "passing", "warning", "critical"])))]
     status: String,
+    /// A note for people.
     notes: String,
+    /// The text of the check's last result.
     output: String,
     #[serde(rename = "ServiceID")]
     service_id: String,
+    /// Ignored.
     _service_name: String,
+    /// Ignored.
     _service_tags: Vec<String>,
+    /// The kind of check, such as `http` or `ttl`.
     #[serde(rename = "Type")]
     kind: String,
     definition: CheckDefinition,
+    /// Ignored.
     _exposed_port: u32,
+    /// Ignored.
     _peer_name: String,
     pub namespace: String,
     _partition: DefaultPartition,
+    /// Ignored.
     _create_index: u64,
     /// The `ModifyIndex` that `cas` operations of transactions compare with the stored one.
     pub modify_index: u64,

@@ -17,10 +17,13 @@ pub struct Report {
 #[serde(rename_all = "PascalCase")]
 pub struct ReportRow {
     pub treatment: Treatment,
+    /// The kind of the objects.
     pub kind: String,
+    /// Their number.
     pub count: usize,
     /// Most objects that are taken are only counted.
     pub names: Vec<String>,
+    /// Why they are treated so.
     pub reason: String,
 }
 

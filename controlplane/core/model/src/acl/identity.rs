@@ -11,6 +11,7 @@ use crate::names::namespace;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ServiceIdentity {
+    /// The name of the service.
     pub service: String,
     /// The datacenters in which the service identity grants its rules. Empty means all.
     pub datacenters: Vec<String>,
@@ -21,7 +22,9 @@ pub struct ServiceIdentity {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NodeIdentity {
+    /// The name of the node.
     pub node: String,
+    /// The datacenter in which the permissions apply.
     pub datacenter: String,
 }
 
@@ -30,7 +33,9 @@ pub struct NodeIdentity {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct TemplatedPolicy {
+    /// The name of the template.
     pub template: String,
+    /// The name of the service, node or gateway for which the template is filled in.
     pub name: String,
     /// The datacenters in which the templated policy grants its rules. Empty means all.
     pub datacenters: Vec<String>,

@@ -12,8 +12,10 @@ pub const LOCALITY_META: [&str; 2] = ["weft-region", "weft-zone"];
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Locality {
+    /// The region, such as `us-east-1`.
     #[serde(skip_serializing_if = "is_default")]
     pub region: String,
+    /// The zone within the region.
     #[serde(skip_serializing_if = "is_default")]
     pub zone: String,
 }

@@ -117,7 +117,9 @@ impl ServiceKind {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceAddress {
+    /// An IP address or a host name.
     pub address: String,
+    /// The port number.
     pub port: u16,
 }
 

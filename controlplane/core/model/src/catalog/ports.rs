@@ -24,7 +24,9 @@ pub const PERMISSIVE_META: &str = "weft-permissive";
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServicePort {
+    /// The name of the port.
     pub name: String,
+    /// The port number.
     pub port: u16,
     /// Whether callers reach this port if they name none. One port of a service is the default.
     pub default: bool,

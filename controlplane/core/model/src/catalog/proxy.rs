@@ -157,8 +157,10 @@ pub struct Upstream {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(skip))]
     pub untyped: bool,
+    /// The namespace of the called service.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_namespace: String,
+    /// The only partition is `default`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_partition: String,
     /// The cluster peer that exports the called service.

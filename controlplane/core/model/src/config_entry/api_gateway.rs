@@ -43,8 +43,10 @@ pub struct ApiGatewayListener {
     pub protocol: String,
     #[serde(rename = "TLS")]
     pub tls: ApiGatewayTls,
+    /// The authentication that applies whatever the routes say.
     #[serde(rename = "Override", skip_serializing_if = "Option::is_none")]
     pub overrides: Option<ApiGatewayPolicy>,
+    /// The authentication that routes can replace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default: Option<ApiGatewayPolicy>,
     /// The size limit of a request's headers in KiB.
@@ -57,6 +59,7 @@ pub struct ApiGatewayListener {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ApiGatewayTls {
+    /// The config entries with the certificates of the listener.
     pub certificates: Vec<ResourceReference>,
     /// The oldest accepted version of TLS.
     #[serde(skip_serializing_if = "String::is_empty")]

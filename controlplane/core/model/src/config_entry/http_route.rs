@@ -21,6 +21,7 @@ use crate::time::Timeout;
 pub struct HttpRoute {
     /// The name of the route.
     pub name: String,
+    /// The gateways and listeners to which the route attaches.
     pub parents: Vec<ResourceReference>,
     pub rules: Vec<HttpRouteRule>,
     /// The host names that the route serves; by default those of its listeners.
@@ -121,6 +122,7 @@ pub struct TimeoutFilter {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpRouteMatch {
+    /// Conditions for headers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<NamedMatch>,
     /// Matches this HTTP method; by default all.
@@ -129,6 +131,7 @@ pub struct HttpRouteMatch {
     pub method: String,
     /// The path that replaces the matched one.
     pub path: PathMatch,
+    /// Conditions for query parameters.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub query: Vec<NamedMatch>,
 }

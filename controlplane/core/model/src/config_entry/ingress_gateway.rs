@@ -91,8 +91,10 @@ pub struct IngressService {
     pub hosts: Option<Vec<String>>,
     #[serde(rename = "TLS", skip_serializing_if = "Option::is_none")]
     pub tls: Option<IngressServiceTls>,
+    /// Changes to the headers of requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_headers: Option<HeaderModifiers>,
+    /// Changes to the headers of responses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response_headers: Option<HeaderModifiers>,
     /// The largest number of connections from one proxy to the service.

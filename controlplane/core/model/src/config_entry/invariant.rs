@@ -21,8 +21,10 @@ const ASSERTIONS_MAX: usize = 64;
 pub struct Invariant {
     /// The name of the invariant.
     pub name: String,
+    /// The calls that must be refused.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub never: Vec<Calls>,
+    /// The calls that must be allowed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub always: Vec<Calls>,
     /// Whether `never` also covers chains of calls through other services.

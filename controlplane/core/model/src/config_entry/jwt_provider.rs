@@ -182,8 +182,10 @@ pub struct JwksTrustedCa {
 pub struct JwtLocation {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header: Option<JwtHeader>,
+    /// The query parameter with the JWT.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub query_param: Option<JwtNamed>,
+    /// The cookie with the JWT.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cookie: Option<JwtNamed>,
 }

@@ -58,8 +58,10 @@ pub struct MeshTransparentProxy {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshTls {
+    /// The settings for connections that proxies accept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incoming: Option<TlsDirection>,
+    /// The settings for connections that proxies open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outgoing: Option<TlsDirection>,
 }

@@ -39,6 +39,7 @@ pub struct Source {
     pub name: ServiceName,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<Action>,
+    /// Rules for HTTP requests, instead of `Action`. The first one that matches decides.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<Permission>,
     /// The intention has no effect, but sidecars count the requests that it would refuse. Not part of Consul.

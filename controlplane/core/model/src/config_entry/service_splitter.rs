@@ -44,8 +44,10 @@ pub struct Split {
     pub namespace: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub partition: String,
+    /// Changes to the headers of requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_headers: Option<HeaderModifiers>,
+    /// Changes to the headers of responses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response_headers: Option<HeaderModifiers>,
 }

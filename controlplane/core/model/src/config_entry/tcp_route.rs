@@ -19,6 +19,7 @@ const WEIGHT_MAX: u32 = 1_000_000;
 pub struct TcpRoute {
     /// The name of the route.
     pub name: String,
+    /// The gateways and listeners to which the route attaches.
     pub parents: Vec<ResourceReference>,
     pub services: Vec<TcpRouteService>,
     #[serde(skip_serializing_if = "Meta::is_empty")]

@@ -18,8 +18,10 @@ const HEALTH_CHECK_MIN: Duration = Duration::from_millis(100);
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamConfig {
+    /// The settings for single upstreams, which take precedence.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<UpstreamDefaults>,
+    /// The settings for all upstreams.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub defaults: Option<UpstreamDefaults>,
 }

@@ -18,6 +18,7 @@ pub const DIMENSIONS: usize = 8;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Coordinate {
+    /// The position in Euclidean space, in seconds.
     pub vec: Vec<f64>,
     /// The estimated relative error of the network coordinate. 0 is exact.
     pub error: f64,
@@ -32,7 +33,9 @@ pub struct Coordinate {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Node", "Coord"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeCoordinate {
+    /// The name of the node.
     pub node: NodeName,
+    /// Always empty, because there are no network segments.
     pub segment: String,
     pub coord: Coordinate,
 }

@@ -75,9 +75,11 @@ pub struct Overrides {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledChain {
+    /// The name of the service.
     pub service_name: String,
     pub namespace: String,
     pub partition: &'static str,
+    /// The name of the datacenter.
     pub datacenter: Datacenter,
     /// A hash of the upstream settings that changed the discovery chain. Empty if none did.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -85,6 +87,7 @@ pub struct CompiledChain {
     /// Whether the service has no router, splitter or resolver.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub default: bool,
+    /// The protocol of the service.
     pub protocol: String,
     /// The key of the discovery chain's first node.
     pub start_node: String,
@@ -101,6 +104,7 @@ pub struct CompiledChain {
 pub struct Node {
     #[serde(rename = "Type")]
     pub kind: NodeKind,
+    /// The name of the node in the chain.
     pub name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<CompiledRoute>,
@@ -134,6 +138,7 @@ pub enum NodeKind {
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledRoute {
     pub definition: Route,
+    /// The name of the next node.
     pub next_node: String,
     /// The nodes of the services that get a copy of the requests, in the order of the route's `Mirror`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -149,6 +154,7 @@ pub struct CompiledSplit {
     /// The share of the requests in percent.
     #[serde(serialize_with = "percent")]
     pub weight: f64,
+    /// The name of the next node.
     pub next_node: String,
 }
 
@@ -157,12 +163,15 @@ pub struct CompiledSplit {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledResolver {
+    /// The time limit for opening a connection.
     pub connect_timeout: GoDuration,
     /// Whether the service has no `service-resolver`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub default: bool,
+    /// The time limit for a request.
     #[serde(skip_serializing_if = "Timeout::is_zero")]
     pub request_timeout: Timeout,
+    /// The ID of the target.
     pub target: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover: Option<Failover>,
@@ -173,6 +182,7 @@ pub struct CompiledResolver {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ChainFailover"))]
 #[serde(rename_all = "PascalCase")]
 pub struct Failover {
+    /// The IDs of the targets.
     pub targets: Vec<String>,
 }
 

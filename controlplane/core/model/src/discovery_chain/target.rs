@@ -18,9 +18,12 @@ use crate::{Datacenter, NodeName, ServiceName};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ChainTarget"))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledTarget {
+    /// The ID of the target.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The name of the service.
     pub service: ServiceName,
+    /// The subset of the service; empty for all instances.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
     pub namespace: String,
@@ -28,15 +31,18 @@ pub struct CompiledTarget {
     /// The target's datacenter. Empty for a target of a cluster peer.
     #[serde(skip_serializing_if = "Datacenter::is_empty")]
     pub datacenter: Datacenter,
+    /// The cluster peer of the service; empty for this cluster.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer: String,
     /// The mesh gateway mode for a target in another datacenter.
     pub mesh_gateway: MeshGateway,
     pub subset: Subset,
+    /// The time limit for opening a connection.
     pub connect_timeout: GoDuration,
     /// Whether the service is outside the mesh: `service-defaults` sets `ExternalSNI`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub external: bool,
+    /// The TLS server name of the target.
     #[serde(rename = "SNI", skip_serializing_if = "String::is_empty")]
     pub sni: String,
     /// The name of the target's Envoy cluster: its server name in the mesh, also for external services.

@@ -26,6 +26,7 @@ pub const REDACTED_TOKEN: &str = "<hidden>";
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(extend("required" = ["Service"])))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PreparedQuery {
+    /// The UUID of the query.
     #[serde(rename = "ID")]
     #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub id: Uuid,
@@ -55,6 +56,7 @@ pub struct Template {
     /// A regular expression for the name under which a client runs the query. Its capture groups are the values of
     /// `${match(N)}`.
     pub regexp: String,
+    /// Whether tags that are empty after filling in the template are dropped.
     pub remove_empty_tags: bool,
 }
 
@@ -63,11 +65,13 @@ pub struct Template {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceQuery {
+    /// The name of the service.
     pub service: ServiceName,
     pub failover: Failover,
     /// Return only instances whose checks are all passing. Otherwise, instances with a check in state warning are
     /// returned too.
     pub only_passing: bool,
+    /// The checks whose status is ignored.
     #[serde(rename = "IgnoreCheckIDs")]
     pub ignore_check_ids: Vec<CheckId>,
     /// Sort the instances by their round-trip time to this node. `_agent` means the node of the agent that receives the
@@ -75,7 +79,9 @@ pub struct ServiceQuery {
     pub near: String,
     /// Return only instances that have all of these tags, and none of those with the prefix `!`.
     pub tags: Vec<String>,
+    /// The metadata that the node must have.
     pub node_meta: Meta,
+    /// The metadata that the instance must have.
     pub service_meta: Meta,
     /// Return the sidecar proxies and Connect-native instances of the service.
     pub connect: bool,

@@ -14,11 +14,14 @@ use crate::time::GoDuration;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckBody {
+    /// The ID of the check, which is unique on its node.
     #[serde(rename = "ID")]
     pub id: String,
     #[serde(rename = "CheckID")]
     pub check_id: String,
+    /// The name of the check.
     pub name: String,
+    /// A note for people.
     pub notes: String,
     /// The instance of the check; without one, it is a check of the node.
     #[serde(rename = "ServiceID")]
@@ -36,8 +39,11 @@ pub struct CheckBody {
     /// The URL of an HTTP check.
     #[serde(rename = "HTTP")]
     pub http: String,
+    /// The headers of an HTTP check.
     pub header: BTreeMap<String, Vec<String>>,
+    /// The method of an HTTP check; by default `GET`.
     pub method: String,
+    /// The request body of an HTTP check.
     pub body: String,
     /// The address and port of a TCP check.
     #[serde(rename = "TCP")]
@@ -48,30 +54,40 @@ pub struct CheckBody {
     /// The address and port of a gRPC check, optionally followed by `/SERVICE`.
     #[serde(rename = "GRPC")]
     pub grpc: String,
+    /// Whether a gRPC check uses TLS.
     #[serde(rename = "GRPCUseTLS")]
     pub grpc_use_tls: bool,
+    /// The server name to send and verify.
     #[serde(rename = "TLSServerName")]
     pub tls_server_name: String,
+    /// Whether any certificate is accepted.
     #[serde(rename = "TLSSkipVerify")]
     pub tls_skip_verify: bool,
+    /// Whether a TCP check uses TLS.
     #[serde(rename = "TCPUseTLS")]
     pub tcp_use_tls: bool,
     /// The address and port of an HTTP/2 ping check.
     #[serde(rename = "H2PING")]
     pub h2ping: String,
+    /// Whether an HTTP/2 ping check uses TLS; by default it does.
     #[serde(rename = "H2PingUseTLS")]
     pub h2ping_use_tls: Option<bool>,
+    /// Not supported.
     #[serde(rename = "OSService")]
     pub os_service: String,
+    /// Whether an HTTP check does not follow redirects.
     pub disable_redirects: bool,
+    /// The command of a script check, with its arguments.
     pub script_args: Vec<String>,
     /// The command of a script check.
     pub args: Vec<String>,
     /// A shell command line, which older configuration files have instead of `args`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub script: String,
+    /// Not supported.
     #[serde(rename = "DockerContainerID")]
     pub docker_container_id: String,
+    /// Ignored, because Docker checks are not supported.
     pub shell: String,
     /// The instance whose health the check mirrors.
     pub alias_service: String,
@@ -85,7 +101,9 @@ pub struct CheckBody {
     pub failures_before_critical: i64,
     /// Removes the instance when the check has been critical for this time.
     pub deregister_critical_service_after: GoDuration,
+    /// The number of bytes of output that are kept.
     pub output_max_size: i64,
+    /// The ACL token with which the check is registered; by default that of the request.
     pub token: Secret,
     pub namespace: String,
     pub partition: String,

@@ -25,10 +25,14 @@ pub struct ServiceDefinition {
     pub id: String,
     /// The name of the service.
     pub name: ServiceName,
+    /// The tags of the service instance.
     pub tags: Vec<String>,
     pub meta: Meta,
+    /// The port of the instance.
     pub port: u16,
+    /// The named ports of an instance that has several.
     pub ports: Vec<ServicePort>,
+    /// The address of the instance; empty for that of the node.
     pub address: String,
     /// The Unix socket of the instance, instead of an address and a port.
     pub socket_path: String,
@@ -55,6 +59,7 @@ pub struct ServiceDefinition {
 pub struct ConnectBody {
     /// Whether the application speaks the mesh's TLS itself.
     pub native: bool,
+    /// The sidecar proxy to register with the service. `{}` gives one with the defaults.
     pub sidecar_service: Option<Box<ServiceDefinition>>,
 }
 

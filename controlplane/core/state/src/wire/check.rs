@@ -16,24 +16,33 @@ use crate::row_list;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckRow<'a> {
+    /// The name of the node.
     pub node: Cow<'a, NodeName>,
     #[serde(rename = "CheckID", skip_deserializing)]
     check_id: &'a str,
+    /// The name of the check.
     #[serde(skip_deserializing)]
     name: &'a str,
+    /// `passing`, `warning` or `critical`.
     #[serde(skip_deserializing)]
     status: OpenEnum<CheckStatus>,
+    /// A note for people.
     pub notes: Cow<'a, str>,
+    /// The text of the check's last result.
     #[serde(skip_deserializing)]
     output: &'a str,
     #[serde(rename = "ServiceID", skip_deserializing)]
     service_id: &'a str,
+    /// The name of the service.
     #[serde(skip_deserializing)]
     service_name: &'a str,
+    /// The tags of the service instance.
     #[serde(skip_deserializing)]
     service_tags: Option<&'a [String]>,
+    /// The kind of check, such as `http` or `ttl`.
     #[serde(rename = "Type", skip_deserializing)]
     kind: &'a str,
+    /// How the check is run.
     #[serde(skip_deserializing)]
     #[cfg_attr(feature = "schema", schemars(with = "CheckDefinition"))]
     definition: Definition<'a>,

@@ -17,6 +17,7 @@ use crate::row_list;
 pub struct HealthRow<'a> {
     node: NodeRow<'a>,
     service: ServiceRow<'a>,
+    /// The checks of the instance and of its node.
     #[cfg_attr(feature = "schema", schemars(with = "Option<Vec<super::check::CheckRow<'static>>>"))]
     checks: Checks<'a>,
 }

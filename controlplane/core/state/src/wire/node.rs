@@ -15,10 +15,14 @@ use crate::row_list;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeRow<'a> {
+    /// The UUID of the node, if it has one.
     #[serde(rename = "ID")]
     pub id: Cow<'a, str>,
+    /// The name of the node.
     pub node: Cow<'a, NodeName>,
+    /// The address of the node.
     pub address: Cow<'a, str>,
+    /// The name of the datacenter.
     pub datacenter: Cow<'a, Datacenter>,
     pub tagged_addresses: Option<Cow<'a, BTreeMap<String, String>>>,
     pub meta: Option<Cow<'a, Meta>>,

@@ -23,30 +23,39 @@ pub enum Viewer {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CatalogProxy"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyRow<'a> {
+    /// The service that a sidecar represents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub destination_service_name: Option<Cow<'a, ServiceName>>,
+    /// The ID of that service's instance.
     #[serde(rename = "DestinationServiceID", skip_serializing_if = "Option::is_none")]
     pub destination_service_id: Option<Cow<'a, ServiceId>>,
+    /// The address at which the sidecar reaches the application.
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     local_service_address: &'a str,
+    /// The port of the application.
     #[serde(skip_serializing_if = "is_zero")]
     pub local_service_port: u16,
+    /// The Unix socket of the application, instead of an address and a port.
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     local_service_socket_path: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<OpenEnum<ProxyMode>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transparent_proxy: Option<Cow<'a, TransparentProxy>>,
+    /// Further settings of the proxy, such as `protocol`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<Cow<'a, Map<String, Value>>>,
+    /// The services that the application calls through the proxy.
     #[serde(skip_serializing_if = "Upstreams::is_empty", skip_deserializing)]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<Upstream>"))]
     upstreams: Upstreams<'a>,
     #[serde(skip_deserializing)]
     mesh_gateway: Cow<'a, MeshGateway>,
     pub expose: Cow<'a, Expose>,
+    /// The settings for access logs.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     access_logs: Option<&'a Value>,
+    /// The extensions that change Envoy's configuration.
     #[serde(skip_serializing_if = "<[_]>::is_empty", skip_deserializing)]
     envoy_extensions: &'a [Value],
 }

@@ -17,6 +17,7 @@ use super::{OpenEnum, or_default, stable_hash};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ConnectRow {
+    /// Whether the application is in the mesh without a sidecar.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub native: bool,
 }
@@ -28,23 +29,31 @@ pub struct ConnectRow {
 pub struct ServiceRow<'a> {
     #[serde(skip_serializing_if = "is_typical")]
     pub kind: OpenEnum<ServiceKind>,
+    /// The ID of the instance, which is unique on its node.
     #[serde(rename = "ID")]
     pub id: Cow<'a, ServiceId>,
+    /// The name of the service.
     pub service: Cow<'a, ServiceName>,
+    /// The tags of the service instance.
     pub tags: Option<Cow<'a, [String]>>,
+    /// The address of the instance; empty for that of the node.
     #[serde(skip_deserializing)]
     address: &'a str,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", skip_deserializing)]
     tagged_addresses: Cow<'a, BTreeMap<String, ServiceAddress>>,
     #[serde(skip_deserializing)]
     meta: Option<&'a Meta>,
+    /// The port of the instance.
     pub port: u16,
+    /// The named ports of an instance that has several.
     #[serde(skip_serializing_if = "<[_]>::is_empty", deserialize_with = "or_default")]
     pub ports: Cow<'a, [ServicePort]>,
+    /// The Unix socket of the instance, instead of an address and a port.
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     socket_path: &'a str,
     #[serde(skip_deserializing)]
     weights: Weights,
+    /// Whether the agent keeps tags that were changed in the catalog.
     #[serde(skip_deserializing)]
     enable_tag_override: bool,
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
@@ -103,28 +112,37 @@ pub fn service_value(service: &Indexed<Service>) -> Result<Value, weft_codec::Er
 pub struct AgentService<'a> {
     #[serde(skip_serializing_if = "is_typical")]
     pub kind: OpenEnum<ServiceKind>,
+    /// The ID of the instance, which is unique on its node.
     #[serde(rename = "ID")]
     pub id: Cow<'a, ServiceId>,
+    /// The name of the service.
     pub service: Cow<'a, ServiceName>,
+    /// The tags of the service instance.
     #[serde(skip_deserializing)]
     tags: &'a [String],
     #[serde(skip_deserializing)]
     meta: Cow<'a, Meta>,
+    /// The port of the instance.
     pub port: u16,
+    /// The named ports of an instance that has several.
     #[serde(skip_serializing_if = "<[_]>::is_empty", deserialize_with = "or_default")]
     pub ports: Cow<'a, [ServicePort]>,
+    /// The address of the instance; empty for that of the node.
     #[serde(skip_deserializing)]
     address: &'a str,
+    /// The Unix socket of the instance, instead of an address and a port.
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     socket_path: &'a str,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", skip_deserializing)]
     tagged_addresses: Cow<'a, BTreeMap<String, ServiceAddress>>,
     #[serde(skip_deserializing)]
     weights: Weights,
+    /// Whether the agent keeps tags that were changed in the catalog.
     #[serde(skip_deserializing)]
     enable_tag_override: bool,
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     locality: Option<Locality>,
+    /// A hash of the instance, for blocking queries with `hash`.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     content_hash: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -210,6 +228,7 @@ impl Serialize for HashedService {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceTokensAnswer {
+    /// The directory of the token files.
     pub directory: Option<String>,
 }
 
@@ -220,8 +239,10 @@ pub struct ServiceTokensAnswer {
 pub struct MachineAddresses {
     /// The addresses by which transparent proxies know the node.
     pub addresses: Vec<std::net::IpAddr>,
+    /// The address of the agent's DNS server.
     #[serde(rename = "DNS")]
     pub dns: Option<std::net::SocketAddr>,
+    /// The domains for which it answers.
     #[serde(rename = "DNSDomains")]
     pub dns_domains: Vec<String>,
 }

@@ -33,6 +33,7 @@ pub struct Step {
     /// The code of a [`Cause`], for scripts. It is text, because a newer server can send one that this version lacks.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub code: String,
+    /// What was found.
     pub message: String,
     /// What to do.
     pub advice: Option<String>,

@@ -14,6 +14,7 @@ use weft_state::StateView;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Outage {
+    /// The reason in words.
     pub reason: String,
     /// What to do, as a sentence.
     pub advice: String,

@@ -110,12 +110,17 @@ pub enum Severity {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!default))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Finding<Text = &'static str, Level = Severity> {
+    /// How serious it is.
     pub severity: Level,
     /// The kind of the config entry, `service` for a registration, `datacenter`, `namespace` or `setting`.
     pub kind: Text,
+    /// The name of the config entry or service.
     pub name: String,
+    /// A stable name for this kind of mistake.
     pub code: Text,
+    /// What was found.
     pub message: String,
+    /// What to do about it.
     pub fix: Text,
 }
 

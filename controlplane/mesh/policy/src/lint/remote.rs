@@ -25,6 +25,7 @@ pub type OtherCatalogs = BTreeMap<Datacenter, Result<Catalog, String>>;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Catalog {
+    /// The services that have instances.
     pub registered: BTreeSet<ServiceName>,
     /// Those with a sidecar, a native instance or a terminating gateway.
     pub in_mesh: BTreeSet<ServiceName>,

@@ -48,22 +48,33 @@ impl EdgeQuery {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrafficStats {
+    /// The number of requests.
     pub requests: u64,
+    /// The rate of requests.
     pub requests_per_second: Option<f64>,
     /// Responses with a status of 5xx, failed gRPC calls, and failed connections to TCP services.
     pub errors: u64,
+    /// The share of failed calls, from 0 to 1.
     pub error_rate: Option<f64>,
     /// Responses with a status of 4xx.
     pub client_errors: u64,
+    /// The median latency in milliseconds.
     pub p50: Option<f64>,
+    /// The 95th percentile of the latency, in milliseconds.
     pub p95: Option<f64>,
+    /// The 99th percentile of the latency, in milliseconds.
     pub p99: Option<f64>,
     /// The connections that are open now.
     pub connections: Option<u64>,
+    /// The number of new connections.
     pub connections_opened: u64,
+    /// The bytes that callers have sent.
     pub bytes_sent: u64,
+    /// The bytes that callers have received.
     pub bytes_received: u64,
+    /// The number of retries.
     pub retries: u64,
+    /// The number of requests that have timed out.
     pub timeouts: u64,
     /// The part of the calls that went to each subset of the service.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -20,7 +20,9 @@ pub struct AllProxies {
     pub servers: ServersAsked,
     /// The Raft index of the change that `in_force` counts.
     pub revision: u64,
+    /// The number of proxies that enforce the change.
     pub in_force: usize,
+    /// The number of all proxies.
     pub total: usize,
     pub proxies: Vec<ProxyRow>,
     /// The other datacenters of the federation. Their proxies are not listed.
@@ -33,18 +35,27 @@ pub struct AllProxies {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProxyStatus"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyRow {
+    /// The name of the node.
     pub node: NodeName,
+    /// The ID of the proxy.
     #[serde(rename = "ID")]
     pub id: ServiceId,
+    /// The name of the service.
     pub service: ServiceName,
+    /// The kind of proxy or gateway.
     pub kind: Cow<'static, str>,
     #[serde(skip_deserializing)]
     pub health: OpenEnum<CheckStatus>,
+    /// The server that configures it.
     pub server: Option<String>,
+    /// The program, as the proxy reports it.
     pub program: Option<String>,
+    /// The version of that program.
     pub version: Option<String>,
     pub state: OpenEnum<SyncState>,
+    /// When it has entered its state.
     pub since: Option<String>,
+    /// Whether it enforces the change.
     pub in_force: bool,
     pub refusal: Option<ProxyRefusal>,
     /// Why a certificate of the proxy cannot be used.
@@ -96,14 +107,19 @@ pub struct ProxyResources<R = ResourceRow> {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProxyUpstream"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamRow {
+    /// The ID of the upstream.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The name of its listener.
     pub listener: String,
+    /// The name of its route configuration.
     pub routes: Option<String>,
+    /// The name of its cluster.
     pub cluster: Option<String>,
     /// The clusters of the upstream, if it shares its routes with other upstreams of a gateway.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<String>,
+    /// The addresses by which a transparent proxy recognizes it.
     #[serde(rename = "IPs")]
     pub ips: Vec<IpAddr>,
     /// Whether a transparent proxy lacks the resources of this upstream because it has not asked for them.
@@ -118,17 +134,22 @@ pub struct UpstreamRow {
 pub struct ResourceRow {
     /// The short name of the type: `cds`.
     pub r#type: Cow<'static, str>,
+    /// The name of the resource.
     pub name: String,
     /// The newest version; `None`: the resource is being removed.
     pub sent: Option<String>,
+    /// The version that the proxy has acknowledged.
     pub held: Option<String>,
+    /// Whether the proxy has rejected the newest version.
     pub refused: bool,
     /// The resources that this one refers to, as `cds/NAME`. This field and the next two describe the held version.
     pub references: Vec<String>,
+    /// The number of its endpoints.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<usize>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CertificateRow>,
+    /// The newest version as JSON, if it was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<Value>,
     /// The body of the held version, if that is not the newest.
@@ -141,10 +162,14 @@ pub struct ResourceRow {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProxyCertificate"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CertificateRow {
+    /// The SPIFFE ID in the certificate.
     #[serde(rename = "URI")]
     pub uri: Option<String>,
+    /// The serial number of the certificate.
     pub serial_number: u64,
+    /// When the certificate becomes valid.
     pub not_before: String,
+    /// When the certificate expires.
     pub not_after: String,
 }
 

@@ -189,8 +189,11 @@ fn allows_calls(rule: &Rule) -> bool {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UnusedRow {
+    /// The calling service.
     pub from: ServiceName,
+    /// The called service.
     pub to: ServiceName,
+    /// The time of the last report with a call.
     pub last_call: Option<String>,
     /// Since when the caller's proxies report.
     pub reporting_since: String,

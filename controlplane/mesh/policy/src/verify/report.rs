@@ -56,6 +56,7 @@ pub enum Hop {
 pub struct CheckResult {
     pub check: Check,
     pub outcome: Outcome,
+    /// The name of the service.
     pub service: ServiceName,
     /// The calling service.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,7 +65,9 @@ pub struct CheckResult {
     pub address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hop: Option<Hop>,
+    /// What was found.
     pub message: String,
+    /// What to do about it.
     pub fix: Option<String>,
     /// What each vantage point has got for a connection without a certificate.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -86,8 +86,11 @@ pub struct Status {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CanaryFigures"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Summary {
+    /// The number of requests.
     pub requests: u64,
+    /// The number of failed requests.
     pub errors: u64,
+    /// The number of responses with a 4xx status.
     pub client_errors: u64,
     /// At the canary's percentile, in milliseconds.
     pub latency: Option<f64>,

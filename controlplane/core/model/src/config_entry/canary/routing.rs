@@ -18,7 +18,9 @@ pub const ROUTE: &str = "weft-canary";
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CanaryVersion"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Version {
+    /// The name of the service.
     pub service: ServiceName,
+    /// The name of the subset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subset: Option<String>,
 }

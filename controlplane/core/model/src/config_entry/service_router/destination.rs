@@ -47,8 +47,10 @@ pub struct RouteDestination {
     /// The HTTP statuses after which a request is retried.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retry_on_status_codes: Vec<u32>,
+    /// Changes to the headers of requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_headers: Option<HeaderModifiers>,
+    /// Changes to the headers of responses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response_headers: Option<HeaderModifiers>,
     /// The host that the target receives.
