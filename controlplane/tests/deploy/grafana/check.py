@@ -16,7 +16,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -90,6 +90,7 @@ class Mesh:
             f"--dns-port={port(free_address())}", f"--server-port={port(free_address())}",
             "--hcl", 'telemetry { prometheus_retention_time = "1m" }',
             "--hcl", 'audit { enabled = true sink "log" { path = "/dev/stdout" } }',
+            "--hcl", 'limits { request_limits { mode = "permissive" token_write_rate = 1 } }',
         ))
         until("the agent has a leader", lambda: request(self.agent, "GET", "/v1/status/leader"))
         application = ThreadingHTTPServer(("127.0.0.1", 0), Application)
@@ -139,6 +140,8 @@ class Mesh:
         self.call("web", "db")
         self.call("guest", "api")
         request(self.agent, "PUT", "/v1/kv/written", b"1")
+        with suppress(urllib.error.HTTPError):
+            request(self.agent, "GET", "/v1/kv/missing")
 
 
 def start_federation(weft: str, peer: str, folder: Path, stack: ExitStack) -> str:
