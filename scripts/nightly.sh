@@ -14,7 +14,7 @@ form=${1:-}
 case $form in
     nightly)
         stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams drawn-hosts compose fleet vm kubernetes conformance conformance-node
-            conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery year selftest compare)
+            conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests flood deadlines upgrades jepsen wan-outage enforced recovery year selftest compare)
         ;;
     soak)
         stages=(build release clients ui-endurance slow-tests gateways drawn-hosts vm vm-oldest sim fuzz-api fuzz upgrades enforced random-faults year selftest
@@ -47,6 +47,7 @@ run() {
             ;;
         slow-tests) export_programs && $(size shipped '') ignored_tests "not $measuring and not $year$(size " and not $longest" '')" ;;
         measuring-tests) shipped ignored_tests "$measuring" --no-capture ;;
+        flood) shipped flood ;;
         deadlines) WEFT_DEADLINES=1 shipped scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
         gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
         teams) seq 100 | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh --run-ignored only -E 'test(teams::actions::)' ;;
@@ -102,6 +103,8 @@ export_programs() {
         export WEFT_FIREWALLS WEFT_RELEASED_MACHINE &&
         export WEFT_RELEASED WEFT_RELEASED_PROXY WEFT_CONSUL WEFT_H2SPEC WEFT_GRPC_INTEROP
 }
+
+flood() { python3 -B controlplane/tests/deploy/clients/flood.py "$WEFT_BIN"; }
 
 # Runs the tests marked #[ignore] that need no Kubernetes cluster: ignored_tests FILTER [FLAG...]
 ignored_tests() {
