@@ -119,13 +119,7 @@ if [ -z "${QUICK:-}" ]; then
     python3 "$here/patroni.py" "$work/patroni/bin/patroni" "$(folder postgres)" "$main" "$second"
 fi
 
-# The excluded endpoints stop the agent, replace its data, wait for proxies, or stream without end.
-(cd "$work" && PYTHONPATH="$here" SCHEMATHESIS_HOOKS=hooks "$python/schemathesis" run \
-    "http://$host:$port/v1/openapi.json" --checks has_reason,status_code_conformance,response_schema_conformance \
-    --max-examples 10 --seed 1 --phases fuzzing --mode all --request-timeout 5 --suppress-health-check all \
-    --exclude-path-regex '/agent/(leave|monitor|metrics/stream|force-leave)|/weft/(stream|tap|rotation)|/snapshot|/operator/raft|/event/fire' \
-    --continue-on-failure --no-shrink --no-color --generation-database none >"$work/schemathesis.log" 2>&1) ||
-    { cat "$work/schemathesis.log"; exit 1; }
-echo "schemathesis: all checks passed"
+"$here/schemathesis.sh" "$weft" plain 10
+[ -n "${QUICK:-}" ] || "$here/schemathesis.sh" "$weft" problems 30
 for agent in "${agents[@]}"; do kill -0 "$agent"; done
 if grep panicked "$work"/*.agent.log; then exit 1; fi
