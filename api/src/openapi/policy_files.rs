@@ -46,24 +46,27 @@ fn by_kind(mapping: &Value) -> Value {
     for (kind, reference) in mapping.as_object().into_iter().flatten() {
         let name = reference.as_str().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
         let mut condition = has_kind.clone();
+        condition["type"] = "object".into();
         condition["patternProperties"][&key] = json!({"const": kind});
         rules.push(json!({"if": condition, "then": definition(name)}));
         kinds.push(kind);
     }
 
     let kind = json!({"description": "The kind of the document.", "enum": kinds});
-    json!({"type": "object", "properties": {"Kind": kind}, "patternProperties": {key: kind}, "allOf": rules})
+    // YAML reads an empty document, such as the one after a final `---`, as null.
+    json!({"type": ["object", "null"], "properties": {"Kind": kind}, "patternProperties": {key: kind}, "allOf": rules})
 }
 
 /// Lets an object accept its own keys in any spelling, and no others.
 fn close(name: &str, schema: &mut Value) {
     each(schema, &mut |inner| {
         if let Some(name) = target(inner).map(str::to_owned) {
-            inner["$ref"] = definition(&name)["$ref"].take();
+            // Draft 7 ignores the keywords beside a reference, and so the description of the field.
+            inner["allOf"] = json!([definition(&name)]);
         }
         if let Some(keywords) = inner.as_object_mut() {
             // A required key may have another spelling, and only OpenAPI knows the formats of numbers.
-            keywords.retain(|keyword, _| keyword != "required" && keyword != "format");
+            keywords.retain(|keyword, _| !matches!(keyword.as_str(), "$ref" | "required" | "format"));
         }
     });
 

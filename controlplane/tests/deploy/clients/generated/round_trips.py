@@ -125,6 +125,8 @@ def check_editor_schema() -> None:
         {"kind": "service-defaults", "name": "api", "rate_limits": {"instance_level": {"requests_per_second": 5}}},
         {"Kind": "default-policy", "DefaultPolicy": "deny"},
     ])
+    EDITOR.validate(None)
+    assert len(list(EDITOR.iter_errors("text"))) == 1, "one mistake is reported for each kind"
     for mistake in [
         {"Name": "api"},
         {"kind": "service-default"},
