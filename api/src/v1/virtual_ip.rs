@@ -21,6 +21,7 @@ pub(crate) struct Assignment {
     service: String,
     /// The addresses, which replace those assigned before.
     #[serde(rename = "ManualVIPs")]
+    #[cfg_attr(test, schemars(extend("maxItems" = MOST)))]
     manual_vips: Vec<String>,
 }
 

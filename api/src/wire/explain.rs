@@ -228,7 +228,7 @@ pub struct RetriesRow {
     /// The HTTP statuses that are retried.
     #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing)]
     retry_on_status_codes: Vec<u32>,
-    /// The HTTP methods that are retried; empty for all.
+    /// The HTTP methods that are retried; empty for the default ones.
     #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing)]
     retry_methods: Vec<String>,
 }

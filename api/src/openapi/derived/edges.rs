@@ -62,6 +62,8 @@ pub(super) fn add(schemas: &mut Schemas) {
         let peer = json!({"description": "The cluster peer from which the object is imported.", "type": "string"});
         add_field(named(schemas, name), "PeerName", peer);
     }
+    let datacenter = json!({"description": "The datacenter, if the agent was started as `consul`.", "type": "string"});
+    add_field(named(schemas, "AgentService"), "Datacenter", datacenter);
     add_indexes(named(schemas, "PreparedQueryRequest"));
     // The catalog shows an upstream with the fields of its registration, but with null for an empty map.
     named(schemas, "Upstream")["properties"]["Config"]["type"] = json!(["object", "null"]);

@@ -28,6 +28,7 @@ pub(crate) struct MethodBody {
     name: String,
     /// `kubernetes`, `jwt` or `oidc`.
     #[serde(rename = "Type")]
+    #[cfg_attr(test, schemars(extend("enum" = AuthMethod::KINDS)))]
     kind: String,
     /// A name for people.
     display_name: String,

@@ -63,6 +63,7 @@ pub(crate) async fn leaf(call: ApiCall) -> ApiResult {
 #[cfg_attr(test, schemars(extend("required" = ["Target", "ClientCertURI"])))]
 pub(crate) struct AuthorizeRequest {
     /// The called service.
+    #[cfg_attr(test, schemars(extend("minLength" = 1)))]
     target: String,
     /// The SPIFFE ID in the caller's certificate.
     #[serde(rename = "ClientCertURI")]

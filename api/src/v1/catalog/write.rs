@@ -21,6 +21,7 @@ use crate::error::ApiError;
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct DeregisterRequest {
     /// The node, which is removed whole if the request names no instance and no check.
+    #[cfg_attr(test, schemars(extend("minLength" = 1)))]
     node: String,
     /// The name of the datacenter.
     datacenter: String,

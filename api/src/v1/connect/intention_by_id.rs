@@ -32,19 +32,23 @@ pub(crate) struct IntentionRequest {
     #[serde(rename = "SourceNS")]
     source_ns: String,
     /// The calling service, or `*` for all.
+    #[cfg_attr(test, schemars(extend("minLength" = 1)))]
     source_name: String,
     /// The namespace of the called service.
     #[serde(rename = "DestinationNS")]
     destination_ns: String,
     /// The called service, or `*` for all.
+    #[cfg_attr(test, schemars(extend("minLength" = 1)))]
     destination_name: String,
     /// Always `consul`.
+    #[cfg_attr(test, schemars(extend("enum" = ["", "consul"])))]
     source_type: String,
     /// `allow` or `deny`.
     #[cfg_attr(test, schemars(with = "weft_model::intention::Action"))]
     action: String,
     /// Whether calls that the intention would refuse are only reported.
     audit: bool,
+    #[cfg_attr(test, schemars(extend("maxProperties" = 64)))]
     meta: Meta,
     /// Must be empty for a new intention.
     #[serde(rename = "ID")]

@@ -24,8 +24,10 @@ use crate::wire::intention::One;
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct ExactRequest {
     /// A note for people.
+    #[cfg_attr(test, schemars(extend("maxLength" = 512)))]
     description: String,
     /// Always `consul`.
+    #[cfg_attr(test, schemars(extend("enum" = ["", "consul"])))]
     source_type: String,
     action: Option<Action>,
     /// Rules for HTTP requests, instead of `Action`. The first one that matches decides.
@@ -33,6 +35,7 @@ pub(crate) struct ExactRequest {
     /// Whether calls that the intention would refuse are only reported.
     audit: bool,
     /// Must be empty.
+    #[cfg_attr(test, schemars(extend("maxProperties" = 0)))]
     meta: Meta,
     /// Ignored.
     #[serde(rename = "ID")]

@@ -105,7 +105,7 @@ fn check(document: &Value, schema: &Value, value: &Value, place: &str, list: &mu
             // Schema keywords that need no check: they apply only to requests, or to texts whose format the recorded
             // responses check.
             "description" | "format" | "default" | "readOnly" | "x-go-name" | "discriminator" | "maxLength"
-            | "minItems" | "maxItems" | "uniqueItems" => true,
+            | "examples" | "minItems" | "maxItems" | "uniqueItems" => true,
             _ => return list.push(format!("{place}: the test does not support the schema keyword {keyword}")),
         };
         if !holds {

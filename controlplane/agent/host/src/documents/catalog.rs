@@ -42,6 +42,7 @@ pub struct RegisterRequest {
     #[serde(rename = "ID")]
     id: String,
     /// The name of the node.
+    #[cfg_attr(feature = "schema", schemars(extend("minLength" = 1)))]
     node: String,
     /// The address of the node.
     address: String,
@@ -80,6 +81,7 @@ pub struct ServiceBody {
     /// The address of the instance; empty for that of the node.
     address: String,
     tagged_addresses: BTreeMap<String, ServiceAddress>,
+    #[cfg_attr(feature = "schema", schemars(extend("maxProperties" = 64)))]
     meta: Meta,
     /// The port of the instance.
     port: u16,

@@ -129,8 +129,10 @@ pub struct ServiceAddress {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Weights {
     /// The weight while all checks pass.
+    #[cfg_attr(feature = "schema", schemars(extend("minimum" = 1, "maximum" = 65535)))]
     pub passing: i64,
     /// The weight while a check has a warning.
+    #[cfg_attr(feature = "schema", schemars(extend("minimum" = 0, "maximum" = 65535)))]
     pub warning: i64,
 }
 

@@ -49,7 +49,7 @@ pub struct ApiGatewayListener {
     /// The authentication that routes can replace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default: Option<ApiGatewayPolicy>,
-    /// The size limit of a request's headers in KiB.
+    /// The size limit of a request's headers in KiB; by default that of the gateway, else 60.
     #[serde(rename = "MaxRequestHeadersKB", skip_serializing_if = "Option::is_none")]
     pub max_request_headers_kb: Option<u32>,
 }

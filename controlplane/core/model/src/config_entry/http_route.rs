@@ -91,7 +91,7 @@ impl UrlRewrite {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RetryFilter {
-    /// The largest number of retries of a request.
+    /// The largest number of retries of a request; by default 1 if there is a condition for retries.
     pub num_retries: u32,
     /// The conditions for a retry, such as `5xx` or `reset`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -112,7 +112,7 @@ pub struct TimeoutFilter {
     /// The longest time of a request, including its retries.
     #[serde(skip_serializing_if = "is_default")]
     pub request_timeout: Timeout,
-    /// How long a request may go without any data.
+    /// How long a request may go without any data; by default 5m.
     #[serde(skip_serializing_if = "is_default")]
     pub idle_timeout: Timeout,
 }
@@ -171,7 +171,7 @@ pub struct NamedMatch {
 pub struct HttpRouteService {
     /// The name of the service.
     pub name: String,
-    /// The service's share of the requests, relative to the other weights.
+    /// The service's share of the requests, relative to the other weights; by default 1.
     pub weight: i64,
     #[serde(skip_serializing_if = "is_default")]
     pub filters: HttpRouteFilters,

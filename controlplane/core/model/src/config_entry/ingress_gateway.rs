@@ -97,13 +97,13 @@ pub struct IngressService {
     /// Changes to the headers of responses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response_headers: Option<HeaderModifiers>,
-    /// The largest number of connections from one proxy to the service.
+    /// The largest number of connections from one proxy to the service; by default as in `Defaults`.
     #[serde(skip_serializing_if = "is_default")]
     pub max_connections: u32,
-    /// The largest number of requests that wait for a connection.
+    /// The largest number of requests that wait for a connection; by default as in `Defaults`.
     #[serde(skip_serializing_if = "is_default")]
     pub max_pending_requests: u32,
-    /// The largest number of requests in flight.
+    /// The largest number of requests in flight; by default as in `Defaults`.
     #[serde(skip_serializing_if = "is_default")]
     pub max_concurrent_requests: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -124,13 +124,13 @@ pub struct IngressServiceTls {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IngressLimits {
-    /// The largest number of connections from one proxy to the service.
+    /// The largest number of connections from one proxy to the service; by default unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub max_connections: u32,
-    /// The largest number of requests that wait for a connection.
+    /// The largest number of requests that wait for a connection; by default 1024.
     #[serde(skip_serializing_if = "is_default")]
     pub max_pending_requests: u32,
-    /// The largest number of requests in flight.
+    /// The largest number of requests in flight; by default unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub max_concurrent_requests: u32,
     #[serde(skip_serializing_if = "Option::is_none")]

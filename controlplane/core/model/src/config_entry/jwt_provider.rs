@@ -65,7 +65,7 @@ pub struct LocalKeySet {
     pub filename: String,
 }
 
-/// A JSON Web Key Set that proxies fetch from a URI.
+/// A JSON Web Key Set that the leader fetches from a URI.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -76,13 +76,13 @@ pub struct RemoteKeySet {
     /// How long a fetch may take, in milliseconds.
     #[serde(skip_serializing_if = "is_default")]
     pub request_timeout_ms: u64,
-    /// How long fetched keys are used.
+    /// How long fetched keys are used; by default 5m.
     #[serde(skip_serializing_if = "is_default")]
     pub cache_duration: GoDuration,
-    /// Fetches the keys before the first request needs them.
+    /// Has no effect: the keys are always fetched in advance.
     #[serde(skip_serializing_if = "is_default")]
     pub fetch_asynchronously: bool,
-    /// Sends the host of the URL as the TLS server name.
+    /// Has no effect: the host name of the URL is always sent as the TLS server name.
     #[serde(rename = "UseSNI", skip_serializing_if = "is_default")]
     pub use_sni: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -91,48 +91,48 @@ pub struct RemoteKeySet {
     pub jwks_cluster: Option<JwksCluster>,
 }
 
-/// How proxies retry a failed fetch of the JSON Web Key Set.
+/// Consul's retries of a failed fetch. They have no effect: the leader tries again every 10 seconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksRetryPolicy {
-    /// The largest number of retries of a fetch.
+    /// Stored for clients of Consul, without effect.
     #[serde(skip_serializing_if = "is_default")]
     pub num_retries: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_policy_back_off: Option<JwksBackOff>,
 }
 
-/// How long proxies wait between two attempts to fetch the JSON Web Key Set.
+/// Consul's pause between two attempts to fetch the JSON Web Key Set. It has no effect.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksBackOff {
-    /// The base of the exponentially growing pause between retries.
+    /// Stored for clients of Consul, without effect.
     #[serde(skip_serializing_if = "is_default")]
     pub base_interval: GoDuration,
-    /// The longest pause between retries.
+    /// Stored for clients of Consul, without effect.
     #[serde(skip_serializing_if = "is_default")]
     pub max_interval: GoDuration,
 }
 
-/// The Envoy cluster from which proxies fetch the JSON Web Key Set.
+/// The connection to the server of the JSON Web Key Set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksCluster {
-    /// How Envoy resolves the server of the keys.
+    /// Stored for clients of Consul, without effect.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(extend("enum" = DISCOVERY)))]
     pub discovery_type: String,
     #[serde(rename = "TLSCertificates", skip_serializing_if = "Option::is_none")]
     pub tls_certificates: Option<JwksTls>,
-    /// How long a connection to the server of the keys may take.
+    /// Stored for clients of Consul, without effect.
     #[serde(skip_serializing_if = "is_default")]
     pub connect_timeout: GoDuration,
 }
 
-/// The root certificates with which Envoy verifies the server of the JSON Web Key Set.
+/// The root certificates with which the leader verifies the server of the JSON Web Key Set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -143,7 +143,7 @@ pub struct JwksTls {
     pub trusted_ca: Option<JwksTrustedCa>,
 }
 
-/// A certificate provider instance in Envoy's bootstrap configuration.
+/// A certificate provider instance in Envoy's bootstrap configuration. Not supported.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -161,10 +161,10 @@ pub struct JwksTlsInstance {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwksTrustedCa {
-    /// The path of a file on the proxy's machine.
+    /// The path of a file on each server.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub filename: String,
-    /// A variable of the proxy that has the certificates.
+    /// An environment variable of each server that has the certificates.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub environment_variable: String,
     /// The certificates, in PEM.
@@ -251,7 +251,7 @@ pub struct FetchedKeys {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtCache {
-    /// The number of verified tokens that a proxy remembers.
+    /// The number of verified tokens that a proxy remembers; by default none.
     pub size: u32,
 }
 

@@ -23,7 +23,8 @@ pub struct LoadBalancer {
     /// New instances get fewer requests at first. Not part of Consul.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_start: Option<SlowStart>,
-    /// If fewer than this percentage of the instances are healthy, requests go to all instances. Not part of Consul.
+    /// If fewer than this percentage of the instances are healthy, requests go to all instances; by default 30. Not part of
+    /// Consul.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub panic_threshold: Option<u32>,
 }
@@ -45,7 +46,7 @@ pub struct SlowStart {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RingHash {
-    /// The smallest number of entries in the ring.
+    /// The smallest number of entries in the ring; by default 1024.
     #[serde(skip_serializing_if = "is_default")]
     pub minimum_ring_size: u64,
     /// The largest number of entries in the ring.
@@ -58,7 +59,7 @@ pub struct RingHash {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LeastRequest {
-    /// The number of random instances of which the least busy one is taken.
+    /// The number of random instances of which the least busy one is taken; by default 2.
     #[serde(skip_serializing_if = "is_default")]
     pub choice_count: u32,
 }

@@ -25,6 +25,7 @@ pub struct ServiceDefaults {
     pub name: String,
     /// The service's protocol in lower case. Empty means that of `proxy-defaults`, else `tcp`.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("examples" = ["tcp", "http", "http2", "grpc"])))]
     pub protocol: String,
     #[serde(skip_serializing_if = "is_default")]
     pub mode: ProxyMode,
@@ -48,17 +49,19 @@ pub struct ServiceDefaults {
     /// The maximum number of concurrent connections to a service instance. 0 means unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub max_inbound_connections: u32,
-    /// How long the sidecar's connection to its application may take, in milliseconds.
+    /// How long the sidecar's connection to its application may take, in milliseconds; by default that of `proxy-defaults`,
+    /// else 5000.
     #[serde(skip_serializing_if = "is_default")]
     pub local_connect_timeout_ms: u64,
-    /// How long the application may take for a request, in milliseconds.
+    /// How long the application may take for a request, in milliseconds; by default that of `proxy-defaults`, else
+    /// unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub local_request_timeout_ms: u64,
     /// `exact_balance` spreads incoming connections evenly over the proxy's threads.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["", "exact_balance"])))]
     pub balance_inbound_connections: String,
-    /// The size limit of a request's headers in KiB.
+    /// The size limit of a request's headers in KiB; by default that of `proxy-defaults`, else 60.
     #[serde(rename = "MaxRequestHeadersKB", skip_serializing_if = "Option::is_none")]
     pub max_request_headers_kb: Option<u32>,
     /// The number of requests that the service accepts. Part of Consul Enterprise.
@@ -67,7 +70,7 @@ pub struct ServiceDefaults {
     /// The service that decides about requests. Not part of Consul.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ext_authz: Option<Box<ExternalAuthorization>>,
-    /// How long a connection of a caller gets new requests. Not part of Consul.
+    /// How long a connection of a caller gets new requests; by default unlimited. Not part of Consul.
     #[serde(skip_serializing_if = "is_default")]
     pub max_connection_age: GoDuration,
     /// Whether HTTP/1.1 headers keep the upper and lower case of their names. Not part of Consul.

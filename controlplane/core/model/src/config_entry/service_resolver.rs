@@ -36,7 +36,8 @@ pub struct ServiceResolver {
     /// How long a connection to an instance may take; 5s by default.
     #[serde(skip_serializing_if = "is_default")]
     pub connect_timeout: GoDuration,
-    /// The longest time of a request, including its retries.
+    /// The longest time of a request, including its retries; by default unlimited with the setting `allow_long_responses`
+    /// and for `grpc`, else 15s.
     #[serde(skip_serializing_if = "is_default")]
     pub request_timeout: Timeout,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -39,6 +39,7 @@ pub struct UpstreamDefaults {
     pub peer: String,
     /// `tcp`, `http`, `http2` or `grpc`; by default the upstream's own.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("examples" = ["tcp", "http", "http2", "grpc"])))]
     pub protocol: String,
     /// The timeout for connecting to the upstream, in milliseconds. 0 means 5000.
     #[serde(skip_serializing_if = "is_default")]
@@ -74,11 +75,11 @@ pub struct UpstreamDefaults {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "UpstreamLimits"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Limits {
-    /// The largest number of connections from one proxy to the service.
+    /// The largest number of connections from one proxy to the service; by default unlimited.
     pub max_connections: Option<u32>,
-    /// The largest number of requests that wait for a connection.
+    /// The largest number of requests that wait for a connection; by default 1024.
     pub max_pending_requests: Option<u32>,
-    /// The largest number of requests in flight.
+    /// The largest number of requests in flight; by default unlimited.
     pub max_concurrent_requests: Option<u32>,
 }
 
@@ -96,10 +97,10 @@ pub struct ActiveHealthCheck {
     /// Whether it is enough that the instance accepts a connection.
     #[serde(rename = "TCP", skip_serializing_if = "is_default")]
     pub tcp: bool,
-    /// The time between two probes.
+    /// The time between two probes; by default 5s.
     #[serde(skip_serializing_if = "is_default")]
     pub interval: GoDuration,
-    /// How long a probe may take.
+    /// How long a probe may take; by default 1s.
     #[serde(skip_serializing_if = "is_default")]
     pub timeout: GoDuration,
 }
@@ -122,13 +123,13 @@ pub struct RetryBudget {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ConnectionPool {
-    /// How long a connection without requests is kept.
+    /// How long a connection without requests is kept; by default 1h in Envoy and 60s in the built-in proxy.
     #[serde(skip_serializing_if = "is_default")]
     pub idle_timeout: GoDuration,
-    /// How long after its beginning a connection gets new requests.
+    /// How long after its beginning a connection gets new requests; by default unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub max_age: GoDuration,
-    /// The number of requests after which a connection is closed.
+    /// The number of requests after which a connection is closed; by default unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub max_requests: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -144,13 +145,13 @@ pub const KEEPALIVE_PROBES_MAX: u32 = 127;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Keepalive {
-    /// How long a connection is idle before the first probe.
+    /// How long a connection is idle before the first probe; by default 60s.
     #[serde(skip_serializing_if = "is_default")]
     pub time: GoDuration,
-    /// The time between two probes.
+    /// The time between two probes; by default 10s.
     #[serde(skip_serializing_if = "is_default")]
     pub interval: GoDuration,
-    /// The number of unanswered probes after which the connection is closed.
+    /// The number of unanswered probes after which the connection is closed; by default 3.
     #[serde(skip_serializing_if = "is_default")]
     pub probes: u32,
 }
@@ -160,9 +161,9 @@ pub struct Keepalive {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PassiveHealthCheck {
-    /// The time between two sweeps that eject instances and take them back.
+    /// The time between two sweeps that eject instances and take them back; by default 10s.
     pub interval: GoDuration,
-    /// The number of consecutive failures after which an instance is ejected.
+    /// The number of consecutive failures after which an instance is ejected; by default 5.
     pub max_failures: u32,
     /// The probability of that ejection, in percent.
     #[serde(rename = "EnforcingConsecutive5xx")]
@@ -171,14 +172,14 @@ pub struct PassiveHealthCheck {
     pub max_ejection_percent: Option<u32>,
     /// The time of a first ejection. Repeated ones last longer.
     pub base_ejection_time: Option<GoDuration>,
-    /// The number of consecutive responses with the status 502, 503 or 504, or without a response, that lead to an
-    /// ejection.
+    /// The number of consecutive responses with the status 502, 503 or 504, or without a response, that lead to an ejection;
+    /// by default off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateway_failures: Option<u32>,
-    /// The percentage of failed requests in an interval that leads to an ejection.
+    /// The percentage of failed requests in an interval that leads to an ejection; by default off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure_percent: Option<u32>,
-    /// The longest ejection.
+    /// The longest ejection; by default 5m.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_ejection_time: Option<GoDuration>,
 }

@@ -95,6 +95,7 @@ pub struct ServiceQuery {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Failover {
     /// The number of nearest datacenters in which a prepared query looks for instances before `datacenters`.
+    #[cfg_attr(feature = "schema", schemars(extend("minimum" = 0)))]
     pub nearest_n: i64,
     /// The datacenters to try, in this order.
     pub datacenters: Vec<String>,

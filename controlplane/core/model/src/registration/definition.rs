@@ -27,6 +27,7 @@ pub struct ServiceDefinition {
     pub name: ServiceName,
     /// The tags of the service instance.
     pub tags: Vec<String>,
+    #[cfg_attr(feature = "schema", schemars(extend("maxProperties" = 64)))]
     pub meta: Meta,
     /// The port of the instance.
     pub port: u16,

@@ -63,19 +63,21 @@ pub struct Canary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(extend("default" = Canary::default().min_requests())))]
     pub min_requests: Option<u64>,
-    /// The highest error rate of the new version, in percent.
+    /// The highest error rate of the new version, in percent; by default unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_error_rate: Option<f64>,
-    /// How far the error rate may exceed that of the old version, in percentage points.
+    /// How far the error rate may exceed that of the old version, in percentage points; by default 1, unless
+    /// `max_error_rate` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_error_increase: Option<f64>,
-    /// How far the rate of 4xx responses may exceed that of the old version, in percentage points.
+    /// How far the rate of 4xx responses may exceed that of the old version, in percentage points; by default 10.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_client_error_increase: Option<f64>,
-    /// The highest latency of the new version.
+    /// The highest latency of the new version; by default unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_latency: Option<GoDuration>,
-    /// The highest latency of the new version, as a multiple of that of the old one.
+    /// The highest latency of the new version, as a multiple of that of the old one; by default 2, unless `max_latency` is
+    /// set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_latency_ratio: Option<f64>,
     /// The percentile to which the bounds of the latency apply.

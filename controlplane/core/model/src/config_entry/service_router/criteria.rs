@@ -54,7 +54,7 @@ pub struct RouteHttpMatch {
     pub cookie: Vec<RouteCookie>,
     #[serde(rename = "GRPC", skip_serializing_if = "Option::is_none")]
     pub grpc: Option<RouteGrpc>,
-    /// The share of the matching requests, chosen at random. The others go on to the next route.
+    /// The share of the matching requests, chosen at random; by default all. The others go on to the next route.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub percent: Option<f64>,
     /// The calling services; empty: all.

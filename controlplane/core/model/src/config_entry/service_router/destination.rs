@@ -29,13 +29,13 @@ pub struct RouteDestination {
     /// The text that replaces the matched prefix of the path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub prefix_rewrite: String,
-    /// The longest time of a request, including its retries.
+    /// The longest time of a request, including its retries; by default that of the `service-resolver`.
     #[serde(skip_serializing_if = "is_default")]
     pub request_timeout: Timeout,
-    /// How long a request may go without any data.
+    /// How long a request may go without any data; by default 5m.
     #[serde(skip_serializing_if = "is_default")]
     pub idle_timeout: Timeout,
-    /// The largest number of retries of a request.
+    /// The largest number of retries of a request; by default 1 if there is a condition for retries.
     #[serde(skip_serializing_if = "is_default")]
     pub num_retries: u32,
     /// Retries a request whose connection has failed.
@@ -63,7 +63,8 @@ pub struct RouteDestination {
     pub mirror: Vec<RouteMirror>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<RouteFault>,
-    /// The timeout of each try.
+    /// The timeout of each try; by default 15s with the setting `allow_long_responses`, except for `grpc` and with
+    /// `RequestTimeout`, `NoTimeout` or `HedgeAfter`.
     #[serde(skip_serializing_if = "is_default")]
     pub per_try_timeout: GoDuration,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,9 +149,9 @@ pub struct RouteAbort {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteBackOff {
-    /// The base of the exponentially growing pause between retries.
+    /// The base of the exponentially growing pause between retries; by default 25ms.
     pub base: GoDuration,
-    /// The longest pause between retries.
+    /// The longest pause between retries; by default ten times `Base`.
     #[serde(skip_serializing_if = "is_default")]
     pub max: GoDuration,
 }
