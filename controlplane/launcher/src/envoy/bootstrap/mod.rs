@@ -125,8 +125,12 @@ fn layered_runtime() -> Value {
     json!({
         "layers": [{
             "name": "base",
-            // Intentions compile to regular expressions that exceed Envoy's default program size.
-            "static_layer": { "re2.max_program_size.error_level": 1_048_576 },
+            "static_layer": {
+                // The internal listener would end with a reset, which discards the response to `Connection: close`.
+                "envoy.reloadable_features.enable_send_rst_on_user_space_socket": false,
+                // Intentions compile to regular expressions that exceed Envoy's default program size.
+                "re2.max_program_size.error_level": 1_048_576,
+            },
         }, {
             "name": "weft",
             "rtds_layer": {
