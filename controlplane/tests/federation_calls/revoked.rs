@@ -51,9 +51,9 @@ async fn a_deletion_ends_the_calls_of_its_key_and_of_no_other() {
         }
     }
 
-    for service in ["api", "db"] {
+    for (datacenter, service) in [(&dc2, "api"), (&dc2, "db"), (&dc1, "shop")] {
         let path = format!("/v1/weft/refusals?to={service}");
-        let refusals = dc2.server.until(&path, |answer| answer["Recent"][0]["From"] == "web").await;
+        let refusals = datacenter.server.until(&path, |answer| answer["Recent"][0]["From"] == "web").await;
         assert_eq!(refusals["Recent"][0]["Rule"], "certificate", "{refusals}");
     }
 

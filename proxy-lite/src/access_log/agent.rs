@@ -203,6 +203,7 @@ pub(crate) fn outside(called: SocketAddr, name: Option<&str>, event: EgressEvent
 pub(crate) fn refused_handshake(remote: SocketAddr, server_name: Option<&str>, why: &HandshakeError) {
     let (reason, peer) = match why {
         HandshakeError::Unwanted(id) => ("verify cert failed: SAN matcher", Some(id.as_str())),
+        HandshakeError::Revoked(id) => ("verify cert failed: revoked holder", Some(id.as_str())),
         HandshakeError::NoTls
         | HandshakeError::NoCertificate
         | HandshakeError::Certificate(_)

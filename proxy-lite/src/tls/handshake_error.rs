@@ -17,6 +17,8 @@ pub(crate) enum HandshakeError {
     Identity(String),
     /// The certificate has this SPIFFE id, which is not among the wanted ones.
     Unwanted(String),
+    /// The certificate has this SPIFFE id, and its holder is revoked.
+    Revoked(String),
     /// The client is a probe of `weft verify`, which never completes its handshake.
     Probe,
     /// Another error of TLS or of the connection.
@@ -44,6 +46,7 @@ impl fmt::Display for HandshakeError {
             Self::NoCertificate => rustls::Error::NoCertificatesPresented.fmt(f),
             Self::Certificate(wrong) => wrong.fmt(f),
             Self::Unwanted(id) => write!(f, "the peer has the unexpected identity {id}"),
+            Self::Revoked(id) => write!(f, "the certificate of {id} is revoked"),
             Self::Identity(why) | Self::Other(why) => f.write_str(why),
         }
     }

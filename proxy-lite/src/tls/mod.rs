@@ -149,14 +149,16 @@ impl Identity {
         Arc::ptr_eq(&self.roots, &other.roots)
     }
 
+    /// Whether a connected peer is still trusted.
+    pub(crate) fn believes(&self, peer: &Peer) -> bool {
+        !self.roots.has_revoked(peer) && self.is_signed_by_its_domain(peer)
+    }
+
     /// Whether the certificate of a connected peer chains to a root of its trust domain. It does not matter whether
     /// the certificate has expired since the handshake.
-    pub(crate) fn believes(&self, peer: &Peer) -> bool {
+    fn is_signed_by_its_domain(&self, peer: &Peer) -> bool {
         let Some((certificate, above)) = peer.chain.split_first() else { return false };
         let Some(roots) = self.roots.of_identity(&peer.id) else { return false };
-        if self.roots.has_revoked(peer) {
-            return false;
-        }
 
         let time = peer.ends.map_or_else(SystemTime::now, |ends| ends.min(SystemTime::now()));
         let time = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -221,11 +223,11 @@ impl Identity {
     /// The peer of a TLS connection, if it has one of the `wanted` SPIFFE ids, signed by a CA of that trust domain.
     fn proven(&self, certificates: &[CertificateDer<'_>], wanted: &[TextMatcher]) -> Result<Rc<Peer>, HandshakeError> {
         let peer = Peer::of(certificates).map_err(HandshakeError::Identity)?;
-        if self.roots.has_revoked(&peer) {
-            return Err(HandshakeError::Identity(format!("the certificate of {} is revoked", peer.id)));
-        }
-        if self.roots.has_domains() && !self.believes(&peer) {
+        if self.roots.has_domains() && !self.is_signed_by_its_domain(&peer) {
             return Err(HandshakeError::Identity(format!("a CA of another trust domain has signed {}", peer.id)));
+        }
+        if self.roots.has_revoked(&peer) {
+            return Err(HandshakeError::Revoked(peer.id.clone()));
         }
         if wanted.iter().any(|id| id.matches(peer.id.as_bytes())) {
             Ok(peer)

@@ -170,6 +170,7 @@ fn counted(target: &Target, connected: Result<TlsStream, HandshakeError>) -> Res
         Err(
             HandshakeError::Identity(_)
             | HandshakeError::Unwanted(_)
+            | HandshakeError::Revoked(_)
             | HandshakeError::Certificate(InvalidCertificate(NotValidForName)),
         ) => UpstreamEvent::WrongIdentity,
         Err(

@@ -183,7 +183,9 @@ fn record_failure(live: &ActiveListener, remote: SocketAddr, why: &HandshakeErro
         HandshakeError::Probe => return,
         HandshakeError::NoCertificate => DownstreamEvent::NoCertificate,
         HandshakeError::Certificate(_) => DownstreamEvent::WrongCertificate,
-        HandshakeError::Identity(_) | HandshakeError::Unwanted(_) => DownstreamEvent::WrongIdentity,
+        HandshakeError::Identity(_) | HandshakeError::Unwanted(_) | HandshakeError::Revoked(_) => {
+            DownstreamEvent::WrongIdentity
+        }
         HandshakeError::NoTls | HandshakeError::Other(_) => DownstreamEvent::TlsError,
     });
 

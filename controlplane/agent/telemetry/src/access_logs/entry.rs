@@ -99,6 +99,10 @@ impl<'a> Reader<'a> {
             return self.refused_by_caller(common);
         }
         let to = self.called(common)?;
+        if is_revoked_in_handshake(&common.downstream_transport_failure_reason) {
+            return Some(self.refusal(common, to, self.caller(common), CERTIFICATE_RULE));
+        }
+
         let caller = if is_verified(&common.downstream_transport_failure_reason) { self.caller(common) } else { None };
         let Some(caller) = caller else {
             return Some(self.refusal(common, to, None, CERTIFICATE_RULE));
@@ -240,6 +244,11 @@ impl<'a> Reader<'a> {
 fn is_verified(failure: &str) -> bool {
     let text = failure.replace('_', " ");
     text.is_empty() || text.split_once("verify cert failed: ").is_some_and(|(_, why)| why.starts_with("SAN match"))
+}
+
+/// Whether the built-in proxy has verified the client's certificate, and found it revoked.
+fn is_revoked_in_handshake(failure: &str) -> bool {
+    failure == "verify cert failed: revoked holder"
 }
 
 fn spiffe_id(common: &AccessLogCommon) -> Option<&str> {
