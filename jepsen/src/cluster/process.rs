@@ -19,6 +19,8 @@ pub struct Process {
     /// Why the server process may exit now; `None`: an exit is an error.
     pub exit_reason: Option<ExitReason>,
     pub paused: bool,
+    /// When the harness sent SIGTERM, if it did.
+    pub sigterm_ns: Option<u64>,
 }
 
 /// How a server process ended: its exit code, or the signal that ended it.
@@ -27,6 +29,7 @@ pub struct End {
     pub code: Option<i32>,
     pub signal: Option<i32>,
     pub exit_reason: Option<ExitReason>,
+    pub sigterm_ns: Option<u64>,
 }
 
 impl Process {
@@ -53,7 +56,7 @@ impl Process {
         command.stdout(log.try_clone()?).stderr(log).kill_on_drop(true);
         let child = command.spawn().with_context(|| format!("start {program}"))?;
         let pid = child.id().context("the process exited immediately")?;
-        Ok(Self { child, pid, exit_reason: None, paused: false })
+        Ok(Self { child, pid, exit_reason: None, paused: false, sigterm_ns: None })
     }
 
     /// How the server process ended; `None`: it is still running.
@@ -61,7 +64,12 @@ impl Process {
         use std::os::unix::process::ExitStatusExt as _;
 
         let status = self.child.try_wait().ok().flatten()?;
-        Some(End { code: status.code(), signal: status.signal(), exit_reason: self.exit_reason.clone() })
+        Some(End {
+            code: status.code(),
+            signal: status.signal(),
+            exit_reason: self.exit_reason.clone(),
+            sigterm_ns: self.sigterm_ns,
+        })
     }
 
     /// Sends a signal to the server process. Errors are ignored, because the process may have exited.

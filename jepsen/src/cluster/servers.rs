@@ -200,6 +200,10 @@ impl Cluster {
     /// the timeout is killed and recorded as an error.
     pub async fn end(&self, name: &str, signal: Signal, why: &str, timeout: Duration) {
         self.expect_exit(name, why);
+        if signal == Signal::TERM {
+            let now = self.setup.recorder.now_ns();
+            self.with_process(name, |process| process.sigterm_ns = Some(now));
+        }
         self.signal(name, signal);
         if signal == Signal::KILL || self.is_paused(name) {
             self.signal(name, Signal::CONT);
@@ -275,6 +279,7 @@ impl Cluster {
             code: end.code,
             signal: end.signal,
             expected: end.exit_reason.is_some(),
+            sigterm_ns: end.sigterm_ns,
             why: end.exit_reason.unwrap_or_default(),
         }
     }

@@ -107,6 +107,9 @@ pub struct Exit {
     pub signal: Option<i32>,
     /// Whether the harness caused or allowed the exit, e.g. by a kill or a failed disk.
     pub expected: bool,
+    /// When the harness sent SIGTERM, if it did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sigterm_ns: Option<u64>,
     pub why: String,
 }
 

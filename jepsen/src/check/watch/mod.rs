@@ -131,8 +131,8 @@ impl Watch {
     /// Finds a response whose index is too low. An index below the requested one is allowed only for stale queries to a
     /// server that is behind, after the whole wait time or when that server shuts down.
     fn goes_below(&self, run: &RunData, wait: &Wait<'_>) -> Option<Finding> {
-        let waited = wait.op.end_ns().saturating_sub(wait.op.invoke_ns) >= wait.wait_ns
-            || is_shutting_down(run, &wait.op.server, wait.op.end_ns());
+        let waited =
+            wait.op.end_ns().saturating_sub(wait.op.invoke_ns) >= wait.wait_ns || is_ended_by_shutdown(run, wait.op);
         let below = wait.index == 0 || (wait.index < wait.asked && !(wait.stale && waited));
         below.then(|| wait.finding("index-below-asked", "the index is below the requested one".to_owned(), None))
     }
@@ -227,11 +227,11 @@ const REQUESTS: usize = 3;
 /// slowest other request.
 const SLOWEST_FACTOR: u64 = 4;
 
-/// Whether a server was in an orderly shutdown, in which it answers its blocking queries as after their timeout.
-fn is_shutting_down(run: &RunData, server: &str, at: u64) -> bool {
-    const SHUTDOWN_NS: u64 = 5_000_000_000;
-    let mut orderly = run.exits.iter().filter(|exit| exit.server == server && exit.expected && exit.code == Some(0));
-    orderly.any(|exit| (at..=at.saturating_add(SHUTDOWN_NS)).contains(&exit.ns))
+/// Whether a query was answered by a process that had received SIGTERM, which ends blocking queries as their timeout does.
+fn is_ended_by_shutdown(run: &RunData, query: &Op) -> bool {
+    let mut orderly = run.exits.iter().filter(|exit| exit.server == query.server && exit.code == Some(0));
+    // The client may read the response only after the exit.
+    orderly.any(|exit| query.invoke_ns <= exit.ns && exit.sigterm_ns.is_some_and(|sent| sent <= query.end_ns()))
 }
 
 /// Whether a fault between `from` and `to` targeted this server (or no particular server), or so many others at once

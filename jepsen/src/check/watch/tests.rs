@@ -4,8 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::check::testing::{Script, anomalies};
-use crate::history::Exit;
-use crate::history::{FaultRecord, OpResult, Sample};
+use crate::history::{Exit, FaultRecord, OpResult, Sample};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -73,14 +72,26 @@ fn an_index_below_the_requested_one_is_found() {
 
 #[test]
 fn only_an_orderly_shutdown_may_end_a_stale_query_early() {
-    let mut run = wait_as("stale", 22 * SECOND, 23 * SECOND, 30, 20, json!({"w": ["2", 20]}));
-    for (server, code, second, passes) in
-        [("s1", Some(0), 24, true), ("s2", Some(0), 24, false), ("s1", None, 24, false), ("s1", Some(0), 40, false)]
-    {
-        run.exits =
-            vec![Exit { ns: second * SECOND, server: server.to_owned(), code, expected: true, ..Exit::default() }];
-        assert_eq!(check(&run) == Verdict::True, passes);
-    }
+    let passes = |mode: &str, exit: Exit| {
+        let mut run = wait_as(mode, 22 * SECOND, 23 * SECOND, 30, 20, json!({"w": ["2", 20]}));
+        run.exits = vec![exit];
+        check(&run) == Verdict::True
+    };
+    let shutdown = |from: u64, to: u64| Exit {
+        sigterm_ns: Some(from * SECOND),
+        ns: to * SECOND,
+        server: "s1".to_owned(),
+        code: Some(0),
+        ..Exit::default()
+    };
+
+    assert!(passes("stale", shutdown(23, 24)));
+    assert!(!passes("default", shutdown(23, 24)));
+    assert!(!passes("stale", shutdown(24, 25)), "answered before the signal");
+    assert!(!passes("stale", shutdown(20, 21)), "answered by the next process");
+    assert!(!passes("stale", Exit { server: "s2".to_owned(), ..shutdown(23, 24) }));
+    assert!(!passes("stale", Exit { code: None, ..shutdown(23, 24) }));
+    assert!(!passes("stale", Exit { sigterm_ns: None, ..shutdown(23, 24) }));
 }
 
 #[test]
