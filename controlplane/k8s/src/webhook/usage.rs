@@ -11,6 +11,8 @@ use weft_policy::controller_limits::{Share, WebhookUsage, webhook_key};
 use super::{CONNECTIONS_MAX, REQUESTS_MAX, Server, connections_per_client};
 
 const MEASURE_EVERY: Duration = Duration::from_secs(5);
+/// Any pod can cause a report by holding connections open, and each report is a write to the Raft log.
+const PAUSE_AFTER_WRITE: Duration = Duration::from_secs(25);
 const VALID_FOR: Duration = Duration::from_secs(90);
 
 /// The percentage from which the servers warn about a limit.
@@ -25,11 +27,11 @@ pub(super) async fn report(server: &Server) {
         let free_slots = server.reviews.available_permits().min(server.logins.available_permits());
         let now = Timestamp(jiff::Timestamp::now().as_second().saturating_mul(1_000_000_000));
 
-        if let Some(usage) = near_limit(&by_client, REQUESTS_MAX - free_slots, now)
-            && let Err(error) = server.context.servers.put::<bool>(&path, &json!(usage)).await
-        {
+        let Some(usage) = near_limit(&by_client, REQUESTS_MAX - free_slots, now) else { continue };
+        if let Err(error) = server.context.servers.put::<bool>(&path, &json!(usage)).await {
             tracing::warn!("the webhooks are near a limit, and cannot tell the servers: {error}");
         }
+        sleep(PAUSE_AFTER_WRITE).await;
     }
 }
 

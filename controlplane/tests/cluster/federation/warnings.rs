@@ -111,6 +111,10 @@ async fn a_server_knows_the_limits_of_client_agents_gateways_and_the_controller(
     let client = cluster.agent(1).await;
     let agent = client.setup.http_address();
     server.put("/v1/kv/weft-k8s/east/names/web", r#"{"name":"web","claims":[{"namespace":"shop"}]}"#).await;
+    for (name, used, until) in [("east", 13, i64::MAX), ("outdated", 16, 1)] {
+        let usage = format!(r#"{{"requests":{{"used":{used},"max":16}},"until":{until}}}"#);
+        server.put(&format!("/v1/kv/weft-k8s/{name}/webhook-usage"), &usage).await;
+    }
 
     let address = format!("127.0.0.1:{}", free_port());
     let flags = format!(
@@ -132,6 +136,9 @@ async fn a_server_knows_the_limits_of_client_agents_gateways_and_the_controller(
         stream.write_all(format!("GET /v1/{path} HTTP/1.1\r\nhost: {agent}\r\n\r\n").as_bytes()).await.unwrap();
         held.push(stream);
     }
+
+    let is_current = |row: &Value| row["Name"] == "webhook_requests" && row["Used"] == 13;
+    server.until("/v1/weft/limits", |answer| answer["Limits"].as_array().unwrap().iter().any(is_current)).await;
 
     for (name, least) in
         [("claims_of_namespace", 1), ("agent_streams", 30), ("log_followers", 30), ("gateway_connections_of_client", 4)]
