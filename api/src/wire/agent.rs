@@ -135,7 +135,7 @@ pub struct Config {
     /// The version of weft.
     #[serde(skip_deserializing)]
     pub(crate) weft_version: String,
-    /// The date of the build.
+    /// A constant for clients of Consul.
     #[serde(skip_deserializing)]
     pub(crate) build_date: &'static str,
 }

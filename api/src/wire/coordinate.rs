@@ -15,7 +15,7 @@ use super::row_list;
 pub(crate) struct NodeCoordinateRow<'a> {
     /// The name of the node.
     node: &'a NodeName,
-    /// Always empty, because there are no network segments.
+    /// The network segment that was reported with the coordinate; usually empty.
     segment: &'a str,
     coord: CoordinateRow,
 }

@@ -53,6 +53,7 @@ pub enum ResultRow<'a> {
         /// The name of the object.
         #[serde(skip_deserializing)]
         name: &'a str,
+        /// The Raft index of the write.
         modify_index: u64,
     },
 }

@@ -45,14 +45,14 @@ pub(crate) struct ExactRequest {
     _source_ns: Value,
     /// Ignored.
     _source_name: Value,
-    /// Ignored.
+    /// The only partition is `default`.
     _source_partition: DefaultPartition,
     /// Ignored.
     #[serde(rename = "DestinationNS")]
     _destination_ns: Value,
     /// Ignored.
     _destination_name: Value,
-    /// Ignored.
+    /// The only partition is `default`.
     _destination_partition: DefaultPartition,
     /// Ignored.
     _default_addr: Value,

@@ -138,26 +138,32 @@ spec:
                             maxConnections:
                               type: integer
                               minimum: 0
-                              description: The largest number of connections from one proxy to the service.
+                              description: >-
+                                The largest number of connections from one proxy to the service; by default
+                                unlimited.
                             maxPendingRequests:
                               type: integer
                               minimum: 0
-                              description: The largest number of requests that wait for a connection.
+                              description: The largest number of requests that wait for a connection; by default 1024.
                             maxConcurrentRequests:
                               type: integer
                               minimum: 0
-                              description: The largest number of requests in flight.
+                              description: The largest number of requests in flight; by default unlimited.
                           description: "`Limits`: Envoy's circuit breaker thresholds."
                         passiveHealthCheck:
                           type: object
                           properties:
                             interval:
                               x-kubernetes-preserve-unknown-fields: true
-                              description: The time between two sweeps that eject instances and take them back.
+                              description: >-
+                                The time between two sweeps that eject instances and take them back; by default
+                                10s.
                             maxFailures:
                               type: integer
                               minimum: 0
-                              description: The number of consecutive failures after which an instance is ejected.
+                              description: >-
+                                The number of consecutive failures after which an instance is ejected; by
+                                default 5.
                             enforcingConsecutive5xx:
                               type: integer
                               minimum: 0
@@ -174,14 +180,16 @@ spec:
                               minimum: 0
                               description: >-
                                 The number of consecutive responses with the status 502, 503 or 504, or without
-                                a response, that lead to an ejection.
+                                a response, that lead to an ejection; by default off.
                             failurePercent:
                               type: integer
                               minimum: 0
-                              description: The percentage of failed requests in an interval that leads to an ejection.
+                              description: >-
+                                The percentage of failed requests in an interval that leads to an ejection; by
+                                default off.
                             maxEjectionTime:
                               x-kubernetes-preserve-unknown-fields: true
-                              description: The longest ejection.
+                              description: The longest ejection; by default 5m.
                           description: "`PassiveHealthCheck`: Envoy's outlier detection. The fields from `GatewayFailures` on are not part of Consul."
                         activeHealthCheck:
                           type: object
@@ -197,10 +205,10 @@ spec:
                               description: Whether it is enough that the instance accepts a connection.
                             interval:
                               x-kubernetes-preserve-unknown-fields: true
-                              description: The time between two probes.
+                              description: The time between two probes; by default 5s.
                             timeout:
                               x-kubernetes-preserve-unknown-fields: true
-                              description: How long a probe may take.
+                              description: How long a probe may take; by default 1s.
                           description: How the sidecars of the caller check the instances. Not part of Consul.
                         retryBudget:
                           type: object
@@ -218,27 +226,33 @@ spec:
                           properties:
                             idleTimeout:
                               x-kubernetes-preserve-unknown-fields: true
-                              description: How long a connection without requests is kept.
+                              description: >-
+                                How long a connection without requests is kept; by default 1h in Envoy and 60s
+                                in the built-in proxy.
                             maxAge:
                               x-kubernetes-preserve-unknown-fields: true
-                              description: How long after its beginning a connection gets new requests.
+                              description: >-
+                                How long after its beginning a connection gets new requests; by default
+                                unlimited.
                             maxRequests:
                               type: integer
                               minimum: 0
-                              description: The number of requests after which a connection is closed.
+                              description: The number of requests after which a connection is closed; by default unlimited.
                             keepalive:
                               type: object
                               properties:
                                 time:
                                   x-kubernetes-preserve-unknown-fields: true
-                                  description: How long a connection is idle before the first probe.
+                                  description: How long a connection is idle before the first probe; by default 60s.
                                 interval:
                                   x-kubernetes-preserve-unknown-fields: true
-                                  description: The time between two probes.
+                                  description: The time between two probes; by default 10s.
                                 probes:
                                   type: integer
                                   minimum: 0
-                                  description: The number of unanswered probes after which the connection is closed.
+                                  description: >-
+                                    The number of unanswered probes after which the connection is closed; by
+                                    default 3.
                               description: "`Keepalive`: the probes of TCP that find dead connections. 0 means the default."
                           description: How long connections are kept. Not part of Consul.
                         meshGateway:
@@ -260,6 +274,7 @@ spec:
                         namespace:
                           type: string
                       description: The settings for one upstream of a service, or for all.
+                    description: The settings for single upstreams, which take precedence.
                   defaults:
                     type: object
                     properties:
@@ -282,26 +297,32 @@ spec:
                           maxConnections:
                             type: integer
                             minimum: 0
-                            description: The largest number of connections from one proxy to the service.
+                            description: >-
+                              The largest number of connections from one proxy to the service; by default
+                              unlimited.
                           maxPendingRequests:
                             type: integer
                             minimum: 0
-                            description: The largest number of requests that wait for a connection.
+                            description: The largest number of requests that wait for a connection; by default 1024.
                           maxConcurrentRequests:
                             type: integer
                             minimum: 0
-                            description: The largest number of requests in flight.
+                            description: The largest number of requests in flight; by default unlimited.
                         description: "`Limits`: Envoy's circuit breaker thresholds."
                       passiveHealthCheck:
                         type: object
                         properties:
                           interval:
                             x-kubernetes-preserve-unknown-fields: true
-                            description: The time between two sweeps that eject instances and take them back.
+                            description: >-
+                              The time between two sweeps that eject instances and take them back; by default
+                              10s.
                           maxFailures:
                             type: integer
                             minimum: 0
-                            description: The number of consecutive failures after which an instance is ejected.
+                            description: >-
+                              The number of consecutive failures after which an instance is ejected; by
+                              default 5.
                           enforcingConsecutive5xx:
                             type: integer
                             minimum: 0
@@ -318,14 +339,16 @@ spec:
                             minimum: 0
                             description: >-
                               The number of consecutive responses with the status 502, 503 or 504, or without
-                              a response, that lead to an ejection.
+                              a response, that lead to an ejection; by default off.
                           failurePercent:
                             type: integer
                             minimum: 0
-                            description: The percentage of failed requests in an interval that leads to an ejection.
+                            description: >-
+                              The percentage of failed requests in an interval that leads to an ejection; by
+                              default off.
                           maxEjectionTime:
                             x-kubernetes-preserve-unknown-fields: true
-                            description: The longest ejection.
+                            description: The longest ejection; by default 5m.
                         description: "`PassiveHealthCheck`: Envoy's outlier detection. The fields from `GatewayFailures` on are not part of Consul."
                       activeHealthCheck:
                         type: object
@@ -341,10 +364,10 @@ spec:
                             description: Whether it is enough that the instance accepts a connection.
                           interval:
                             x-kubernetes-preserve-unknown-fields: true
-                            description: The time between two probes.
+                            description: The time between two probes; by default 5s.
                           timeout:
                             x-kubernetes-preserve-unknown-fields: true
-                            description: How long a probe may take.
+                            description: How long a probe may take; by default 1s.
                         description: How the sidecars of the caller check the instances. Not part of Consul.
                       retryBudget:
                         type: object
@@ -362,27 +385,33 @@ spec:
                         properties:
                           idleTimeout:
                             x-kubernetes-preserve-unknown-fields: true
-                            description: How long a connection without requests is kept.
+                            description: >-
+                              How long a connection without requests is kept; by default 1h in Envoy and 60s
+                              in the built-in proxy.
                           maxAge:
                             x-kubernetes-preserve-unknown-fields: true
-                            description: How long after its beginning a connection gets new requests.
+                            description: >-
+                              How long after its beginning a connection gets new requests; by default
+                              unlimited.
                           maxRequests:
                             type: integer
                             minimum: 0
-                            description: The number of requests after which a connection is closed.
+                            description: The number of requests after which a connection is closed; by default unlimited.
                           keepalive:
                             type: object
                             properties:
                               time:
                                 x-kubernetes-preserve-unknown-fields: true
-                                description: How long a connection is idle before the first probe.
+                                description: How long a connection is idle before the first probe; by default 60s.
                               interval:
                                 x-kubernetes-preserve-unknown-fields: true
-                                description: The time between two probes.
+                                description: The time between two probes; by default 10s.
                               probes:
                                 type: integer
                                 minimum: 0
-                                description: The number of unanswered probes after which the connection is closed.
+                                description: >-
+                                  The number of unanswered probes after which the connection is closed; by
+                                  default 3.
                             description: "`Keepalive`: the probes of TCP that find dead connections. 0 means the default."
                         description: How long connections are kept. Not part of Consul.
                       meshGateway:
@@ -401,7 +430,7 @@ spec:
                       envoyClusterJSON:
                         type: string
                         description: An Envoy cluster that replaces the generated one.
-                    description: The settings for one upstream of a service, or for all.
+                    description: The settings for all upstreams.
                 description: "`UpstreamConfig`: defaults for all upstreams of a service, and overrides for single ones."
               destination:
                 type: object
@@ -444,18 +473,24 @@ spec:
               localConnectTimeoutMs:
                 type: integer
                 minimum: 0
-                description: How long the sidecar's connection to its application may take, in milliseconds.
+                description: >-
+                  How long the sidecar's connection to its application may take, in milliseconds;
+                  by default that of `proxy-defaults`, else 5000.
               localRequestTimeoutMs:
                 type: integer
                 minimum: 0
-                description: How long the application may take for a request, in milliseconds.
+                description: >-
+                  How long the application may take for a request, in milliseconds; by default
+                  that of `proxy-defaults`, else unlimited.
               balanceInboundConnections:
                 type: string
                 description: "`exact_balance` spreads incoming connections evenly over the proxy's threads."
               maxRequestHeadersKB:
                 type: integer
                 minimum: 0
-                description: The size limit of a request's headers in KiB.
+                description: >-
+                  The size limit of a request's headers in KiB; by default that of
+                  `proxy-defaults`, else 60.
               rateLimits:
                 type: object
                 properties:
@@ -570,7 +605,9 @@ spec:
                 description: The service that decides about requests. Not part of Consul.
               maxConnectionAge:
                 x-kubernetes-preserve-unknown-fields: true
-                description: How long a connection of a caller gets new requests. Not part of Consul.
+                description: >-
+                  How long a connection of a caller gets new requests; by default unlimited. Not
+                  part of Consul.
               preserveHeaderCase:
                 type: boolean
                 description: >-
@@ -779,6 +816,9 @@ spec:
                         description: >-
                           A permission of an L7 intention. The first permission that matches a request
                           decides whether it is allowed.
+                      description: >-
+                        Rules for HTTP requests, instead of `Action`. The first one that matches
+                        decides.
                     audit:
                       type: boolean
                       description: >-
@@ -1036,8 +1076,8 @@ spec:
                             percent:
                               type: number
                               description: >-
-                                The share of the matching requests, chosen at random. The others go on to the
-                                next route.
+                                The share of the matching requests, chosen at random; by default all. The
+                                others go on to the next route.
                             callers:
                               type: array
                               items:
@@ -1067,14 +1107,18 @@ spec:
                           description: The text that replaces the matched prefix of the path.
                         requestTimeout:
                           x-kubernetes-preserve-unknown-fields: true
-                          description: The longest time of a request, including its retries.
+                          description: >-
+                            The longest time of a request, including its retries; by default that of the
+                            `service-resolver`.
                         idleTimeout:
                           x-kubernetes-preserve-unknown-fields: true
-                          description: How long a request may go without any data.
+                          description: How long a request may go without any data; by default 5m.
                         numRetries:
                           type: integer
                           minimum: 0
-                          description: The largest number of retries of a request.
+                          description: >-
+                            The largest number of retries of a request; by default 1 if there is a
+                            condition for retries.
                         retryOnConnectFailure:
                           type: boolean
                           description: Retries a request whose connection has failed.
@@ -1107,7 +1151,7 @@ spec:
                               items:
                                 type: string
                               description: The names of the headers to remove.
-                          description: Changes of the headers of requests or responses.
+                          description: Changes to the headers of requests.
                         responseHeaders:
                           type: object
                           properties:
@@ -1126,7 +1170,7 @@ spec:
                               items:
                                 type: string
                               description: The names of the headers to remove.
-                          description: Changes of the headers of requests or responses.
+                          description: Changes to the headers of responses.
                         hostRewrite:
                           type: string
                           description: The host that the target receives.
@@ -1183,16 +1227,18 @@ spec:
                           description: Delays or aborts requests, to test how their callers react.
                         perTryTimeout:
                           x-kubernetes-preserve-unknown-fields: true
-                          description: The timeout of each try.
+                          description: >-
+                            The timeout of each try; by default 15s with the setting
+                            `allow_long_responses`, except for `grpc` and with `RequestTimeout`, `NoTimeout` or `HedgeAfter`.
                         retryBackOff:
                           type: object
                           properties:
                             base:
                               x-kubernetes-preserve-unknown-fields: true
-                              description: The base of the exponentially growing pause between retries.
+                              description: The base of the exponentially growing pause between retries; by default 25ms.
                             max:
                               x-kubernetes-preserve-unknown-fields: true
-                              description: The longest pause between retries.
+                              description: The longest pause between retries; by default ten times `Base`.
                           description: "The pause before a retry: random, and longer with each retry."
                         retryMethods:
                           type: array
@@ -1404,7 +1450,7 @@ spec:
                           items:
                             type: string
                           description: The names of the headers to remove.
-                      description: Changes of the headers of requests or responses.
+                      description: Changes to the headers of requests.
                     responseHeaders:
                       type: object
                       properties:
@@ -1423,7 +1469,7 @@ spec:
                           items:
                             type: string
                           description: The names of the headers to remove.
-                      description: Changes of the headers of requests or responses.
+                      description: Changes to the headers of responses.
                   description: A target of a `service-splitter`, with its share of the requests.
               sticky:
                 type: object
@@ -1609,7 +1655,9 @@ spec:
                 description: How long a connection to an instance may take; 5s by default.
               requestTimeout:
                 x-kubernetes-preserve-unknown-fields: true
-                description: The longest time of a request, including its retries.
+                description: >-
+                  The longest time of a request, including its retries; by default unlimited with
+                  the setting `allow_long_responses` and for `grpc`, else 15s.
               loadBalancer:
                 type: object
                 properties:
@@ -1622,7 +1670,7 @@ spec:
                       minimumRingSize:
                         type: integer
                         minimum: 0
-                        description: The smallest number of entries in the ring.
+                        description: The smallest number of entries in the ring; by default 1024.
                       maximumRingSize:
                         type: integer
                         minimum: 0
@@ -1634,7 +1682,9 @@ spec:
                       choiceCount:
                         type: integer
                         minimum: 0
-                        description: The number of random instances of which the least busy one is taken.
+                        description: >-
+                          The number of random instances of which the least busy one is taken; by default
+                          2.
                     description: >-
                       The number of random service instances among which load balancing chooses the
                       one with the fewest requests.
@@ -1684,7 +1734,7 @@ spec:
                     minimum: 0
                     description: >-
                       If fewer than this percentage of the instances are healthy, requests go to all
-                      instances. Not part of Consul.
+                      instances; by default 30. Not part of Consul.
                 description: "The load balancing settings: `LoadBalancer` of a `service-resolver`."
               prioritizeByLocality:
                 type: object
@@ -1972,9 +2022,7 @@ spec:
                         items:
                           type: string
                         description: The accepted cipher suites of TLS 1.2 and older.
-                    description: >-
-                      The TLS settings of either incoming or outgoing connections in the mesh. Empty
-                      versions mean TLS 1.3 only.
+                    description: The settings for connections that proxies accept.
                   outgoing:
                     type: object
                     properties:
@@ -1989,9 +2037,7 @@ spec:
                         items:
                           type: string
                         description: The accepted cipher suites of TLS 1.2 and older.
-                    description: >-
-                      The TLS settings of either incoming or outgoing connections in the mesh. Empty
-                      versions mean TLS 1.3 only.
+                    description: The settings for connections that proxies open.
                 description: >-
                   The TLS versions and cipher suites of incoming and outgoing connections in the
                   mesh.
@@ -2216,7 +2262,7 @@ spec:
                                 items:
                                   type: string
                                 description: The names of the headers to remove.
-                            description: Changes of the headers of requests or responses.
+                            description: Changes to the headers of requests.
                           responseHeaders:
                             type: object
                             properties:
@@ -2235,29 +2281,37 @@ spec:
                                 items:
                                   type: string
                                 description: The names of the headers to remove.
-                            description: Changes of the headers of requests or responses.
+                            description: Changes to the headers of responses.
                           maxConnections:
                             type: integer
                             minimum: 0
-                            description: The largest number of connections from one proxy to the service.
+                            description: >-
+                              The largest number of connections from one proxy to the service; by default as
+                              in `Defaults`.
                           maxPendingRequests:
                             type: integer
                             minimum: 0
-                            description: The largest number of requests that wait for a connection.
+                            description: >-
+                              The largest number of requests that wait for a connection; by default as in
+                              `Defaults`.
                           maxConcurrentRequests:
                             type: integer
                             minimum: 0
-                            description: The largest number of requests in flight.
+                            description: The largest number of requests in flight; by default as in `Defaults`.
                           passiveHealthCheck:
                             type: object
                             properties:
                               interval:
                                 x-kubernetes-preserve-unknown-fields: true
-                                description: The time between two sweeps that eject instances and take them back.
+                                description: >-
+                                  The time between two sweeps that eject instances and take them back; by default
+                                  10s.
                               maxFailures:
                                 type: integer
                                 minimum: 0
-                                description: The number of consecutive failures after which an instance is ejected.
+                                description: >-
+                                  The number of consecutive failures after which an instance is ejected; by
+                                  default 5.
                               enforcingConsecutive5xx:
                                 type: integer
                                 minimum: 0
@@ -2274,14 +2328,16 @@ spec:
                                 minimum: 0
                                 description: >-
                                   The number of consecutive responses with the status 502, 503 or 504, or without
-                                  a response, that lead to an ejection.
+                                  a response, that lead to an ejection; by default off.
                               failurePercent:
                                 type: integer
                                 minimum: 0
-                                description: The percentage of failed requests in an interval that leads to an ejection.
+                                description: >-
+                                  The percentage of failed requests in an interval that leads to an ejection; by
+                                  default off.
                               maxEjectionTime:
                                 x-kubernetes-preserve-unknown-fields: true
-                                description: The longest ejection.
+                                description: The longest ejection; by default 5m.
                             description: "`PassiveHealthCheck`: Envoy's outlier detection. The fields from `GatewayFailures` on are not part of Consul."
                           namespace:
                             type: string
@@ -2293,25 +2349,31 @@ spec:
                   maxConnections:
                     type: integer
                     minimum: 0
-                    description: The largest number of connections from one proxy to the service.
+                    description: >-
+                      The largest number of connections from one proxy to the service; by default
+                      unlimited.
                   maxPendingRequests:
                     type: integer
                     minimum: 0
-                    description: The largest number of requests that wait for a connection.
+                    description: The largest number of requests that wait for a connection; by default 1024.
                   maxConcurrentRequests:
                     type: integer
                     minimum: 0
-                    description: The largest number of requests in flight.
+                    description: The largest number of requests in flight; by default unlimited.
                   passiveHealthCheck:
                     type: object
                     properties:
                       interval:
                         x-kubernetes-preserve-unknown-fields: true
-                        description: The time between two sweeps that eject instances and take them back.
+                        description: >-
+                          The time between two sweeps that eject instances and take them back; by default
+                          10s.
                       maxFailures:
                         type: integer
                         minimum: 0
-                        description: The number of consecutive failures after which an instance is ejected.
+                        description: >-
+                          The number of consecutive failures after which an instance is ejected; by
+                          default 5.
                       enforcingConsecutive5xx:
                         type: integer
                         minimum: 0
@@ -2328,14 +2390,16 @@ spec:
                         minimum: 0
                         description: >-
                           The number of consecutive responses with the status 502, 503 or 504, or without
-                          a response, that lead to an ejection.
+                          a response, that lead to an ejection; by default off.
                       failurePercent:
                         type: integer
                         minimum: 0
-                        description: The percentage of failed requests in an interval that leads to an ejection.
+                        description: >-
+                          The percentage of failed requests in an interval that leads to an ejection; by
+                          default off.
                       maxEjectionTime:
                         x-kubernetes-preserve-unknown-fields: true
-                        description: The longest ejection.
+                        description: The longest ejection; by default 5m.
                     description: "`PassiveHealthCheck`: Envoy's outlier detection. The fields from `GatewayFailures` on are not part of Consul."
                 description: >-
                   The default limits and passive health checks for the services of an ingress
@@ -2630,37 +2694,39 @@ spec:
                         description: How long a fetch may take, in milliseconds.
                       cacheDuration:
                         x-kubernetes-preserve-unknown-fields: true
-                        description: How long fetched keys are used.
+                        description: How long fetched keys are used; by default 5m.
                       fetchAsynchronously:
                         type: boolean
-                        description: Fetches the keys before the first request needs them.
+                        description: "Has no effect: the keys are always fetched in advance."
                       useSNI:
                         type: boolean
-                        description: Sends the host of the URL as the TLS server name.
+                        description: "Has no effect: the host name of the URL is always sent as the TLS server name."
                       retryPolicy:
                         type: object
                         properties:
                           numRetries:
                             type: integer
                             minimum: 0
-                            description: The largest number of retries of a fetch.
+                            description: Stored for clients of Consul, without effect.
                           retryPolicyBackOff:
                             type: object
                             properties:
                               baseInterval:
                                 x-kubernetes-preserve-unknown-fields: true
-                                description: The base of the exponentially growing pause between retries.
+                                description: Stored for clients of Consul, without effect.
                               maxInterval:
                                 x-kubernetes-preserve-unknown-fields: true
-                                description: The longest pause between retries.
-                            description: How long proxies wait between two attempts to fetch the JSON Web Key Set.
-                        description: How proxies retry a failed fetch of the JSON Web Key Set.
+                                description: Stored for clients of Consul, without effect.
+                            description: >-
+                              Consul's pause between two attempts to fetch the JSON Web Key Set. It has no
+                              effect.
+                        description: "Consul's retries of a failed fetch. They have no effect: the leader tries again every 10 seconds."
                       jwksCluster:
                         type: object
                         properties:
                           discoveryType:
                             type: string
-                            description: How Envoy resolves the server of the keys.
+                            description: Stored for clients of Consul, without effect.
                           tlsCertificates:
                             type: object
                             properties:
@@ -2673,16 +2739,18 @@ spec:
                                   certificateName:
                                     type: string
                                     description: The name of the certificate at that provider.
-                                description: A certificate provider instance in Envoy's bootstrap configuration.
+                                description: >-
+                                  A certificate provider instance in Envoy's bootstrap configuration. Not
+                                  supported.
                               trustedCA:
                                 type: object
                                 properties:
                                   filename:
                                     type: string
-                                    description: The path of a file on the proxy's machine.
+                                    description: The path of a file on each server.
                                   environmentVariable:
                                     type: string
-                                    description: A variable of the proxy that has the certificates.
+                                    description: An environment variable of each server that has the certificates.
                                   inlineString:
                                     type: string
                                     description: The certificates, in PEM.
@@ -2693,13 +2761,13 @@ spec:
                                   The source of the root certificates for fetching the JSON Web Key Set. Exactly
                                   one field must be set.
                             description: >-
-                              The root certificates with which Envoy verifies the server of the JSON Web Key
-                              Set.
+                              The root certificates with which the leader verifies the server of the JSON Web
+                              Key Set.
                           connectTimeout:
                             x-kubernetes-preserve-unknown-fields: true
-                            description: How long a connection to the server of the keys may take.
-                        description: The Envoy cluster from which proxies fetch the JSON Web Key Set.
-                    description: A JSON Web Key Set that proxies fetch from a URI.
+                            description: Stored for clients of Consul, without effect.
+                        description: The connection to the server of the JSON Web Key Set.
+                    description: A JSON Web Key Set that the leader fetches from a URI.
                 description: "The JSON Web Key Set of a `jwt-provider`: either local or remote."
               issuer:
                 type: string
@@ -2733,14 +2801,14 @@ spec:
                         name:
                           type: string
                           description: The name of the query parameter or cookie.
-                      description: A query parameter or cookie that contains the JWT.
+                      description: The query parameter with the JWT.
                     cookie:
                       type: object
                       properties:
                         name:
                           type: string
                           description: The name of the query parameter or cookie.
-                      description: A query parameter or cookie that contains the JWT.
+                      description: The cookie with the JWT.
                   description: The location of the JWT in requests. Exactly one field must be set.
               forwarding:
                 type: object
@@ -2762,7 +2830,7 @@ spec:
                   size:
                     type: integer
                     minimum: 0
-                    description: The number of verified tokens that a proxy remembers.
+                    description: The number of verified tokens that a proxy remembers; by default none.
                 description: A proxy's cache of verified JWTs.
               claimHeaders:
                 type: array
@@ -2945,6 +3013,7 @@ spec:
                   description: >-
                     A set of calls to one service. The conditions for requests are those of an
                     intention's permission; without any, the set has all requests.
+                description: The calls that must be refused.
               always:
                 type: array
                 items:
@@ -3045,6 +3114,7 @@ spec:
                   description: >-
                     A set of calls to one service. The conditions for requests are those of an
                     intention's permission; without any, the set has all requests.
+                description: The calls that must be allowed.
               through:
                 type: boolean
                 description: Whether `never` also covers chains of calls through other services.
@@ -3196,21 +3266,25 @@ spec:
                 description: The number of requests to the new version without which no step passes.
               maxErrorRate:
                 type: number
-                description: The highest error rate of the new version, in percent.
+                description: The highest error rate of the new version, in percent; by default unlimited.
               maxErrorIncrease:
                 type: number
-                description: How far the error rate may exceed that of the old version, in percentage points.
+                description: >-
+                  How far the error rate may exceed that of the old version, in percentage
+                  points; by default 1, unless `MaxErrorRate` is set.
               maxClientErrorIncrease:
                 type: number
                 description: >-
                   How far the rate of 4xx responses may exceed that of the old version, in
-                  percentage points.
+                  percentage points; by default 10.
               maxLatency:
                 x-kubernetes-preserve-unknown-fields: true
-                description: The highest latency of the new version.
+                description: The highest latency of the new version; by default unlimited.
               maxLatencyRatio:
                 type: number
-                description: The highest latency of the new version, as a multiple of that of the old one.
+                description: >-
+                  The highest latency of the new version, as a multiple of that of the old one;
+                  by default 2, unless `MaxLatency` is set.
               percentile:
                 type: number
                 description: The percentile to which the bounds of the latency apply.

@@ -35,7 +35,7 @@ pub struct Coordinate {
 pub struct NodeCoordinate {
     /// The name of the node.
     pub node: NodeName,
-    /// Always empty, because there are no network segments.
+    /// The network segment that was reported with the coordinate; usually empty.
     pub segment: String,
     pub coord: Coordinate,
 }
