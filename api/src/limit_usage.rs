@@ -12,8 +12,7 @@ use weft_mesh::plan::PEER_SERVICES_MAX;
 use weft_mesh::restrictions::{ALL_PERMISSIONS_MAX, COMPILED_BYTES_MAX, UPSTREAMS_MAX};
 use weft_mesh::{authz, exposed_checks};
 use weft_metrics::limits::{self, Limit, Usage};
-use weft_model::NodeName;
-use weft_model::acl::{GROUP_TOKENS_MAX, MACHINE_SERVICES_MAX};
+use weft_model::acl::{GROUP_TOKENS_MAX, GroupToken, MACHINE_SERVICES_MAX};
 use weft_model::backup::JOBS_MAX;
 use weft_model::ca::Revocation;
 use weft_model::catalog::TransparentProxy;
@@ -27,6 +26,7 @@ use weft_model::registration::transparent;
 use weft_model::remembered::{self, EdgeKind};
 use weft_model::replication::{Feed, Origin};
 use weft_model::revocation::PEER_ROWS_MAX;
+use weft_model::{NodeName, Timestamp};
 use weft_policy::controller_limits::{self, CLAIMS_MAX, ENDPOINTS_MAX};
 use weft_policy::invariants::{INVARIANTS_MAX, OF_NAMESPACE_MAX};
 use weft_snapshot::archive::STATE_MAX_BYTES;
@@ -91,13 +91,7 @@ fn of_state(state: &State) -> Vec<Usage> {
     for (node, machine) in view.machines() {
         all.push(Limit::ServicesOfMachine.usage(machine.services.len(), MACHINE_SERVICES_MAX).of(node));
     }
-    let group_tokens =
-        Vec::from_iter(view.group_tokens().values().filter(|token| !token.has_expired(weft_host::now())));
-    all.push(Limit::GroupTokens.usage(group_tokens.len(), GROUP_TOKENS_MAX));
-    for (group, size) in view.group_sizes() {
-        let limits = group_tokens.iter().filter(|token| token.group == group).map(|token| token.machines_max);
-        all.extend(limits.max().map(|limit| Limit::MachinesOfGroup.usage(size, limit).of(group)));
-    }
+    all.extend(of_groups(view.group_tokens().values(), &view.group_sizes(), weft_host::now()));
 
     if state.level() < REVOCATION_ROWS {
         all.push(Limit::RevocationsBeforeUpgrade.usage(view.revoked().len(), Revocation::COUNT_MAX));
@@ -123,6 +117,39 @@ fn of_state(state: &State) -> Vec<Usage> {
     all.extend(of_datacenters(state, &view));
     all.extend(of_peers(state, &view));
     limits::fullest(all)
+}
+
+/// The limits of groups of machines. Of a group's tokens, the one that admits the most or lasts the longest counts.
+fn of_groups<'a>(
+    tokens: impl Iterator<Item = &'a GroupToken>,
+    sizes: &BTreeMap<&str, usize>,
+    now: Timestamp,
+) -> Vec<Usage> {
+    let mut groups = BTreeMap::<&str, Vec<&GroupToken>>::new();
+    for token in tokens {
+        groups.entry(token.group.as_str()).or_default().push(token);
+    }
+
+    let valid = groups.values().flatten().filter(|token| !token.has_expired(now)).count();
+    let mut all = vec![Limit::GroupTokens.usage(valid, GROUP_TOKENS_MAX)];
+    for (group, tokens) in groups {
+        let size = sizes.get(group).copied().unwrap_or_default();
+        let limits = tokens.iter().filter(|token| !token.has_expired(now)).map(|token| token.machines_max);
+        all.extend(limits.max().map(|limit| Limit::MachinesOfGroup.usage(size, limit).of(group)));
+
+        let last = tokens.into_iter().max_by_key(|token| (token.expires.is_none(), token.expires));
+        all.extend(last.and_then(|token| used_lifetime(token, now)));
+    }
+    all
+}
+
+/// The hours are rounded so that the limit is reached exactly when the token expires.
+fn used_lifetime(token: &GroupToken, now: Timestamp) -> Option<Usage> {
+    const HOUR_SECONDS: u64 = 3600;
+
+    let lifetime = token.expires?.since(token.created).as_secs().div_ceil(HOUR_SECONDS);
+    let age = if token.has_expired(now) { lifetime } else { now.since(token.created).as_secs() / HOUR_SECONDS };
+    Some(Limit::GroupTokenHours.usage(usize::try_from(age).ok()?, usize::try_from(lifetime).ok()?).of(&token.group))
 }
 
 fn of_remembered_edges(state: &State) -> Vec<Usage> {
@@ -235,5 +262,44 @@ impl io::Write for ByteCount {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::time::Duration;
+
+    use weft_model::acl::{Admission, SecretHash};
+
+    use super::*;
+
+    #[test]
+    fn the_token_that_lasts_longest_decides_when_a_group_gets_a_warning() {
+        let at = |minute: u64| Timestamp(0).plus(Duration::from_secs(60 * minute));
+        let token = |end: &Option<u64>| GroupToken {
+            group: "web".to_owned(),
+            admission: Admission::Secret(SecretHash::default()),
+            services: BTreeMap::new(),
+            created: at(0),
+            expires: end.map(at),
+            machines_max: 1,
+            remove_after: None,
+            removed: VecDeque::new(),
+        };
+
+        for (ends, minute, hours) in [
+            (vec![Some(600)], 599, Some((9, 10))),
+            (vec![Some(600)], 900, Some((10, 10))),
+            (vec![Some(5)], 4, Some((0, 1))),
+            (vec![Some(5)], 5, Some((1, 1))),
+            (vec![Some(6000), Some(600)], 900, Some((15, 100))),
+            (vec![None, Some(600)], 900, None),
+        ] {
+            let tokens = Vec::from_iter(ends.iter().map(token));
+            let all = of_groups(tokens.iter(), &BTreeMap::new(), at(minute));
+            let usage = all.iter().find(|usage| usage.limit == Limit::GroupTokenHours);
+            assert_eq!(usage.map(|usage| (usage.used, usage.max)), hours, "{ends:?} at {minute}");
+        }
     }
 }

@@ -102,9 +102,18 @@ pub(crate) async fn create(call: ApiCall) -> ApiResult {
     let text = call.host.server()?.cluster.machine_token(group.as_str().into(), secret, Some(ticket));
     let text = text.map_err(|error| conflict(error.to_string()))?;
 
-    let expires = ttl.map(|ttl| now().plus(ttl));
-    let token =
-        GroupToken { group, admission, services, expires, machines_max, remove_after, removed: VecDeque::new() };
+    let created = now();
+    let expires = ttl.map(|ttl| created.plus(ttl));
+    let token = GroupToken {
+        group,
+        admission,
+        services,
+        created,
+        expires,
+        machines_max,
+        remove_after,
+        removed: VecDeque::new(),
+    };
     call.propose(MachineOp::InviteGroup { id, token }.into()).await?;
     Ok(Answer::json(GroupTokenAnswer { id: id.to_string(), token: text }))
 }

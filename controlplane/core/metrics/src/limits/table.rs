@@ -110,6 +110,8 @@ limits! {
         "a token with more is refused",
     MachinesOfGroup "machines_of_group" Refusal "machines of one group"
         "further ones wait. Create a token with a higher --max-machines",
+    GroupTokenHours "group_token_hours" Refusal "hours of the lifetime of a group's last join token"
+        "no further machine joins. Create a new token, or revoke this one",
     GroupTokens "group_tokens" Refusal "join tokens of groups"
         "no further one can be created. Revoke unused ones",
     RememberedOfService "remembered_of_service" Degradation "remembered edges of one service and kind"

@@ -18,6 +18,8 @@ pub struct GroupToken {
     pub group: String,
     pub admission: Admission,
     pub services: MachineServices,
+    #[serde(default)]
+    pub created: Timestamp,
     pub expires: Option<Timestamp>,
     /// The token admits no machine while the group has this many.
     pub machines_max: usize,

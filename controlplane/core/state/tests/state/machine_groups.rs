@@ -142,6 +142,7 @@ pub(crate) fn group_token() -> GroupToken {
         group: "web".to_owned(),
         admission: Admission::Secret(SecretHash([1; 32])),
         services: [("web".to_owned(), ServiceKind::Typical)].into(),
+        created: Timestamp(0),
         expires: None,
         machines_max: 2,
         remove_after: Some(Duration::from_secs(600)),
