@@ -9,13 +9,14 @@ use weft_host::access::binding::{self, BindingRuleError};
 use weft_host::now;
 use weft_model::acl::{
     Admission, GROUP_TOKENS_MAX, Grantee, GroupTicket, GroupToken, JwtAdmission, MachineOp, is_identity_name,
+    is_name_in_group,
 };
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::secret::Secret;
 use weft_model::{GoDuration, NodeName, rfc3339};
 use weft_state::{State, StateView, secret_hash};
 
-use super::machines::{conflict, remove_joined, require_acls, require_known, services};
+use super::machines::{conflict, is_server, remove_joined, require_acls, require_known, services};
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
@@ -83,6 +84,7 @@ pub(crate) async fn create(call: ApiCall) -> ApiResult {
 
     require_acls(&call)?;
     let state = call.caught_up().await?;
+    check_prefix(&StateView::new(&state), &group)?;
     let valid = StateView::new(&state).group_tokens().values().filter(|token| !token.has_expired(now())).count();
     if valid >= GROUP_TOKENS_MAX {
         return Err(conflict(format!("there are {GROUP_TOKENS_MAX} group tokens already: see `weft machine tokens`")));
@@ -116,6 +118,19 @@ pub(crate) async fn create(call: ApiCall) -> ApiResult {
     };
     call.propose(MachineOp::InviteGroup { id, token }.into()).await?;
     Ok(Answer::json(GroupTokenAnswer { id: id.to_string(), token: text }))
+}
+
+/// A machine could take the name of a server while that is being replaced, and then write the new server's node.
+fn check_prefix(view: &StateView<'_>, group: &str) -> Result<(), ApiError> {
+    for node in view.nodes() {
+        let name = &node.value.name;
+        if is_name_in_group(&name.as_str().to_ascii_lowercase(), group) && is_server(view, name) {
+            return Err(conflict(format!(
+                "Group: the name of the server {name} begins with {group}-: choose another name"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn duration(field: &str, text: Option<&str>, seconds: &RangeInclusive<u64>) -> Result<Option<Duration>, ApiError> {

@@ -243,7 +243,7 @@ fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
     )).field(field))
 }
 
-fn is_server(view: &StateView<'_>, node: &NodeName) -> bool {
+pub(super) fn is_server(view: &StateView<'_>, node: &NodeName) -> bool {
     view.node_services(node).iter().any(|service| service.value.name.as_str() == SERVERS)
 }
 
