@@ -1,7 +1,8 @@
 //! Decides when the leader removes an ephemeral machine that stays away. Pure.
 //!
 //! Only the time in which this leader listens counts, so an outage of the servers removes nothing. Many machines that fall
-//! silent together are more likely cut off than gone, so they stay as long as any other failed node.
+//! silent together are more likely cut off than gone, so they stay as long as any other failed node. So does a machine
+//! that could not join again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const PARTITION_SHARE: usize = 5;
 pub(super) struct Absences {
     last_poll: Duration,
     silent: BTreeMap<Uuid, Absence>,
-    /// The number of ephemeral machines that stay beyond their time because a partition is assumed.
+    /// The number of ephemeral machines that stay beyond their time because they may only be cut off.
     pub(super) held: usize,
 }
 
@@ -32,11 +33,15 @@ struct Absence {
     since: Duration,
     /// The time begins again when a partition ends, because its machines do not all return at once.
     counted_from: Duration,
+    /// The sizes at the beginning. The replacements that an autoscaler starts must not make a partition look smaller.
+    group_size: usize,
+    datacenter_size: usize,
 }
 
 /// The machines of a group, or of the datacenter.
 #[derive(Default)]
 struct Population {
+    size: usize,
     alive: usize,
     /// In ascending order.
     silent_since: Vec<Duration>,
@@ -49,6 +54,7 @@ impl Absences {
         now: Duration,
         machines: &[(&NodeName, &Machine)],
         is_alive: impl Fn(&NodeName) -> bool,
+        can_rejoin: impl Fn(&Machine) -> bool,
     ) -> Vec<MachineOp> {
         let mut previous = std::mem::take(&mut self.silent);
         if now.saturating_sub(self.last_poll) > STALL {
@@ -56,8 +62,12 @@ impl Absences {
         }
         self.last_poll = now;
 
-        let mut datacenter = Population::default();
+        let mut datacenter = Population { size: machines.len(), ..Population::default() };
         let mut groups = BTreeMap::<_, Population>::new();
+        for &(_, machine) in machines {
+            groups.entry(machine.group()).or_default().size += 1;
+        }
+
         for &(node, machine) in machines {
             let group = groups.entry(machine.group()).or_default();
             if is_alive(node) {
@@ -66,7 +76,12 @@ impl Absences {
                 continue;
             }
 
-            let absence = previous.remove(&machine.agent_token).unwrap_or(Absence { since: now, counted_from: now });
+            let absence = previous.remove(&machine.agent_token).unwrap_or(Absence {
+                since: now,
+                counted_from: now,
+                group_size: group.size,
+                datacenter_size: datacenter.size,
+            });
             group.silent_since.push(absence.since);
             datacenter.silent_since.push(absence.since);
             self.silent.insert(machine.agent_token, absence);
@@ -81,8 +96,9 @@ impl Absences {
             let Some(remove_after) = machine.remove_after() else { continue };
             let Some(absence) = self.silent.get_mut(&machine.agent_token) else { continue };
 
-            let is_cut_off = datacenter.was_cut_at(absence.since) || groups[&machine.group()].was_cut_at(absence.since);
-            if is_cut_off && now < absence.since + GONE_AFTER {
+            let is_cut_off = datacenter.was_cut_at(absence.since, absence.datacenter_size)
+                || groups[&machine.group()].was_cut_at(absence.since, absence.group_size);
+            if (is_cut_off || !can_rejoin(machine)) && now < absence.since + GONE_AFTER {
                 absence.counted_from = now;
                 self.held += usize::from(now >= absence.since + remove_after);
             } else if now >= absence.counted_from + remove_after {
@@ -94,12 +110,12 @@ impl Absences {
 }
 
 impl Population {
-    fn was_cut_at(&self, time: Duration) -> bool {
+    fn was_cut_at(&self, time: Duration, size_then: usize) -> bool {
         let first = self.silent_since.partition_point(|since| *since + TOGETHER < time);
         let end = self.silent_since.partition_point(|since| *since <= time + TOGETHER);
 
         let together = end - first;
-        together > 1 && together * PARTITION_SHARE > together + self.alive
+        together > 1 && together * PARTITION_SHARE > size_then.min(together + self.alive)
     }
 }
 
@@ -147,6 +163,37 @@ mod tests {
         assert_eq!(removals(&[2], (0..=end).step_by(2), |_, _| true), [(end, 0), (end, 1)]);
     }
 
+    #[test]
+    fn replacements_do_not_end_a_partition() {
+        let machines = Vec::from_iter((0..24).map(ephemeral));
+        let all = Vec::from_iter(machines.iter().map(|(node, machine)| (node, machine)));
+        let is_alive = |node: &NodeName| !["0", "1", "2"].contains(&node.as_str());
+
+        let mut absences = Absences::default();
+        for second in 0..500 {
+            let size = if second < 60 { 12 } else { 24 };
+            assert!(absences.poll(Duration::from_secs(second), &all[..size], is_alive, |_| true).is_empty());
+        }
+        assert_eq!(absences.held, 3);
+    }
+
+    #[test]
+    fn a_machine_that_could_not_join_again_stays_for_three_days() {
+        let (node, machine) = ephemeral(0);
+        let end = GONE_AFTER.as_secs() + 98;
+
+        let mut absences = Absences::default();
+        for second in (0..=end).step_by(2) {
+            let due = absences.poll(Duration::from_secs(second), &[(&node, &machine)], |_| false, |_| false);
+            assert_eq!(due.len(), usize::from(second == end), "{second}");
+        }
+    }
+
+    fn ephemeral(number: u32) -> (NodeName, Machine) {
+        let member = Some(GroupMember { remove_after: Some(Duration::from_secs(100)), ..GroupMember::default() });
+        (number.to_string().into(), Machine { agent_token: Uuid::new_v4(), member, ..Machine::default() })
+    }
+
     /// Polls at these seconds, with groups of these sizes whose machines may stay away for 100 s. Returns the second and the
     /// machine's number for each removal.
     fn removals(
@@ -169,7 +216,7 @@ mod tests {
         let mut removed = Vec::new();
         for second in seconds {
             let now = Duration::from_secs(second);
-            let due = absences.poll(now, &Vec::from_iter(&machines), |node| !is_silent(number(node), second));
+            let due = absences.poll(now, &Vec::from_iter(&machines), |node| !is_silent(number(node), second), |_| true);
             for op in due {
                 let MachineOp::Retire { node, .. } = op else { panic!("{op:?}") };
                 machines.remove(&node);

@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use weft_calls::{Call, Empty, Handlers};
-use weft_model::acl::MachineOp;
+use weft_model::acl::{Machine, MachineOp};
 use weft_model::{Command, NodeName};
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
@@ -73,12 +73,18 @@ async fn retire_absent(absences: &mut Absences, now: Duration, last_seen: &LastS
     let machines = Vec::from_iter(StateView::new(&state).machines());
     let heard = last_seen.seen_within(FAILED_AFTER);
 
+    let tokens = StateView::new(&state).group_tokens();
+    let can_rejoin = |machine: &Machine| {
+        let token = machine.member.as_ref().and_then(|member| tokens.get(&member.token));
+        token.is_some_and(|token| !token.has_expired(weft_host::now()))
+    };
+
     let held_before = absences.held;
-    let due = absences.poll(now, &machines, |node| heard.contains_key(node));
+    let due = absences.poll(now, &machines, |node| heard.contains_key(node), can_rejoin);
     if absences.held > held_before {
         tracing::warn!(
             machines = absences.held,
-            "ephemeral machines fell silent together, so they are kept: if they are gone, run `weft machine prune`"
+            "silent ephemeral machines may only be cut off, so they are kept: if they are gone, run `weft machine prune`"
         );
     }
 

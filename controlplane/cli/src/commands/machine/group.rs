@@ -55,7 +55,8 @@ pub(crate) struct Revoke {
 
 /// Remove the failed ephemeral machines of a group now
 ///
-/// The servers keep machines that fall silent together for three days, because they may only be cut off.
+/// The servers keep machines for three days if they fall silent together or their token is no longer valid, because they
+/// may only be cut off.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  weft machine prune web")]
 pub(crate) struct Prune {
