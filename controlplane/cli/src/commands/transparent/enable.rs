@@ -159,6 +159,14 @@ impl Enable {
         let mut unknown = Vec::new();
         for sidecar in sidecars {
             if existing.owner(&sidecar.service).is_none() && added.owner(&sidecar.service).is_none() {
+                // The plan has already judged the listeners.
+                if self.plan {
+                    let service = &sidecar.service;
+                    unknown.push(Failure::new(format!(
+                        "the plan has no owner for {service}. Give --owner {service}=OWNER"
+                    )));
+                    continue;
+                }
                 match owner_from_listeners(sidecar, listeners) {
                     Ok(owner) => drop(added.service.insert(sidecar.service.to_string(), owner)),
                     Err(failure) => unknown.push(failure),
@@ -291,6 +299,9 @@ fn owner_from_listeners(sidecar: &Sidecar, listeners: &[Listener]) -> Result<Own
         None => "nothing listens on its ports".to_owned(),
         Some(Listener { port, user: 0 }) => {
             format!("root has opened its port {port}, and all of root's processes would be this service")
+        }
+        Some(Listener { port, user }) if listeners.iter().any(|other| other.port == *port && other.user != *user) => {
+            format!("several users listen on its port {port}")
         }
         Some(listener) => return Ok(Owner { users: vec![user_name(listener.user)], ..Owner::default() }),
     };

@@ -10,6 +10,7 @@ use weft_model::acl::is_service_identity;
 use weft_names::namespace;
 
 use super::Selection;
+use super::report::quoted;
 use crate::output;
 
 /// The programs of container engines. Their listeners are the published ports of containers.
@@ -124,6 +125,11 @@ impl Proposal {
             return Ok(name);
         };
 
+        // The name is a label, which an image can set.
+        if !project.chars().all(|character| character.is_ascii_alphanumeric() || "-_.".contains(character)) {
+            return Err("the name of its Compose project is invalid".to_owned());
+        }
+
         // Two projects that both have a `db` must not become instances of one service.
         selection.apply(project)?;
         if !self.projects.contains(project) {
@@ -169,6 +175,14 @@ impl Proposal {
             if !registered.has_sidecar {
                 return Err(format!("registered as {} without a sidecar", registered.name));
             }
+            // Anybody can listen on the same port at another address.
+            let listeners = inventory.programs.iter().filter(|other| registered.has_port_of(other)).count();
+            if listeners > 1 && self.owner_of(&registered.name, inventory).is_none() {
+                return Err(format!(
+                    "several programs have its ports: give --owner {}=OWNER",
+                    quoted(&registered.name)
+                ));
+            }
             self.add_owner(&registered.name, program, inventory)?;
             return Ok(format!("{}, already registered", registered.name));
         }
@@ -199,18 +213,29 @@ impl Proposal {
     fn check_name(&self, name: &str, default_name: &str, inventory: &Inventory) -> Result<(), LeftOut> {
         let is_taken = self.services.contains(name) || inventory.registered.iter().any(|known| known.name == name);
         if is_taken || name == weft_model::names::SERVERS || !is_service_identity(name) {
-            return Err(format!("the name is taken or invalid: give --name {default_name}=NAME"));
+            return Err(format!("the name is taken or invalid: give --name {}=NAME", quoted(default_name)));
         }
         Ok(())
     }
 
+    fn owner_of(&self, service: &str, inventory: &Inventory) -> Option<Owner> {
+        self.owners.get(service).or_else(|| inventory.settings.owner(&service.into())).cloned()
+    }
+
     /// Prefers the unit, because other processes of the same user would get the identity too.
     fn add_owner(&mut self, service: &str, program: &Program, inventory: &Inventory) -> Result<(), LeftOut> {
-        if self.owners.contains_key(service) || inventory.settings.owner(&service.into()).is_some() {
+        let user = &program.user;
+        let chosen = self.owner_of(service, inventory);
+
+        // Any user can start a process with the name or the port of a service, also after root has read the plan.
+        let is_set_up_by_root = user == "root" || program.unit.is_some() || container_of(program, inventory).is_some();
+        if !is_set_up_by_root && !chosen.as_ref().is_some_and(|owner| owns(owner, program)) {
+            return Err(format!("it has no unit: to trust it, give --owner {}={}", quoted(service), quoted(user)));
+        }
+        if chosen.is_some() {
             return Ok(());
         }
 
-        let user = &program.user;
         let is_shared = inventory.programs.iter().any(|other| other != program && other.user == *user);
         let owner = if program.unit.is_some() && inventory.supports_units {
             Owner { unit: program.unit.clone(), ..Owner::default() }
@@ -227,6 +252,12 @@ impl Proposal {
         }
         self.owners.insert(service.to_owned(), owner);
         Ok(())
+    }
+}
+
+impl RegisteredService {
+    fn has_port_of(&self, program: &Program) -> bool {
+        program.addresses.iter().any(|address| self.ports.contains(&address.port()))
     }
 }
 
@@ -267,9 +298,17 @@ fn container_of<'a>(program: &Program, inventory: &'a Inventory) -> Option<&'a F
 }
 
 fn registration_of<'a>(program: &Program, inventory: &'a Inventory) -> Option<&'a RegisteredService> {
-    let has_port =
-        |service: &&RegisteredService| program.addresses.iter().any(|address| service.ports.contains(&address.port()));
-    inventory.registered.iter().find(has_port)
+    inventory.registered.iter().find(|service| service.has_port_of(program))
+}
+
+fn owns(owner: &Owner, program: &Program) -> bool {
+    // Below the first unit, its user may choose the names of cgroups.
+    let path = Vec::from_iter(program.cgroup.split('/').skip(1));
+    let slices = path.iter().take_while(|part| part.ends_with(".slice")).count();
+
+    owner.users.contains(&program.user)
+        || owner.slice.as_deref().is_some_and(|slice| path[..slices].contains(&slice))
+        || owner.unit.as_deref().is_some_and(|unit| path.get(slices) == Some(&unit))
 }
 
 /// The name of the container, the unit or else the program, as a DNS label.
@@ -345,7 +384,8 @@ mod tests {
 
     #[test]
     fn each_listener_gets_a_service_or_a_reason() {
-        let proposal = Proposal::of(&inventory(), &Selection::default(), &[]).unwrap();
+        let trusted = ("a-b".to_owned(), Owner { users: vec!["app".to_owned()], ..Owner::default() });
+        let proposal = Proposal::of(&inventory(), &Selection::default(), &[trusted]).unwrap();
         assert_eq!(
             Vec::from_iter(proposal.rows.iter().map(|row| row[4].as_str())),
             [
@@ -385,6 +425,43 @@ mod tests {
 
         let mistyped = Selection { skip: vec!["ngnix".to_owned()], ..Selection::default() };
         assert!(Proposal::of(&inventory(), &mistyped, &[]).is_err());
+    }
+
+    #[test]
+    fn a_process_gets_no_identity_by_its_name_or_port() {
+        let nginx = ("nginx".to_owned(), Owner { unit: Some("nginx.service".to_owned()), ..Owner::default() });
+        for (name, unit, address, owners) in [
+            ("payments", None, "0.0.0.0:1024", vec![]),
+            ("nginx", None, "0.0.0.0:1024", vec![]),
+            ("nginx", None, "0.0.0.0:1024", vec![nginx]),
+            ("game", None, "127.0.0.2:25", vec![]),
+            ("game", Some("game.service"), "127.0.0.2:25", vec![]),
+        ] {
+            let impostor = Program {
+                name: Some(name.to_owned()),
+                user: "guest".to_owned(),
+                unit: unit.map(str::to_owned),
+                cgroup: "/user.slice/user@1000.service/nginx.service".to_owned(),
+                addresses: [address.parse().unwrap()].into(),
+            };
+            let mut inventory = Inventory { containers: Vec::new(), ..inventory() };
+            inventory.programs.insert(0, impostor);
+
+            let proposal = Proposal::of(&inventory, &Selection::default(), &owners).unwrap();
+            assert!(proposal.rows[0][4].starts_with("none: "), "{:?}", proposal.rows[0]);
+            assert_eq!(proposal.owners["nginx"].unit.as_deref(), Some("nginx.service"));
+            assert!(proposal.definitions["nginx"].contains("443"));
+        }
+    }
+
+    #[test]
+    fn a_label_reaches_no_command() {
+        for project in ["a=team/", "a\nreboot", "$(reboot)"] {
+            let mut inventory = inventory();
+            inventory.containers[0].project = Some(project.to_owned());
+            let proposal = Proposal::of(&inventory, &Selection::default(), &[]).unwrap();
+            assert_eq!(Vec::from_iter(&proposal.projects), ["shop"]);
+        }
     }
 
     fn inventory() -> Inventory {

@@ -128,7 +128,7 @@ fn host_name() -> String {
 fn enable_command(plan: &Plan) -> String {
     let mut words = vec!["weft transparent enable --plan".to_owned()];
     words.extend(plan.selection.skip.iter().map(|name| format!("--skip {}", quoted(name))));
-    words.extend(plan.selection.name.iter().map(|(old, new)| format!("--name {old}={new}")));
+    words.extend(plan.selection.name.iter().map(|(old, new)| format!("--name {}={new}", quoted(old))));
     words.extend(plan.containers.compose.iter().map(|value| format!("--compose {}", quoted(value))));
     words.extend(plan.containers.container.iter().map(|value| format!("--container {}", quoted(value))));
     for (service, owner) in &plan.owner {
@@ -138,7 +138,7 @@ fn enable_command(plan: &Plan) -> String {
 }
 
 /// A word for a shell.
-fn quoted(word: &str) -> String {
+pub(super) fn quoted(word: &str) -> String {
     if word.chars().all(|character| character.is_ascii_alphanumeric() || "-_.,/@=".contains(character)) {
         return word.to_owned();
     }
