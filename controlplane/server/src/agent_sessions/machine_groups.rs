@@ -12,7 +12,7 @@ use weft_model::acl::{Admission, GroupJoin, JwtAdmission, MachineOp, MachineRequ
 use weft_model::secret::Secret;
 use weft_state::{MachineJoinError, StateView, secret_hash};
 
-use super::handler::{AgentError, AgentHandler};
+use super::handler::{AgentError, AgentHandler, unavailable};
 use super::machines::forbidden;
 
 impl AgentHandler {
@@ -80,8 +80,15 @@ impl AgentHandler {
         let method = method.ok_or_else(|| forbidden(format!("the auth method {name} does not exist")))?.value;
 
         let verified = self.acl.verify((*method).clone(), jwt.clone()).await.map_err(|error: LoginError| {
-            let reason = error.reason();
-            forbidden(format!("the auth method {name} has not accepted the JWT: {reason}"))
+            match error {
+                LoginError::Denied(reason) | LoginError::Failed(reason) => {
+                    forbidden(format!("the auth method {name} has not accepted the JWT: {reason}"))
+                }
+                // A refusal would end the agent.
+                LoginError::Unavailable(reason) => {
+                    unavailable(format!("the auth method {name} cannot verify the JWT now: {reason}"))
+                }
+            }
         })?;
         record.actor.label = Some(Arc::new(TokenLabel { person: verified.person.clone(), ..TokenLabel::default() }));
         if !binding::selects(&admission.selector, &verified) {
