@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use weft_model::Topic;
 use weft_model::catalog::{Proxy, Service, ServiceKind};
+use weft_model::registration::transparent::DEFAULTS_META;
 use weft_state::StateView;
 
 use super::{Asked, ISOLATED, ListenerForm, Listeners, Part, Plan, ProxyId, exposed, inbound, sidecar};
@@ -49,7 +50,10 @@ impl Template {
             ..registered.clone()
         };
         proxy.config.retain(|key, _| !OWN_KEYS.contains(&key.as_str()));
-        let meta = service.meta.get(ISOLATED).map(|value| (ISOLATED.to_owned(), value.clone())).into_iter().collect();
+        let meta = [ISOLATED, DEFAULTS_META]
+            .into_iter()
+            .filter_map(|key| Some((key.to_owned(), service.meta.get(key)?.clone())))
+            .collect();
         Some(Service { kind: service.kind, id: ANY.into(), meta, proxy: Some(proxy.into()), ..Service::default() })
     }
 

@@ -205,6 +205,30 @@ fn a_reported_address_leads_only_to_itself_and_yields_to_stronger_claims() {
 }
 
 #[test]
+fn an_envoy_of_a_machine_has_clusters_for_each_further_address() {
+    let run = |state: State, command| step(&state, state.index() + 1, command).0;
+    let sidecar =
+        json!({ "Meta": { "weft-transparent-defaults": "mode" }, "Proxy": { "Config": { "direct_calls": true } } });
+    let fields = json!({ "Connect": { "SidecarService": sidecar } });
+    let mut caller = register("s0", "10.0.0.1", &fields);
+    let state = [caller.clone(), register("db", "10.0.0.2", &fields)].into_iter().fold(mesh(1, true), run);
+
+    if let Command::Register(registration) = &mut caller {
+        registration.node.tagged_addresses.insert("weft_machine_0".to_owned(), "10.0.0.100".to_owned());
+    }
+    let (next, changed) = step(&state, state.index() + 1, caller);
+
+    // One cluster is for egress, and one for the called instance.
+    for (form, added) in [(ListenerForm::BuiltInProxy, 0), (ListenerForm::LATEST, 2)] {
+        let mut compiler = compiled(&shared(Allow), &state, ("s0", form), &Asked::from([[10, 0, 0, 2].into()]));
+        let before = compiler.resources().len(ResourceType::Cluster);
+        let fired: BTreeSet<_> = compiler.topics().intersection(&changed.0).cloned().collect();
+        let _ = compiler.update(&next, &fired);
+        assert_eq!(compiler.resources().len(ResourceType::Cluster), before + added, "{form:?}");
+    }
+}
+
+#[test]
 fn calls_to_an_address_are_counted_for_their_named_port() {
     let run = |state: State, command| step(&state, state.index() + 1, command).0;
     let ports = json!([{ "Name": "sql", "Port": 80, "Default": true }, { "Name": "rest", "Port": 81 }]);
