@@ -221,10 +221,10 @@ fn an_envoy_of_a_machine_has_clusters_for_each_further_address() {
     // One cluster is for egress, and one for the called instance.
     for (form, added) in [(ListenerForm::BuiltInProxy, 0), (ListenerForm::LATEST, 2)] {
         let mut compiler = compiled(&shared(Allow), &state, ("s0", form), &Asked::from([[10, 0, 0, 2].into()]));
-        let before = compiler.resources().len(ResourceType::Cluster);
+        let before = compiler.resources().unwrap().len(ResourceType::Cluster);
         let fired: BTreeSet<_> = compiler.topics().intersection(&changed.0).cloned().collect();
         let _ = compiler.update(&next, &fired);
-        assert_eq!(compiler.resources().len(ResourceType::Cluster), before + added, "{form:?}");
+        assert_eq!(compiler.resources().unwrap().len(ResourceType::Cluster), before + added, "{form:?}");
     }
 }
 
