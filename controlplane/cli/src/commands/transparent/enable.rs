@@ -426,6 +426,7 @@ mod tests {
         let added = "service \"db\" { users = [\"54321\"] }\nservice \"mail\" { slice = \"mail.slice\" }";
         assert_eq!(with(&["mail=mail.slice"], &[(5432, 54321)]).unwrap(), format!("{former}\n{added}\n"));
         assert!(with(&[], &[(5432, 7), (25, 0)]).unwrap_err().contains("all of root's processes"));
+        assert!(with(&["mail=m"], &[(5432, 7), (5432, 8)]).unwrap_err().contains("several users"));
         assert!(with(&["mail=m"], &[]).unwrap_err().contains("Give --owner db=OWNER"));
         assert!(with(&["web=b"], &[]).unwrap_err().contains("has another owner"));
         assert!(with(&["shop=b"], &[]).unwrap_err().contains("no sidecar of the service"));
