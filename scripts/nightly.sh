@@ -72,7 +72,7 @@ run() {
 group() {
     case $1 in
         build | release | linker-scripts) echo first ;;
-        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts | compose | fleet | vm*) echo tests ;;
+        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts | compose | fleet) echo tests ;;
         kubernetes | conformance*) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;
         *) echo alone ;;
