@@ -48,6 +48,7 @@ load=$!
 on server weft init >/dev/null
 on server systemctl enable --quiet --now weft
 until_ok admin "$(step permissive)"
+until_ok on server grep -q '"kind":"write"' /var/lib/weft/audit/audit.json
 admin "echo 'Kind = \"service-defaults\" Name = \"blog\" Protocol = \"http\"' | weft config write -" >/dev/null
 
 { step services; service nats 4222 6222; } | join db-2 postgres,redis,nats "${ENVOY:+--envoy}"
