@@ -13,6 +13,7 @@ use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use weft_codec::{Encode, json};
 use weft_host::Contact;
+use weft_host::admission::Unread;
 use weft_model::ErrorCode;
 
 use crate::error::{ApiError, shortened};
@@ -41,6 +42,19 @@ pub(crate) struct Answer {
     content: Content,
     /// The error that this response reports. It becomes an extension of the response.
     error: Option<ApiError>,
+    unread: Option<Unread>,
+}
+
+/// A body that counts for its client until the connection has sent or dropped it.
+struct CountedBody {
+    bytes: Bytes,
+    _unread: Unread,
+}
+
+impl AsRef<[u8]> for CountedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 enum Content {
@@ -64,7 +78,7 @@ pub(crate) enum Layout {
 
 impl Answer {
     fn of(content: Content) -> Self {
-        Self { status: StatusCode::OK, headers: HeaderMap::with_capacity(HEADERS), content, error: None }
+        Self { status: StatusCode::OK, headers: HeaderMap::with_capacity(HEADERS), content, error: None, unread: None }
     }
 
     /// A response with status 200 and no body.
@@ -191,6 +205,12 @@ impl Answer {
         }
     }
 
+    /// Keeps `unread` for as long as the encoded body is in memory.
+    #[must_use]
+    pub(crate) fn counted_as(self, unread: Option<Unread>) -> Self {
+        Self { unread, ..self }
+    }
+
     /// The answer after a change of its JSON body. Other bodies stay as they are.
     pub(crate) fn edited(self, layout: Layout, edit: impl FnOnce(&mut serde_json::Value)) -> Self {
         let answer = self.rendered(layout);
@@ -235,7 +255,13 @@ impl Answer {
     pub(crate) fn into_response(self, layout: Layout) -> Response {
         let (content_type, body) = match self.content {
             Content::Empty => (None, Body::empty()),
-            Content::Ready(content_type, bytes) => (Some(content_type), Body::from(bytes)),
+            Content::Ready(content_type, bytes) => {
+                let bytes = match self.unread {
+                    Some(unread) => Bytes::from_owner(CountedBody { bytes, _unread: unread }),
+                    None => bytes,
+                };
+                (Some(content_type), Body::from(bytes))
+            }
             Content::Stream(content_type, body) => (Some(content_type), body),
             Content::Forwarded(response) => return *response,
             Content::Later(_) => return ApiError::failed("internal error: the response is not complete").into(),
@@ -280,7 +306,7 @@ impl EncodedAnswer {
             Some((content_type, bytes)) => Content::Ready(content_type.clone(), bytes.clone()),
             None => Content::Empty,
         };
-        Answer { status: self.status, headers: self.headers.clone(), content, error: self.error.clone() }
+        Answer { status: self.status, headers: self.headers.clone(), content, error: self.error.clone(), unread: None }
     }
 }
 

@@ -1,6 +1,7 @@
-//! Applies `limits.request_limits` to a request, before its body is read or the leader is asked.
+//! Applies `limits.request_limits` to a request, before its body is read or the leader is asked, and to its response.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody as _};
@@ -9,14 +10,13 @@ use http::StatusCode;
 use http::header::RETRY_AFTER;
 use tokio::sync::OwnedSemaphorePermit;
 use weft_host::Host;
-use weft_host::access::BearerName;
-use weft_host::admission::{Client, Excess, Mode, Operation};
+use weft_host::admission::{AnswerBudget, Client, Excess, Mode, Operation, Unread};
 use weft_host::forwarded::Caller;
+use weft_host::metrics::ApiMetrics;
 use weft_model::ErrorCode;
-use weft_model::acl::Token;
 use weft_model::secret::Secret;
 
-use crate::answer::Answer;
+use crate::answer::{Answer, Layout};
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::query::Query;
@@ -50,8 +50,11 @@ pub(crate) async fn refusal(excess: Excess, content: Body) -> Answer {
     // An unread body would hold up the other requests of a client agent's connection.
     body::discard(content);
     tokio::time::sleep(REFUSAL_DELAY).await;
+    too_many(excess, "")
+}
 
-    let text = format!("{}, try again later: {excess}", ErrorCode::RateLimited);
+fn too_many(excess: Excess, cause: &str) -> Answer {
+    let text = format!("{}, try again later: {excess}{cause}", ErrorCode::RateLimited);
     Answer::from(ApiError::new(StatusCode::TOO_MANY_REQUESTS, text))
         .number(RETRY_AFTER, excess.retry_after.as_secs() + 1)
 }
@@ -67,16 +70,56 @@ pub(crate) async fn turn(call: &ApiCall) -> Result<Option<OwnedSemaphorePermit>,
     turn.map_err(|backlog| ApiError::new(StatusCode::TOO_MANY_REQUESTS, backlog.to_string()))
 }
 
-/// An invented token gets no budget of its own.
-fn client(host: &Host, token: &Secret, address: Option<IpAddr>) -> Client {
-    if host.access.enabled()
-        && let Ok(bearer) = host.access.bearer(token, &host.store.current())
-        && let BearerName::Token(accessor) = bearer.name
-        && accessor != Token::ANONYMOUS
-    {
-        return Client::Token(accessor);
+/// The limit on the large responses to a request's client. It does nothing unless `token_read_rate` is enforced.
+pub(crate) struct AnswerLimit(Option<(Arc<AnswerBudget>, Arc<ApiMetrics>)>);
+
+impl AnswerLimit {
+    pub(crate) fn of(call: &ApiCall) -> Self {
+        let rates = &call.host.admission.rates;
+        let budget = if rates.is_on() { rates.answers(client(&call.host, &call.token, call.caller)) } else { None };
+        Self(budget.map(|budget| (budget, Arc::clone(&call.host.metrics))))
     }
-    address.map_or(Client::Local, Client::Address)
+
+    pub(crate) const fn is_on(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Encodes the response of a read, or replaces it by a refusal. Admission is too early for this, because any number
+    /// of admitted reads can wait for the same change.
+    pub(crate) fn render(&self, answer: Answer, layout: Layout) -> Answer {
+        let Some((budget, metrics)) = &self.0 else { return answer.rendered(layout) };
+        let refuse = |cause: &str| {
+            let excess = budget.excess(Instant::now());
+            metrics.excess(&excess);
+            too_many(excess, cause)
+        };
+        if budget.is_spent(Instant::now()) {
+            return refuse(" by the size of its responses");
+        }
+
+        let answer = answer.rendered(layout);
+        let unread = budget.spend(answer.rendered_len(), Instant::now());
+        if unread.as_ref().is_some_and(Unread::is_excess) {
+            return refuse(" by responses that it has not read");
+        }
+        answer.counted_as(unread)
+    }
+
+    /// Encodes the results of a transaction when its client has room for them. It may have written, so it is not refused.
+    pub(crate) async fn render_later(&self, answer: Answer, layout: Layout) -> Answer {
+        let Some((budget, _)) = &self.0 else { return answer };
+        while budget.is_full() || budget.is_spent(Instant::now()) {
+            tokio::time::sleep(REFUSAL_DELAY).await;
+        }
+
+        let answer = answer.rendered(layout);
+        let unread = budget.spend(answer.rendered_len(), Instant::now());
+        answer.counted_as(unread)
+    }
+}
+
+fn client(host: &Host, token: &Secret, address: Option<IpAddr>) -> Client {
+    Client::of(&*host.access, &host.store, token, address)
 }
 
 fn operation(route: &Route) -> Operation {

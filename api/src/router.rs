@@ -41,6 +41,7 @@ use crate::namespace::Scope;
 use crate::options::{self, QueryOptions};
 use crate::problem::{self, ErrorForm};
 use crate::query::{Plus, Query, unescape};
+use crate::rate_limit::AnswerLimit;
 use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
 use crate::routes::routes;
@@ -437,8 +438,9 @@ fn parse_head(
 /// Checks the route's permission and runs its handler: a read that can block, a read that cannot, or an async task.
 /// Costly handlers run in the worker pool, where their JSON is encoded too.
 async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) -> ApiResult {
+    let limit = AnswerLimit::of(&call);
     match route.run {
-        Run::Read(view) => read(route, shared, &call, view).await,
+        Run::Read(view) => read(route, shared, &call, view, &limit).await,
         Run::Look(view) => {
             if route.options == Options::Datacenter {
                 // Wait until the local state is as recent as the consistency mode requires.
@@ -449,7 +451,8 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) ->
                 access::authorize(route, &call, state.state())?;
                 as_of::evaluate(route, &call, state, |state| view(&call, state))
             };
-            let look = || blocking::once(&call.host.store, evaluate).map(|(answer, _)| answer.rendered(call.layout));
+            let look =
+                || blocking::once(&call.host.store, evaluate).map(|(answer, _)| limit.render(answer, call.layout));
             let answer = pool::run(route.queue(&call), look).await?;
             Ok(answer.completed().await)
         }
@@ -460,12 +463,20 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) ->
             let layout = call.layout;
             let trail = call.trail.clone();
             let mut task = task(call);
+            // A small transaction can read many large keys.
+            if limit.is_on() && route.path == "/v1/txn" {
+                if let Some(queue) = queue {
+                    task = Box::pin(queue.drive(task));
+                }
+                let results = complete(trail, task).await?;
+                return Ok(Box::pin(limit.render_later(results, layout)).await);
+            }
             if let Some(queue) = queue {
                 task = Box::pin(queue.drive(async move { Ok(task.await?.rendered(layout)) }));
             }
 
             // Blocking reads are dropped when the client disconnects; writes run to completion.
-            if route.verb == Verb::Get { task.await } else { complete(trail, task).await }
+            if route.verb == Verb::Get { Ok(limit.render(task.await?, layout)) } else { complete(trail, task).await }
         }
         // `run` has handled uploads already.
         Run::Upload(_) => Err(ApiError::failed("internal error")),
@@ -494,7 +505,7 @@ fn declared_length(headers: &HeaderMap) -> Option<u64> {
 }
 
 /// Runs a read with its consistency mode and blocking options, and adds the index and consistency headers.
-async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View) -> ApiResult {
+async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View, limit: &AnswerLimit) -> ApiResult {
     let cluster = &*call.host.cluster;
     // Wait for a Raft read index, unless the request accepts the local state as a stale read.
     let fresh = Freshness::reach(cluster, &call.options).await?;
@@ -508,17 +519,23 @@ async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View)
     };
 
     let (answer, reads) = if known_index == 0 {
-        let look = || blocking::once(store, evaluate).map(|(answer, reads)| (answer.rendered(call.layout), reads));
+        let look = || blocking::once(store, evaluate).map(|(answer, reads)| (limit.render(answer, call.layout), reads));
         pool::run(route.queue(call), look).await?
     } else {
         // Block until the result is newer than the index that the client has. A redirect need not wait.
         let deadline = blocking::deadline(call.options.wait);
         let is_redirected = |answer: &Answer| call.may_move && answer.status == StatusCode::NOT_FOUND;
         let conclude = |answer: Answer, reads: &Reads, expired| {
-            (expired || reads.changed_at > known_index || is_redirected(&answer)).then(|| answer.rendered(call.layout))
+            (expired || reads.changed_at > known_index || is_redirected(&answer))
+                .then(|| limit.render(answer, call.layout))
         };
         blocking::until_concluded(store, deadline, || route.queue(call), evaluate, conclude).await?
     };
+
+    // A client that took the index of a refusal would miss the change.
+    if answer.status == StatusCode::TOO_MANY_REQUESTS {
+        return Ok(answer);
+    }
 
     let contact = fresh.contact(cluster, known_index != 0);
     let answer = answer

@@ -24,6 +24,24 @@ async fn only_the_enforcing_mode_refuses_and_invented_tokens_share_a_budget() {
 }
 
 #[tokio::test]
+async fn large_responses_use_up_the_reads_of_their_client() {
+    for (mode, status) in [(Mode::Disabled, 200), (Mode::Permissive, 200), (Mode::Enforcing, 429)] {
+        let agent = Agent::start().await;
+        for key in 0..4 {
+            agent.done(&format!("/v1/kv/{key}"), json!("x".repeat(500_000))).await;
+        }
+        let rates = RateLimits { mode, client: Rates { read: Some(1.0), write: None }, ..RateLimits::default() };
+        agent.admission.configure(AdmissionSettings { rates, state_max_bytes: 0 });
+
+        assert_eq!(agent.get("/v1/kv/?recurse").await.status, 200);
+        let second = agent.get("/v1/kv/?recurse").await;
+        assert_eq!(second.status, status);
+        assert_eq!(second.header("x-consul-index").is_empty(), status == 429);
+        agent.done("/v1/kv/written", json!(1)).await;
+    }
+}
+
+#[tokio::test]
 async fn the_quota_warns_and_then_stops_keys_before_the_mesh() {
     let agent = Agent::start().await;
     set_quota(&agent, QUOTA);

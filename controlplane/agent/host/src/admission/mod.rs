@@ -3,9 +3,11 @@
 //! Both are settings of the server that takes a request, and are checked before a proposal. So `apply` knows neither, and
 //! what servers write by themselves always passes.
 
+mod answers;
 mod quota;
 mod rates;
 
+pub use answers::{AnswerBudget, Unread};
 pub use quota::{Quota, QuotaExceeded};
 pub use rates::{Backlog, Client, Excess, Mode, Operation, RateLimiter, RateLimits, Rates};
 

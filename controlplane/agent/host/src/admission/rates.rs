@@ -13,10 +13,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use uuid::Uuid;
 use weft_base::recent::Recent;
+use weft_model::acl::Token;
+use weft_model::secret::Secret;
+use weft_state::Store;
+
+use super::AnswerBudget;
+use crate::access::{AccessControl, BearerName};
 
 /// As in Consul.
 const SERVER_BURST: Duration = Duration::from_secs(10);
-const CLIENT_BURST: Duration = Duration::from_secs(2);
+pub(super) const CLIENT_BURST: Duration = Duration::from_secs(2);
 
 /// For its client, a write counts once more for each of these parts of its body.
 const WRITE_BYTES: usize = 8 * 1024;
@@ -75,6 +81,20 @@ pub enum Client {
     Local,
 }
 
+impl Client {
+    /// An invented token gets no budget of its own.
+    pub fn of(access: &dyn AccessControl, store: &Store, token: &Secret, address: Option<IpAddr>) -> Self {
+        if access.enabled()
+            && let Ok(bearer) = access.bearer(token, &store.current())
+            && let BearerName::Token(accessor) = bearer.name
+            && accessor != Token::ANONYMOUS
+        {
+            return Self::Token(accessor);
+        }
+        address.map_or(Self::Local, Self::Address)
+    }
+}
+
 /// A request above a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Excess {
@@ -99,6 +119,7 @@ struct Budgets {
     limits: RateLimits,
     used_until: Recent<Budget, Instant, BUDGETS_MAX>,
     in_flight: Recent<Client, Arc<Semaphore>, BUDGETS_MAX>,
+    answers: Recent<Client, Arc<AnswerBudget>, BUDGETS_MAX>,
     logged_at: Option<Instant>,
 }
 
@@ -137,6 +158,20 @@ impl RateLimiter {
             tracing::warn!(mode = excess.mode.name(), "{excess}");
         }
         outcome
+    }
+
+    /// The budget of a client for large responses, if its reads are limited.
+    pub fn answers(&self, client: Client) -> Option<Arc<AnswerBudget>> {
+        let mut budgets = self.0.lock();
+        let rate = budgets.limits.client.read?;
+        if budgets.limits.mode != Mode::Enforcing {
+            return None;
+        }
+
+        if budgets.answers.get(&client).is_none() {
+            budgets.answers.insert(client, Arc::new(AnswerBudget::new(client, rate)));
+        }
+        budgets.answers.get(&client).cloned()
     }
 
     /// Waits until few enough writes of a client are in flight. If the log is slower than the client's rate, its writes
@@ -203,7 +238,7 @@ fn write_weight(body_bytes: usize) -> u32 {
     u32::try_from(1 + body_bytes / WRITE_BYTES).unwrap_or(u32::MAX)
 }
 
-fn cost(requests: u32, rate: f64) -> Duration {
+pub(super) fn cost(requests: u32, rate: f64) -> Duration {
     Duration::try_from_secs_f64(f64::from(requests) / rate).map_or(COST_MAX, |cost| cost.min(COST_MAX))
 }
 
