@@ -8,12 +8,13 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use http::StatusCode;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout, timeout_at};
 use weft_access::{Acl, Known};
 use weft_agent_link::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
 use weft_checks::CheckResult;
 use weft_host::access::{AccessControl as _, Bearer, TokenLabel, UnknownToken};
-use weft_host::admission::Admission;
+use weft_host::admission::{Admission, Client, Mode, Operation};
 use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::coordinates::Coordinates;
 use weft_membership::heartbeats::LastSeen;
@@ -37,6 +38,9 @@ const IN_TOUCH: Duration = Duration::from_secs(3);
 
 /// How long a server tries to catch up before it calls a token unknown. A client agent waits three seconds for the answer.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+
+/// Up to this size, the registration of a node or check has no rate limit: it may begin a maintenance.
+const SMALL_WRITE_BYTES: usize = 8 * 1024;
 
 /// Answers the messages of client agents. Cheap to clone.
 #[derive(Clone)]
@@ -166,7 +170,7 @@ impl AgentHandler {
         let state = self.store.current();
         let outcomes = join_all(apply.commands.into_iter().map(|command| {
             let record = self.audit_write(&apply.node, &command, token, remote);
-            self.write(&apply.node, command, token, &state).map(move |written| {
+            self.write(&apply.node, command, token, remote, &state).map(move |written| {
                 record.finish(&written);
                 written.err().map(|AgentError(_, why)| why)
             })
@@ -177,10 +181,17 @@ impl AgentHandler {
         Ok(Written { outcomes, rows: may_see.then(|| rows(&state, &apply.node)) })
     }
 
-    async fn write(&self, node: &NodeName, command: Command, token: &Secret, state: &State) -> Result<(), AgentError> {
+    async fn write(
+        &self,
+        node: &NodeName,
+        command: Command,
+        token: &Secret,
+        remote: IpAddr,
+        state: &State,
+    ) -> Result<(), AgentError> {
         self.authorize(node, &command, token, state).map_err(|why| AgentError(StatusCode::FORBIDDEN, why))?;
-        let admitted = self.admission.quota.admit(&self.store, &command).await;
-        admitted.map_err(|full| AgentError(StatusCode::INSUFFICIENT_STORAGE, full.to_string()))?;
+        let _turn = self.turn(&command, token, remote).await?;
+        self.check_quota(&command).await?;
 
         if let Command::Register(registration) = &command
             && let Some(former) = former_name(&registration.node, &StateView::new(state))
@@ -194,6 +205,36 @@ impl AgentHandler {
             Ok(_) | Err(ProposeError::Refused(ApplyError::NotFound(_))) => Ok(()),
             Err(error) => Err(unavailable(error.to_string())),
         }
+    }
+
+    /// Counts a registration as a write of its token, and waits for the token's earlier writes. Results of checks and
+    /// deregistrations have no rate, so that a dead service does not stay in the catalog.
+    async fn turn(
+        &self,
+        command: &Command,
+        token: &Secret,
+        remote: IpAddr,
+    ) -> Result<Option<OwnedSemaphorePermit>, AgentError> {
+        let rates = &self.admission.rates;
+        if !rates.is_on() {
+            return Ok(None);
+        }
+
+        let too_many = |why: String| AgentError(StatusCode::TOO_MANY_REQUESTS, why);
+        let client = Client::of(&self.acl, &self.store, token, Some(remote));
+        let bytes = weft_codec::msgpack::to_vec(command).map_or(0, |encoded| encoded.len());
+        if matches!(command, Command::Register(registration) if !registration.services.is_empty() || bytes > SMALL_WRITE_BYTES)
+            && let Err(excess) = rates.admit(client, Operation::Write, bytes, Instant::now().into_std())
+            && excess.mode == Mode::Enforcing
+        {
+            return Err(too_many(format!("{}: {excess}", ErrorCode::RateLimited)));
+        }
+        rates.turn(client, bytes).await.map_err(|backlog| too_many(backlog.to_string()))
+    }
+
+    pub(super) async fn check_quota(&self, command: &Command) -> Result<(), AgentError> {
+        let admitted = self.admission.quota.admit(&self.store, command).await;
+        admitted.map(drop).map_err(|full| AgentError(StatusCode::INSUFFICIENT_STORAGE, full.to_string()))
     }
 
     fn authorize(&self, node: &NodeName, command: &Command, token: &Secret, state: &State) -> Result<(), String> {

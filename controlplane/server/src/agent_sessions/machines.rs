@@ -117,6 +117,7 @@ impl AgentHandler {
     pub(super) async fn propose(&self, op: MachineOp, record: &mut Record) -> Result<(), AgentError> {
         let command = Command::from(op);
         record.add(changes(&command, &self.store));
+        self.check_quota(&command).await?;
         match self.store.propose(command).await {
             Ok(_) => Ok(()),
             Err(ProposeError::Refused(ApplyError::Refused(why))) => Err(forbidden(why)),

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use weft_metrics::limits::{Limit, Usage};
-use weft_model::acl::{AclOp, TokenForm};
+use weft_model::acl::{AclOp, MachineOp, TokenForm};
 use weft_model::health::{Check, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX};
 use weft_model::intention::Action;
 use weft_model::{Command, ErrorCode, TxnOp};
@@ -159,9 +159,12 @@ fn percent_for(command: &Command) -> usize {
     }
 }
 
-/// Whether a command logs in, may take access away, or begins a maintenance.
+/// Whether a command logs in a person or machine, may take access away, or begins a maintenance.
 fn is_urgent(command: &Command) -> bool {
     if let Command::Acl(op) = command {
+        if let AclOp::Machine(op) = &**op {
+            return matches!(**op, MachineOp::Join { .. } | MachineOp::JoinGroup(_) | MachineOp::IssueTokens { .. });
+        }
         return matches!(
             **op,
             AclOp::Bootstrap { .. }
