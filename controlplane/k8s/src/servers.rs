@@ -1,6 +1,7 @@
 //! The client of the REST API of weft's servers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -193,8 +194,23 @@ impl Servers {
         }
     }
 
-    /// Sends a request to the current server. If that server is unavailable, later requests go to the next one.
+    /// Sends a request, and repeats it while a rate limit refuses it. Otherwise, a round with more requests than a burst
+    /// would begin again forever.
     async fn send<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
+        const REPEATS_MAX: usize = 5;
+
+        let mut repeats = 0;
+        loop {
+            match self.send_once(method, path, body).await {
+                Err(error) if error.has(ErrorCode::RateLimited) && repeats < REPEATS_MAX => repeats += 1,
+                outcome => return outcome,
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Sends a request to the current server. If that server is unavailable, later requests go to the next one.
+    async fn send_once<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
         let CurrentServer { failovers, client } = self.current.lock().clone();
         let request = Request {
             token: self.token.as_ref().map(Secret::reveal),

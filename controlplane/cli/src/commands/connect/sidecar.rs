@@ -103,7 +103,9 @@ impl SidecarFlags {
         let Ok(client) = client.with_service_tokens().await else { return false };
         match client.get("/v1/agent/services").fetch().await {
             Err(ClientError::Unreachable { .. } | ClientError::NoResponse { .. }) => true,
-            Err(ClientError::Status { status, .. }) => status.is_server_error(),
+            Err(ClientError::Status { status, .. }) => {
+                status.is_server_error() || status == http::StatusCode::TOO_MANY_REQUESTS
+            }
             Ok(_) | Err(ClientError::WriteFailed(_) | ClientError::NotJson(_)) => false,
         }
     }
