@@ -29,7 +29,8 @@ export function shown(answer, view) {
  */
 export function problem({ status, message, code, fix, permission }, request) {
   const endpoint = request.url.split('?')[0];
-  if (status === 404 && /^\/v1\/weft\/[a-z/]+$/.test(endpoint)) return olderServer(endpoint);
+  const isUnknownPath = status === 404 && (!code || code === 'unknown-path');
+  if (isUnknownPath && /^\/v1\/weft\/[a-z/]+$/.test(endpoint)) return olderServer(endpoint);
   if (status === 403 && code === 'acl-not-found') {
     return note(
       'degraded',
