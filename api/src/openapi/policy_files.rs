@@ -59,6 +59,11 @@ fn by_kind(mapping: &Value) -> Value {
 
 /// Lets an object accept its own keys in any spelling, and no others.
 fn close(name: &str, schema: &mut Value) {
+    // Editors would show the description of a type instead of that of the field.
+    if let Some(keywords) = schema.as_object_mut() {
+        keywords.shift_remove("description");
+    }
+
     each(schema, &mut |inner| {
         if let Some(name) = target(inner).map(str::to_owned) {
             // Draft 7 ignores the keywords beside a reference, and so the description of the field.
