@@ -108,6 +108,11 @@ impl AnswerLimit {
     /// Encodes the results of a transaction when its client has room for them. It may have written, so it is not refused.
     pub(crate) async fn render_later(&self, answer: Answer, layout: Layout) -> Answer {
         let Some((budget, _)) = &self.0 else { return answer };
+        // The handler has encoded and counted the results of a transaction that only reads.
+        if answer.rendered_len() > 0 {
+            return answer;
+        }
+
         while budget.is_full() || budget.is_spent(Instant::now()) {
             tokio::time::sleep(REFUSAL_DELAY).await;
         }

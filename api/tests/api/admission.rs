@@ -38,6 +38,11 @@ async fn large_responses_use_up_the_reads_of_their_client() {
         assert_eq!(second.status, status);
         assert_eq!(second.header("x-consul-index").is_empty(), status == 429);
         agent.done("/v1/kv/written", json!(1)).await;
+
+        let tree = json!({"KV": {"Verb": "get-tree", "Key": "written"}});
+        assert_eq!(agent.put("/v1/txn", json!([tree, tree])).await.status, status);
+        let repeated = agent.put("/v1/txn", json!([tree, tree, tree])).await;
+        assert_eq!(repeated.status, if status == 200 { 200 } else { 400 });
     }
 }
 

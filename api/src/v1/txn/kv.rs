@@ -38,7 +38,7 @@ pub(super) struct KvRequest {
 impl KvRequest {
     pub(super) fn into_op(self, value_max_bytes: usize) -> Result<Op, ApiError> {
         let value = from_base64(self.value.as_deref().unwrap_or_default())
-            .map_err(|text| ApiError::bad_request(format!("{PARSE_FAILED}: {text}")))?;
+            .map_err(|text| ApiError::bad_request(format!("{PARSE_FAILED}: {text}")).field("KV.Value"))?;
         if value.len() > value_max_bytes {
             let text = format!("Value for key {:?} is too large ({} > {value_max_bytes} bytes)", self.key, value.len());
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));

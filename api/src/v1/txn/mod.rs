@@ -18,6 +18,7 @@ use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
+use crate::rate_limit::AnswerLimit;
 use crate::v1::{plan, trial};
 use crate::wire::QueryMeta;
 use crate::wire::txn::{Results, TxnAnswer};
@@ -28,6 +29,10 @@ use crate::{candidate, options, side_effects};
 pub(crate) async fn run(call: ApiCall) -> ApiResult {
     let options = options::without_blocking(&call.query)?;
     let ops = request::ops(&call)?;
+    let limit = AnswerLimit::of(&call);
+    if limit.is_on() {
+        check_trees(&ops)?;
+    }
     if is_dry_run(&call)? || ops.iter().any(|op| op.op.is_write() || op.writes) {
         return write(&call, ops).await;
     }
@@ -48,7 +53,7 @@ pub(crate) async fn run(call: ApiCall) -> ApiResult {
             Err(denied)
         };
         // The index is always 0, because transactions cannot block.
-        Ok(answer(outcome, Some(QueryMeta::new(0, contact, ""))).contact(contact).rendered(call.layout))
+        Ok(limit.render(answer(outcome, Some(QueryMeta::new(0, contact, ""))).contact(contact), call.layout))
     };
 
     // Reading a large tree of keys is work for the pool.
@@ -57,6 +62,24 @@ pub(crate) async fn run(call: ApiCall) -> ApiResult {
         Queue::of_list(&state, Rows::Keys(prefix))
     });
     pool::run(queue, read).await
+}
+
+/// Refuses a transaction whose response would be many times as large as the store.
+fn check_trees(ops: &[request::Op]) -> Result<(), ApiError> {
+    let mut trees: Vec<&str> = Vec::new();
+    for parsed in ops {
+        if let TxnOp::Kv(KvOp { verb: KvVerb::GetTree, key, .. }) = &parsed.op {
+            trees.push(key);
+        }
+    }
+
+    for tree in &trees {
+        if trees.iter().filter(|outer| tree.starts_with(**outer)).count() > 2 {
+            let text = format!("more than two get-tree operations read the keys below {tree:?}");
+            return Err(ApiError::bad_request(text).field("KV.Key"));
+        }
+    }
+    Ok(())
 }
 
 /// Checks a transaction with writes, and proposes it or makes its dry run. Failed operations give 409 with their errors.
