@@ -297,7 +297,8 @@ fn unsupported(inspection: &Inspection, networks: &[Network]) -> Option<Unsuppor
     let mode = inspection.host_config.network_mode.as_str();
     match mode.split_once(':').unwrap_or((mode, "")) {
         ("host", _) => return Some(Unsupported::HostNetwork),
-        ("none", _) => return Some(Unsupported::NoNetwork),
+        // The mode stays after `docker network connect`.
+        ("none", _) if inspection.network_settings.addresses().is_empty() => return Some(Unsupported::NoNetwork),
         ("container", other) => return Some(Unsupported::SharedNetwork(other.to_owned())),
         (driver @ ("slirp4netns" | "pasta" | "ns"), _) => return Some(Unsupported::Driver(driver.to_owned())),
         _ => {}

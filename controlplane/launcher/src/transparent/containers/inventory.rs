@@ -103,9 +103,10 @@ impl Inventory {
         container.netns.as_ref()?;
 
         let id = self.id_of(&service, container);
+        let was_outside = self.instances.get(&id).is_none_or(|known| known.phase == Phase::MovingOut);
         let instance = self.instances.entry(id.clone()).or_default();
         if instance.netns != container.netns || instance.phase == Phase::MovingOut {
-            let is_open = links.iter().any(|link| released.contains(link));
+            let is_open = was_outside && links.iter().any(|link| released.contains(link));
             instance.phase = if is_open { Phase::MovingIn } else { Phase::Held };
         }
 

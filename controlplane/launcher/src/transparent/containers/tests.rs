@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use weft_model::catalog::{ContainerPlaces, Node};
 
-use super::engine::{Compose, Condition, Container};
+use super::engine::{Compose, Condition, Container, Unsupported};
 use super::inventory::Listings;
 use super::watcher::{Listing, Named};
 use super::{Inventory, Links, Listening, PROXY_USER, Phase, gate};
@@ -130,6 +130,26 @@ fn the_ports_follow_the_sockets_and_reach_the_servers() {
     let services = instance.definition(API, BTreeMap::new()).into_registration(&node, (1, 2), true).unwrap().services;
     assert_eq!((services[0].service.port, services[1].service.id.as_str()), (8081, API));
     assert_eq!(ContainerPlaces::of(&services[1].service), Some(instance.places()));
+}
+
+#[test]
+fn a_container_without_a_network_needs_a_sidecar_once_it_is_connected() {
+    for (networks, expected) in [
+        (json!({"none": {"IPAddress": ""}}), Some(Unsupported::NoNetwork)),
+        (json!({"shop_default": {"IPAddress": "172.18.0.2"}}), None),
+    ] {
+        let inspection = json!({"HostConfig": {"NetworkMode": "none"}, "NetworkSettings": {"Networks": networks}});
+        assert_eq!(read(&Value::Null, inspection).unsupported, expected);
+    }
+}
+
+#[test]
+fn a_known_container_stays_closed_after_its_namespace_could_not_be_opened() {
+    let mut inventory = Inventory { released: Some([1].into()), ..held() };
+    inventory.instances.get_mut(API).unwrap().stop();
+
+    apply(&mut inventory, Ok(listing(&[1], vec![named(1)])), &[1]);
+    assert_eq!(inventory.instances[API].phase, Phase::Held);
 }
 
 #[test]
