@@ -54,6 +54,10 @@ impl Stranger {
         let mut sources = vec![(IpAddr::from(Ipv4Addr::new(198, 19, high, low)), "0.0.0.0/0")];
         if with_ipv6 {
             sources.push((Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 1, self.number).into(), "::/0"));
+
+            // Docker turns IPv6 off for new links in a container. If this fails and matters, adding the route fails too.
+            let switch = format!("/proc/sys/net/ipv6/conf/{}/disable_ipv6", self.link());
+            let _ = self.target.enter(|| std::fs::write(&switch, "0"));
         }
 
         let link = self.link();

@@ -242,13 +242,15 @@ impl Instance {
     }
 
     fn proxy(&self, local_service_port: u16) -> Proxy {
+        // A running container can be connected to its first network with IPv6.
+        let has_ipv6 = self.has_ipv6 || self.addresses.iter().any(|address| address.ip.is_ipv6());
         let config = [
             CALLER_ADDRESS.entry(CallerAddress::Original),
             TRANSPARENT_NETWORKS.entry(Networks::Narrow),
             // Servers that know no containers would take the container's ports for those of the machine.
             DIRECT_CALLS.entry(DirectCalls::Off),
             (ConfigKey::BindAddress.as_str().to_owned(), "0.0.0.0".into()),
-            (ConfigKey::ListenIpv6.as_str().to_owned(), self.has_ipv6.into()),
+            (ConfigKey::ListenIpv6.as_str().to_owned(), has_ipv6.into()),
         ];
         let transparent =
             TransparentProxy { outbound_listener_port: TransparentProxy::PORT, ..TransparentProxy::default() };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use weft_model::catalog::{ContainerPlaces, Node};
+use weft_model::catalog::{BridgeAddress, ConfigKey, ContainerPlaces, Node};
 
 use super::engine::{Compose, Condition, Container, Unsupported};
 use super::inventory::Listings;
@@ -150,6 +150,16 @@ fn a_known_container_stays_closed_after_its_namespace_could_not_be_opened() {
 
     apply(&mut inventory, Ok(listing(&[1], vec![named(1)])), &[1]);
     assert_eq!(inventory.instances[API].phase, Phase::Held);
+}
+
+#[test]
+fn the_proxy_listens_on_ipv6_once_the_container_has_such_an_address() {
+    let mut instance = held().instances.remove(API).unwrap();
+    for (ip, expected) in [("172.19.0.2", false), ("fd00::2", true)] {
+        instance.addresses.push(BridgeAddress { ip: ip.parse().unwrap(), prefix_length: 16 });
+        let sidecar = instance.definition(API, BTreeMap::new()).connect.unwrap().sidecar_service.unwrap();
+        assert_eq!(ConfigKey::ListenIpv6.is_on(&sidecar.proxy.unwrap().config), expected);
+    }
 }
 
 #[test]
