@@ -85,6 +85,8 @@ pub enum Unsupported {
     Runtime(String),
     #[error("the name of its interface on the host does not begin with veth")]
     LinkName,
+    #[error("it has its own user namespace, in which the rules cannot recognize its proxy: set `userns_mode: host`")]
+    UserNamespace,
 }
 
 /// The running containers of this machine.
@@ -183,7 +185,12 @@ impl Engine {
             return Ok(None);
         };
         let inspection = answer.read().context(&listed.name)?;
-        Ok(Some(listed.inspected(inspection, networks)))
+
+        let mut container = listed.inspected(inspection, networks);
+        if has_other_users(container.pid) {
+            container.unsupported.get_or_insert(Unsupported::UserNamespace);
+        }
+        Ok(Some(container))
     }
 
     /// Writes a line of JSON for each change of a container, until the connection ends.
@@ -287,6 +294,12 @@ fn compose(labels: &Labels) -> Option<Compose> {
     let label = |name: &str| labels.get(&format!("com.docker.compose.{name}")).cloned();
     label("container-number").or_else(|| label("oneoff"))?;
     Some(Compose { project: label("project")?, service: label("service")? })
+}
+
+/// Whether a process runs with remapped user IDs. Docker's answers do not show `userns-remap` for a container.
+fn has_other_users(pid: u32) -> bool {
+    let Ok(own) = std::fs::read("/proc/self/uid_map") else { return false };
+    std::fs::read(format!("/proc/{pid}/uid_map")).is_ok_and(|map| map != own)
 }
 
 fn published(address: &str, host_port: u16, port: u16) -> Published {

@@ -163,7 +163,11 @@ impl Named {
     fn of(mut container: Container) -> Self {
         let has_own_links = container.unsupported.as_ref().is_none_or(|unsupported| match unsupported {
             Unsupported::HostNetwork | Unsupported::SharedNetwork(_) | Unsupported::NoNetwork => false,
-            Unsupported::Driver(_) | Unsupported::Swarm | Unsupported::Runtime(_) | Unsupported::LinkName => true,
+            Unsupported::Driver(_)
+            | Unsupported::Swarm
+            | Unsupported::Runtime(_)
+            | Unsupported::LinkName
+            | Unsupported::UserNamespace => true,
         });
         let links = match &container.netns {
             Some(path) if has_own_links => links::leading_to(path).map_err(|failure| failure.message),
