@@ -13,7 +13,7 @@ use weft_client::failure::{Context, Failure};
 use weft_client::{Client, ClientError, HttpFlags, encode_segment};
 pub use weft_model::catalog::{BridgeAddress, Published};
 
-use super::wire::{Inspection, Labels, Network, Summary};
+use super::wire::{Config, Image, Inspection, Labels, Network, Summary};
 
 pub const DOCKER: &str = "docker";
 pub const PODMAN: &str = "podman";
@@ -45,6 +45,8 @@ pub struct Container {
     pub condition: Condition,
     // Only an inspection fills the other fields.
     pub pid: u32,
+    /// Whether its image has all of its Compose labels, so that Compose has not started it.
+    pub has_inherited_project: bool,
     pub netns: Option<PathBuf>,
     pub exposed_ports: BTreeSet<u16>,
     pub unsupported: Option<Unsupported>,
@@ -184,13 +186,30 @@ impl Engine {
         let Some(answer) = request.send_optional().await.map_err(|error| self.failure(&error))? else {
             return Ok(None);
         };
-        let inspection = answer.read().context(&listed.name)?;
+        let inspection: Inspection = answer.read().context(&listed.name)?;
+        let has_inherited_project = self.has_inherited_project(&listed, &inspection.config).await?;
 
-        let mut container = listed.inspected(inspection, networks);
+        let mut container = Container { has_inherited_project, ..listed.inspected(inspection, networks) };
         if has_other_users(container.pid) {
             container.unsupported.get_or_insert(Unsupported::UserNamespace);
         }
         Ok(Some(container))
+    }
+
+    async fn has_inherited_project(&self, container: &Container, config: &Config) -> Result<bool, Failure> {
+        let Some(Compose { project, service }) = &container.compose else { return Ok(false) };
+        // An image cannot choose the name, so the usual one saves the request.
+        if ['-', '_'].iter().any(|joint| container.name.starts_with(&format!("{project}{joint}{service}{joint}"))) {
+            return Ok(false);
+        }
+
+        let id = container.image.trim_start_matches("sha256:");
+        let request = self.client.get(format!("/images/{}/json", encode_segment(id))).timeout(TIMEOUT);
+        let Some(answer) = request.send_optional().await.map_err(|error| self.failure(&error))? else {
+            return Ok(false);
+        };
+        let image: Image = answer.read().context(&container.name)?;
+        Ok(image.config.is_some_and(|of_image| of_image.has_compose_labels_of(config)))
     }
 
     /// Writes a line of JSON for each change of a container, until the connection ends.

@@ -41,6 +41,29 @@ pub enum Refusal {
     InvalidName(String),
     #[error("the service {0} has another owner on this machine")]
     OtherOwner(ServiceName),
+    #[error(
+        "its Compose labels come from its image: to keep it outside, run it with `--label com.docker.compose.project=`"
+    )]
+    InheritedProject,
+}
+
+impl ComposeOwner {
+    /// Whether a service belongs to this project rather than to `rival`, by its list or by a longer prefix.
+    fn reserves(&self, service: &ServiceName, rival: &Self) -> bool {
+        let Some(name) = service.as_str().strip_prefix(self.short_prefix()) else { return false };
+        match &self.services {
+            Some(listed) => listed.iter().any(|listed| listed == name),
+            None => !name.contains('/') && self.short_prefix().len() > rival.short_prefix().len(),
+        }
+    }
+
+    /// The prefix as in full names, which leave out the default namespace.
+    fn short_prefix(&self) -> &str {
+        match self.prefix.split_once('/') {
+            Some((space, rest)) if space == namespace::DEFAULT => rest,
+            Some(_) | None => &self.prefix,
+        }
+    }
 }
 
 impl Settings {
@@ -74,9 +97,16 @@ impl Settings {
 
     /// Whoever writes the Compose file chooses this name, so it must not be one that root has given to others.
     fn service_in_project(&self, owner: &ComposeOwner, container: &Container) -> Result<String, Refusal> {
+        if container.has_inherited_project {
+            return Err(Refusal::InheritedProject);
+        }
+
         let mut name = container.default_service();
         if let Some(listed) = &owner.services {
-            name = container.labelled_service.clone().unwrap_or(name);
+            // The label may come from the image, so it never replaces a name that root has listed.
+            if !listed.contains(&name) {
+                name = container.labelled_service.clone().unwrap_or(name);
+            }
             return if listed.contains(&name) {
                 Ok(format!("{}{name}", owner.prefix))
             } else {
@@ -90,7 +120,11 @@ impl Settings {
         let service = full_name(&format!("{}{name}", owner.prefix))?;
         let mut of_containers =
             self.container.iter().map(|(name, owner)| owner.service.clone().unwrap_or_else(|| service_name(name)));
-        if self.owner(&service).is_some() || of_containers.any(|name| full_name(&name).as_ref() == Ok(&service)) {
+        let is_reserved = self.compose.values().any(|other| other.reserves(&service, owner));
+        if is_reserved
+            || self.owner(&service).is_some()
+            || of_containers.any(|name| full_name(&name).as_ref() == Ok(&service))
+        {
             return Err(Refusal::OtherOwner(service));
         }
         Ok(service.to_string())

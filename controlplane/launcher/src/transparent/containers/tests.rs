@@ -7,7 +7,9 @@ use weft_model::catalog::{BridgeAddress, ConfigKey, ContainerPlaces, Node};
 
 use super::engine::{Compose, Condition, Container, Unsupported};
 use super::inventory::Listings;
+use super::owners::Refusal;
 use super::watcher::{Listing, Named};
+use super::wire::Config;
 use super::{Inventory, Links, Listening, PROXY_USER, Phase, gate};
 use crate::nftables::tests::assert_golden;
 use crate::transparent::State;
@@ -21,7 +23,12 @@ fn a_label_counts_only_as_far_as_the_file_allows() {
         (r#"compose "shop" {}"#, "My.Api", Some("db"), "my-api"),
         (r#"compose "shop" { prefix = "team/" }"#, "api", None, "team/api"),
         (r#"compose "shop" { services = ["db"] }"#, "api", Some("db"), "db"),
-        (r#"compose "shop" { services = ["api"] }"#, "api", Some("db"), "\"db\" is not among"),
+        (r#"compose "shop" { services = ["web"] }"#, "api", Some("db"), "\"db\" is not among"),
+        (r#"compose "shop" { services = ["api", "db"] }"#, "api", Some("db"), "api"),
+        (r#"compose "shop" {} compose "bank" { services = ["db"] }"#, "db", None, "the service db has another"),
+        (r#"compose "shop" {} compose "bank" { prefix = "b-" }"#, "b-db", None, "the service b-db has another"),
+        (r#"compose "shop" { prefix = "s-" } compose "bank" {}"#, "db", None, "s-db"),
+        (r#"compose "shop" {} compose "bank" { prefix = "default/" }"#, "db", None, "db"),
         (r#"compose "shop" {}"#, "bank/api", None, "\"bank/api\" is no valid name"),
         (r#"compose "shop" {} service "db" { users = ["1"] }"#, "db", None, "the service db has another owner"),
         (r#"compose "shop" {} container "db" {}"#, "db", None, "the service db has another owner"),
@@ -160,6 +167,20 @@ fn the_proxy_listens_on_ipv6_once_the_container_has_such_an_address() {
         let sidecar = instance.definition(API, BTreeMap::new()).connect.unwrap().sidecar_service.unwrap();
         assert_eq!(ConfigKey::ListenIpv6.is_on(&sidecar.proxy.unwrap().config), expected);
     }
+}
+
+#[test]
+fn an_image_cannot_join_a_project_with_its_own_labels() {
+    let config = |labels: Value| serde_json::from_value::<Config>(json!({"Labels": labels})).unwrap();
+    let built = config(json!({"com.docker.compose.project": "shop"}));
+    let started = config(json!({"com.docker.compose.project": "shop", "com.docker.compose.container-number": "1"}));
+    assert!(started.has_compose_labels_of(&started));
+    assert!(!built.has_compose_labels_of(&started));
+    assert!(!config(Value::Null).has_compose_labels_of(&started));
+
+    let settings = Settings::parse(br#"compose "shop" {}"#).unwrap();
+    let container = Container { has_inherited_project: true, ..api(1) };
+    assert_eq!(settings.service_of(&container), Some(Err(Refusal::InheritedProject)));
 }
 
 #[test]

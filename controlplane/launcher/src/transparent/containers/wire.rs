@@ -39,6 +39,20 @@ pub(super) struct Inspection {
     pub(super) state: State,
     pub(super) host_config: HostConfig,
     pub(super) network_settings: NetworkSettings,
+    pub(super) config: Config,
+}
+
+/// The answer of `/images/ID/json`.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct Image {
+    pub(super) config: Option<Config>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct Config {
+    pub(super) labels: Option<Labels>,
 }
 
 #[derive(Default, Deserialize)]
@@ -112,6 +126,14 @@ pub(super) struct Event {
 pub(super) struct Actor {
     #[serde(rename = "ID")]
     pub(super) id: String,
+}
+
+impl Config {
+    pub(super) fn has_compose_labels_of(&self, container: &Self) -> bool {
+        let Some(own) = &self.labels else { return false };
+        let mut of_compose = container.labels.iter().flatten().filter(|(key, _)| key.contains(".compose."));
+        of_compose.all(|(key, value)| own.get(key) == Some(value))
+    }
 }
 
 impl NetworkSettings {
