@@ -146,6 +146,18 @@ impl Instance {
             of_proxy(TransparentProxy::PORT) && self.default_port().is_none_or(|(_, listener)| of_proxy(listener));
     }
 
+    /// The ports without a listener at the IPv6 addresses. Callers try these first, and use IPv4 only after a refusal.
+    pub(super) fn closed_to_ipv6(&self, listening: &Listening) -> Vec<SocketAddr> {
+        let mut closed = Vec::new();
+        for &(port, _) in &self.ports {
+            if !listening.iter().any(|(socket, _)| socket.is_ipv6() && socket.port() == port) {
+                let sockets = self.addresses.iter().map(|address| SocketAddr::new(address.ip, port));
+                closed.extend(sockets.filter(SocketAddr::is_ipv6));
+            }
+        }
+        closed
+    }
+
     /// The lowest port, preferring published ones, with its listener.
     fn default_port(&self) -> Option<(u16, u16)> {
         let is_published = |port| self.published.iter().any(|published| published.port == port);

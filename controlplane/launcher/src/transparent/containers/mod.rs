@@ -346,6 +346,9 @@ impl Machine {
             for &port in self.closed_ports.local.get(id).into_iter().flatten() {
                 closed.extend(instance.addresses.iter().map(|address| SocketAddr::new(address.ip, port)));
             }
+            if let Some((listening, _)) = instance.netns.as_ref().and_then(|path| self.containers.sockets.get(path)) {
+                closed.extend(instance.closed_to_ipv6(listening));
+            }
         }
         closed
     }

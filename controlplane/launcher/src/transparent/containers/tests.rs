@@ -184,6 +184,16 @@ fn an_image_cannot_join_a_project_with_its_own_labels() {
 }
 
 #[test]
+fn a_port_that_listens_only_on_ipv4_is_closed_to_ipv6() {
+    let mut instance = held().instances.remove(API).unwrap();
+    instance.addresses.push(BridgeAddress { ip: "fd00::2".parse().unwrap(), prefix_length: 64 });
+
+    let listening: Listening = ["0.0.0.0:80", "[::]:90"].map(|socket| (socket.parse().unwrap(), 0)).into();
+    let closed: Vec<_> = instance.closed_to_ipv6(&listening).iter().map(ToString::to_string).collect();
+    assert_eq!(closed, ["[fd00::2]:80"]);
+}
+
+#[test]
 fn the_rulesets_are_as_recorded() {
     let mut state = State { containers: held(), redirected: [API.to_owned()].into(), ..State::default() };
     let instance = &state.containers.instances[API];
