@@ -18,6 +18,7 @@ mod kv;
 mod names;
 mod notices;
 mod operator;
+mod patches;
 mod pool;
 mod problems;
 mod read_modes;

@@ -244,6 +244,7 @@ fn describe(
         check_output_max: config.checks.output_max,
         sidecar_ports: config.listen.sidecar_ports,
         transparent_sidecars,
+        patch_locks: weft_host::PatchLocks::default(),
         default_policy: config.default_policy,
         limits: config.http.limits.clone(),
         telemetry: config.telemetry.clone(),

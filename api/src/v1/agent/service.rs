@@ -91,8 +91,10 @@ pub(crate) async fn register_service(call: ApiCall) -> ApiResult {
 /// Changes single fields of a service instance. Its checks stay, and a sidecar still belongs to its service.
 pub(crate) async fn patch_service(call: ApiCall) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
-    let service = local::existing_service(&call, &id).await?.value;
-    call.require_now(&service.permission(AccessLevel::Write))?;
+    // Only a caller with the permission may make others wait.
+    writable_service(&call, &id).await?;
+    let _alone = call.host.agent.patch_locks.of(&id).write().await;
+    let service = writable_service(&call, &id).await?;
 
     let refuse = |why: String| ApiError::bad_request(format!("The service is not changed: {why}"));
     if let Some(node) = call.query.get("node").map(NodeName::from).filter(|node| node != call.own_node()) {
@@ -110,6 +112,12 @@ pub(crate) async fn patch_service(call: ApiCall) -> ApiResult {
     let mut definition: ServiceDefinition = ApiCall { body: document.to_string().into(), ..call.clone() }.decode()?;
     definition.namespace.clone_from(&service.namespace);
     register(&call, definition, false, Some(&service)).await
+}
+
+async fn writable_service(call: &ApiCall, id: &ServiceId) -> Result<Service, ApiError> {
+    let service = local::existing_service(call, id).await?.value;
+    call.require_now(&service.permission(AccessLevel::Write))?;
+    Ok(service)
 }
 
 /// Validates a service definition, and registers it with its checks and sidecar. `patched` is the stored instance if the
@@ -145,6 +153,10 @@ async fn register(
     }
 
     authorize::own_service(call, &registration).await?;
+    let _shared = match registration.services.first() {
+        Some(first) if patched.is_none() => Some(agent.patch_locks.of(&first.service.id).read().await),
+        Some(_) | None => None,
+    };
     agent.transparent_sidecars.apply(&StateView::new(&call.host.store.current()), &mut registration);
     StateView::new(&call.host.store.current()).settle_ports(&mut registration);
 
@@ -181,8 +193,9 @@ pub(super) fn refuse_script(call: &ApiCall, check: &CheckBody) -> Result<(), Api
 /// Deregisters a service instance, its checks, and the sidecar registered with it.
 pub(crate) async fn deregister_service(call: ApiCall) -> ApiResult {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
-    let service = local::existing_service(&call, &id).await?;
-    call.require_now(&service.value.permission(AccessLevel::Write))?;
+    writable_service(&call, &id).await?;
+
+    let _shared = call.host.agent.patch_locks.of(&id).read().await;
     let command = Command::Deregister { node: call.own_node().clone(), target: Target::Service(id) };
     call.propose(command).await?;
     Ok(Answer::empty())

@@ -222,6 +222,7 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         dev_mode: true,
         sidecar_ports: (21000, 21255),
         transparent_sidecars: weft_host::TransparentSidecars::default(),
+        patch_locks: weft_host::PatchLocks::default(),
         default_policy,
         limits: weft_host::http_settings::RequestLimits::default(),
         telemetry: Telemetry { prometheus: true, ..Telemetry::default() },

@@ -11,6 +11,7 @@ pub mod forwarded;
 pub mod http_settings;
 pub mod limits;
 pub mod metrics;
+mod patch_locks;
 mod peerings;
 mod permits;
 pub mod pool;
@@ -53,6 +54,7 @@ use crate::admission::Admission;
 use crate::http_settings::RequestLimits;
 use crate::metrics::ApiMetrics;
 pub use datacenters::{DatacenterError, DatacenterLink, Datacenters, OpenCluster, RolloutReader, nearest_first};
+pub use patch_locks::PatchLocks;
 pub use peerings::{
     EstablishError, PEERING_STREAMS, PeeringRequest, PeeringTokenError, Peerings, StreamStatus, peering_streams,
 };
@@ -158,6 +160,7 @@ pub struct AgentInfo {
     /// The port range for sidecars registered without a port, both ends included.
     pub sidecar_ports: (u16, u16),
     pub transparent_sidecars: TransparentSidecars,
+    pub patch_locks: PatchLocks,
     /// The default intention policy of the configuration. Decisions use [`Mesh::default_policy`].
     pub default_policy: DefaultPolicy,
     /// Limits on the wait time of blocking queries and on the size of requests.
