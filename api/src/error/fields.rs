@@ -2,7 +2,7 @@
 
 use weft_model::Fault;
 
-use crate::problem::messages;
+use crate::error::messages;
 
 /// Empty if the fault is about the whole document.
 pub(crate) fn of(fault: &Fault) -> String {

@@ -6,10 +6,6 @@
 //!
 //! `Accept` travels with a forwarded request, so the agent that refuses a request also writes its problem.
 
-pub(crate) mod fields;
-pub(crate) mod messages;
-pub(crate) mod statuses;
-
 use axum::body::Body;
 use axum::response::Response;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, VARY};
@@ -21,7 +17,7 @@ use weft_model::{ErrorCode, Problem};
 
 use crate::accept::takes_problems;
 use crate::answer::{ERROR, JSON};
-use crate::error::{ApiError, Details, shortened};
+use crate::error::{ApiError, Details, shortened, statuses};
 
 /// The size limit of another agent's plain error.
 const PLAIN_BYTES_MAX: usize = 1 << 20;

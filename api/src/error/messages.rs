@@ -6,7 +6,7 @@
 use weft_model::ErrorCode;
 
 use crate::error::ApiError;
-use crate::problem::statuses;
+use crate::error::statuses;
 
 /// How a message begins, its code, and its field. `*` stands for any text, and the first row that matches counts.
 const MESSAGES: &[(&str, ErrorCode, &str)] = &[

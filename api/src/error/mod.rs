@@ -1,6 +1,10 @@
 //! Errors of the REST API. Each has Consul's status and text, and the code and details from which `problem` builds the form
 //! of RFC 9457.
 
+pub(crate) mod fields;
+pub(crate) mod messages;
+pub(crate) mod statuses;
+
 use std::fmt;
 
 use http::StatusCode;
@@ -11,8 +15,6 @@ use weft_model::acl::Permission;
 use weft_model::problem::{MissingPermission, ProblemCause};
 use weft_model::{ApplyError, Datacenter, ErrorCode, Faults};
 use weft_state::ProposeError;
-
-use crate::problem::{fields, messages, statuses};
 
 /// The largest number of faults of a document that an error lists.
 const FAULTS_MAX: usize = 100;
