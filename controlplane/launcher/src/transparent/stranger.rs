@@ -34,7 +34,8 @@ impl Stranger {
         ip(
             &stranger.target,
             &format!("link add {link} {LINK_OPTIONS} type veth peer name probe {LINK_OPTIONS} netns {path}\n"),
-        )?;
+        )
+        .context("probes need the program ip and the kernel module veth")?;
         Ok(stranger)
     }
 

@@ -97,6 +97,9 @@ impl Enable {
         let mut moved = sidecars.clone();
         moved.retain(|sidecar| !previous.redirected.contains(&sidecar.id));
         let before = Reachability::probe(&client, &settings, &moved).await;
+        if let Some(error) = &before.error {
+            eprintln!("Warning: the move cannot be checked, because the ports cannot be probed: {error}");
+        }
         withheld::write(state_dir, &BTreeSet::new()).context(STATE_DIR)?;
         drop(pause);
 
