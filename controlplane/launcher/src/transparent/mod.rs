@@ -495,10 +495,14 @@ fn fall_back_on_view_of_sidecars(namespace: &mut Namespace, rules: &mut Rules<'_
     }
 
     rules.firewall_sees = FirewallView::Sidecars;
+    rules.is_degraded = true;
     // The caller has reported the failure of the wanted rules, which is the one to fix.
     if namespace.write_rules(&rules.script()).is_ok() {
         namespace.is_degraded = true;
-        faults.push("the firewall sees the sidecars, so its rules for services do not apply".to_owned());
+        faults.push(
+            "the firewall sees the sidecars, so its egress rules for services do not apply, and their ports are closed"
+                .to_owned(),
+        );
     }
 }
 

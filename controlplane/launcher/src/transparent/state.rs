@@ -266,6 +266,7 @@ impl State {
             settings: &self.settings,
             workloads,
             firewall_sees: if is_container { FirewallView::Applications } else { self.firewall_sees() },
+            is_degraded: false,
             application_ports,
             proxy_user: if is_container { containers::PROXY_USER } else { self.users.proxy },
             node_addresses: &self.registered.agent.addresses,

@@ -229,6 +229,12 @@ a_boot_without_a_module_and_ipv6_keeps_the_service_closed() {
     is_refused 10.80.0.5
     fails calls_outside
 
+    # firewalld would admit a redirected connection from anybody.
+    set_mode permissive
+    until_ok weft proxies --wait 0 --service api
+    is_refused 10.80.0.9
+    set_mode strict
+
     restore_module
     is_in_mesh
     until_ok weft verify

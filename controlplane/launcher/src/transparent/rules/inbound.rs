@@ -21,6 +21,8 @@ impl Rules<'_> {
             let port = match self.firewall_sees {
                 // This changes nothing, but keeps other programs from forwarding the connection around the sidecar.
                 FirewallView::Applications => protected.port,
+                // A redirection would bypass the firewall's rules for the port, so `arriving` rejects the connection.
+                FirewallView::Sidecars if self.is_degraded => protected.port,
                 FirewallView::Sidecars => protected.listener_port,
             };
             chain.add(syns.then(DnatToPort(port)));

@@ -69,6 +69,8 @@ pub(super) struct Rules<'a> {
     pub(super) settings: &'a Settings,
     pub(super) workloads: Vec<Workload<'a>>,
     pub(super) firewall_sees: FirewallView,
+    /// Whether the firewall sees the sidecars only because the wanted rules cannot be written.
+    pub(super) is_degraded: bool,
     /// The application's port for each public listener. It outlasts `workloads` while the machine is being disabled, because
     /// other machines still call the sidecars then.
     pub(super) application_ports: BTreeMap<u16, u16>,

@@ -94,6 +94,22 @@ fn a_service_in_its_own_namespace() {
 }
 
 #[test]
+fn degraded_rules_reject_callers_that_the_firewall_cannot_judge() {
+    let state = machine(r#"firewall_sees = "sidecars""#, vec![sidecar("shop", 1, 80)]);
+    let slices = BTreeMap::new();
+    let mut rules = state.rules(None, Some(8500), &slices);
+    let has_rule = |script: Script, action: &str| {
+        let rule = format!("tcp dport 80 tcp flags & (syn | ack) == syn {action}");
+        script.to_string().lines().any(|line| line.trim() == rule)
+    };
+    assert!(has_rule(rules.script(), "dnat to :21001"));
+
+    rules.is_degraded = true;
+    assert!(has_rule(rules.script(), "dnat to :80"));
+    assert!(has_rule(rules.script(), "reject with tcp reset"));
+}
+
+#[test]
 fn a_machine_of_version_0_3_keeps_its_view_until_root_changes_it() {
     let new = machine("", vec![sidecar("shop", 1, 80)]);
     let mut saved = serde_json::to_value(&new).unwrap();
