@@ -1,5 +1,7 @@
 //! `/v1/agent/service(s)`: the service instances of this agent.
 
+use std::sync::Arc;
+
 use http::header::HeaderName;
 use serde_json::Value;
 use weft_mesh::restrictions;
@@ -114,7 +116,7 @@ pub(crate) async fn patch_service(call: ApiCall) -> ApiResult {
     register(&call, definition, false, Some(&service)).await
 }
 
-async fn writable_service(call: &ApiCall, id: &ServiceId) -> Result<Service, ApiError> {
+async fn writable_service(call: &ApiCall, id: &ServiceId) -> Result<Arc<Service>, ApiError> {
     let service = local::existing_service(call, id).await?.value;
     call.require_now(&service.permission(AccessLevel::Write))?;
     Ok(service)
