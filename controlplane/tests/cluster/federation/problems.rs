@@ -48,6 +48,9 @@ async fn errors_and_limits_reach_the_caller_over_every_hop() {
     .await;
     assert_eq!(send(primary, ROOT, "GET /v1/catalog/service/late", &Value::Null).await.json(), json!([]));
 
+    reload(&cluster, "limits {}").await;
+    until_answer(primary, "GET /v1/catalog/service/late", |reply| reply.text().contains("late")).await;
+
     // A token has one budget, whichever way its requests take.
     reload(&cluster, r#"limits { request_limits { mode = "enforcing"  token_write_rate = 0.001 } }"#).await;
     let flooding = flooding["SecretID"].as_str().unwrap();
@@ -58,7 +61,6 @@ async fn errors_and_limits_reach_the_caller_over_every_hop() {
         assert!(reply.header("retry-after").unwrap().parse::<u32>().unwrap() > 100);
     }
     assert_eq!(send(&agent, ROOT, "PUT /v1/kv/b", &json!(1)).await.status, 200);
-    until_answer(primary, "GET /v1/catalog/service/late", |reply| reply.text().contains("late")).await;
 
     cluster.servers[1].kill();
     let outage = problem(&send(&agent, ROOT, "GET /v1/kv/a?dc=dc2", &Value::Null).await);
