@@ -60,9 +60,9 @@ fn check(document: &Value, schema: &Value, value: &Value, place: &str, list: &mu
                     inner.is_empty()
                 })
             }),
-            "type" => match argument {
-                Value::Array(types) => types.iter().any(|wanted| is_type(value, wanted)),
-                wanted => is_type(value, wanted),
+            "type" => match argument.as_array() {
+                Some(types) => types.iter().any(|wanted| is_type(value, wanted)),
+                None => is_type(value, argument),
             },
             "enum" => argument.as_array().is_some_and(|known| known.contains(value)),
             "minimum" => value.as_f64().is_none_or(|number| argument.as_f64().is_some_and(|least| number >= least)),
@@ -85,10 +85,10 @@ fn check(document: &Value, schema: &Value, value: &Value, place: &str, list: &mu
                 for (name, found) in
                     value.as_object().into_iter().flatten().filter(|(name, _)| known.get(name).is_none())
                 {
-                    match argument {
-                        Value::Bool(true) => {}
-                        Value::Bool(false) => list.push(format!("{place}.{name} is not documented")),
-                        inner => check(document, inner, found, &format!("{place}.{name}"), list),
+                    match argument.as_bool() {
+                        Some(true) => {}
+                        Some(false) => list.push(format!("{place}.{name} is not documented")),
+                        None => check(document, argument, found, &format!("{place}.{name}"), list),
                     }
                 }
                 true
