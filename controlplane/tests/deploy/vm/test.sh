@@ -45,6 +45,8 @@ is_admitted() { prints "^$1\$" call_from "$1"; }
 is_refused() { fails call_from "$1" 2>/dev/null; }
 firewall_holds() { is_admitted 10.80.0.5 && is_admitted fd80::5 && is_refused 10.80.0.9 && is_refused fd80::9; }
 as_worker() { guest "systemd-run --quiet --wait --pipe --collect --uid worker --slice worker.slice $1"; }
+# `weft verify` probes as a slice only while a process runs in it.
+keep_worker_running() { guest 'systemd-run --quiet --uid worker --slice worker.slice sleep infinity'; }
 calls_outside() { as_worker 'curl -sf -m 20 -o /dev/null 10.80.0.77'; }
 mesh_works() {
     prints '^10.80.0.1$' curl -sS -m 20 127.0.0.1:5000 && as_worker 'curl -sSf -m 20 -o /dev/null db.virtual.consul'
@@ -177,6 +179,7 @@ verify_finds_a_way_around_the_sidecar() {
     set_mode strict
     until_ok is_refused 10.80.0.5
     is_refused fd80::5
+    keep_worker_running
     until_ok weft verify
 
     guest 'systemctl stop weft-transparent && nft delete table inet weft_machine && systemctl start weft-proxies'
@@ -237,6 +240,7 @@ a_boot_without_a_module_and_ipv6_keeps_the_service_closed() {
 
     restore_module
     is_in_mesh
+    keep_worker_running
     until_ok weft verify
 }
 
