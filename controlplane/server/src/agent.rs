@@ -1,6 +1,7 @@
 //! The process of `weft agent`: logging, the async runtime, signals and the exit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -13,6 +14,10 @@ use crate::app::Agent;
 use crate::log::{self, Logging};
 use crate::pid_file::PidFile;
 use crate::{banner, systemd};
+
+/// How long an idle thread of the blocking pool lives. A burst of long work adds threads, and each keeps about 1 MiB in its
+/// own heap. With tokio's default of ten seconds, a busy server would keep all threads of its largest burst.
+const IDLE_THREAD_LIFETIME: Duration = Duration::from_millis(100);
 
 /// Runs an agent until a signal stops it. The agent has its own runtime; if this is called within another runtime, it
 /// blocks that one's thread.
@@ -30,7 +35,8 @@ pub fn run(config: Config) -> anyhow::Result<()> {
     }
 
     let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().thread_keep_alive(IDLE_THREAD_LIFETIME).enable_all().build()?;
         runtime.block_on(serve(config, log))
     })?;
     // The panic hook has already reported the panic.
