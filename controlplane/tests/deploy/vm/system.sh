@@ -13,6 +13,9 @@ esac
 packages=systemd,systemd-sysv,udev,kmod,dbus,adduser,ca-certificates,netbase,iproute2,nftables,firewalld,python3,curl,dropbear-bin
 system=$WEFT_CACHE/vm-$suite-$kernel_suite-$(cksum <<<$packages | cut -d ' ' -f 1)
 
+# Prints the Debian mirror that this machine uses.
+own_mirror() { apt-get indextargets --format "\$(REPO_URI)" 'Label: Debian' | sed -n 1p; }
+
 build() {
     work=$(mktemp -d "$system.XXXXXX")
     trap 'rm -rf --one-file-system "$work"' EXIT
@@ -20,7 +23,7 @@ build() {
 
     # The kernel is only unpacked. It has NVMe and ext4 built in, so it needs no initrd.
     mmdebstrap --quiet --variant=extract --architectures=amd64 --include=linux-image-cloud-amd64,nftables \
-        "$kernel_suite" "$work/kernel" "${DEBIAN_MIRROR:-http://deb.debian.org/debian}"
+        "$kernel_suite" "$work/kernel" "${DEBIAN_MIRROR:-$(own_mirror)}"
     local modules
     modules=$(find "$work/kernel" -type d -path '*/lib/modules/*' -prune)
     mkdir -p "$work/root/usr/lib/modules"
