@@ -2,6 +2,8 @@
 
 use futures::future::join_all;
 use serde_json::{Value, json};
+use weft_model::Command;
+use weft_model::feature::LEVEL;
 
 use crate::support::Agent;
 
@@ -19,4 +21,24 @@ async fn concurrent_patches_keep_each_other_and_a_registration() {
 
     tokio::join!(register(81), patch(9));
     assert_eq!(read().await["Port"], 81);
+}
+
+#[tokio::test]
+async fn a_patch_keeps_a_concurrent_write_to_the_catalog() {
+    let agent = Agent::start().await;
+    agent.store.propose(Command::Level(LEVEL)).await.unwrap();
+    let read = async |path: &str| serde_json::from_str::<Value>(&agent.get(path).await.text).unwrap();
+    agent.done("/v1/agent/service/register", json!({"Name": "web", "Port": 80, "Meta": {"a": "1"}})).await;
+    let node = read("/v1/catalog/service/web").await[0]["Node"].clone();
+    let patch = || agent.put("/v1/agent/service/patch/web", json!({"Set": [["/Meta/b", "1"]]}));
+
+    let service = json!({"Service": "web", "Port": 81, "Meta": {"a": "1"}});
+    let write = agent.put("/v1/catalog/register", json!({"Node": node, "SkipNodeUpdate": true, "Service": service}));
+    tokio::join!(write, patch());
+    let web = read("/v1/agent/service/web").await;
+    assert_eq!(web["Port"], 81);
+    assert_eq!(web["Meta"]["b"], "1");
+
+    tokio::join!(agent.put("/v1/catalog/deregister", json!({"Node": node, "ServiceID": "web"})), patch());
+    assert_eq!(read("/v1/catalog/service/web").await, json!([]));
 }

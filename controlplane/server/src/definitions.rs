@@ -12,10 +12,11 @@ use weft_host::TransparentSidecars;
 use weft_mesh::{Mesh, Scope, Written, review, review_on_client};
 use weft_model::catalog::{Node, Service};
 use weft_model::command::Target;
+use weft_model::feature::REGISTRATION_CAS;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace;
 use weft_model::registration::{CheckBody, Registration, ServiceDefinition, ServiceRegistration};
-use weft_model::{CheckId, Command, ErrorCode, ServiceId};
+use weft_model::{ApplyError, CheckId, Command, ErrorCode, ServiceId};
 use weft_raft::disk::is_no_space;
 use weft_settings::{Config, Definitions};
 use weft_state::{ProposeError, StateView, Store};
@@ -139,21 +140,31 @@ pub(crate) fn of_valid_check(definition: &CheckBody, node: &Node, store: &Store)
 async fn update_other_sidecars(common: &Common, node: &Node) -> anyhow::Result<()> {
     let stored = StateView::new(&common.store.current()).node_services(&node.name);
     for stored in stored.iter().filter(|stored| stored.value.proxy.is_some()) {
-        let services = vec![ServiceRegistration { service: Service::clone(&stored.value), ..Default::default() }];
-        let former = Registration {
-            node: node.clone(),
-            skip_node_update: true,
-            keep_status: true,
-            services,
-            checks: Vec::new(),
-        };
-        let mut registration = former.clone();
-        common.transparent_sidecars.apply(&StateView::new(&common.store.current()), &mut registration);
-        if registration != former {
-            common.store.propose(Command::Register(Box::new(registration))).await?;
+        while let Some(update) = sidecar_update(common, node, &stored.value.id) {
+            match common.store.propose(Command::Register(Box::new(update))).await {
+                Ok(_) => break,
+                Err(ProposeError::Refused(ApplyError::Stale)) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
     }
     Ok(())
+}
+
+/// The registration that brings a stored sidecar in line with `transparent_sidecars`; `None` if it needs none.
+fn sidecar_update(common: &Common, node: &Node, id: &ServiceId) -> Option<Registration> {
+    let state = common.store.current();
+    let view = StateView::new(&state);
+    let stored = view.own_service(&node.name, id)?;
+
+    let cas = (state.level() >= REGISTRATION_CAS).then_some(stored.modify_index);
+    let services = vec![ServiceRegistration { service: Service::clone(&stored.value), cas, ..Default::default() }];
+    let former =
+        Registration { node: node.clone(), skip_node_update: true, keep_status: true, services, checks: Vec::new() };
+
+    let mut registration = former.clone();
+    common.transparent_sidecars.apply(&view, &mut registration);
+    (registration != former).then_some(registration)
 }
 
 /// Registers a client agent's definitions when it starts. Returns false if its disk has no space for their changes.

@@ -1,13 +1,12 @@
 //! `/v1/agent/service(s)`: the service instances of this agent.
 
-use std::sync::Arc;
-
 use http::header::HeaderName;
 use serde_json::Value;
 use weft_mesh::restrictions;
 use weft_model::acl::AccessLevel;
-use weft_model::catalog::Service;
+use weft_model::catalog::{Indexed, Service};
 use weft_model::command::Target;
+use weft_model::feature::REGISTRATION_CAS;
 use weft_model::registration::{CheckBody, ServiceDefinition};
 use weft_model::{Command, ErrorCode, NodeName, ServiceId};
 use weft_policy::patch::Patch;
@@ -23,6 +22,9 @@ use crate::wire::service::{AgentServices, HashedService, agent_service_value};
 use crate::{access, blocking, options};
 
 const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
+
+/// How often a patch starts again after another write of its instance.
+const PATCH_RETRIES: usize = 16;
 
 /// Lists all service instances of this agent by ID.
 pub(crate) fn services(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
@@ -96,7 +98,19 @@ pub(crate) async fn patch_service(call: ApiCall) -> ApiResult {
     // Only a caller with the permission may make others wait.
     writable_service(&call, &id).await?;
     let _alone = call.host.agent.patch_locks.of(&id).write().await;
-    let service = writable_service(&call, &id).await?;
+
+    for _ in 0..PATCH_RETRIES {
+        match try_patch(&call, &id).await {
+            Err(error) if error.kind == ErrorCode::StaleIndex => {}
+            result => return result,
+        }
+    }
+    try_patch(&call, &id).await
+}
+
+async fn try_patch(call: &ApiCall, id: &ServiceId) -> ApiResult {
+    let stored = writable_service(call, id).await?;
+    let service = &stored.value;
 
     let refuse = |why: String| ApiError::bad_request(format!("The service is not changed: {why}"));
     if let Some(node) = call.query.get("node").map(NodeName::from).filter(|node| node != call.own_node()) {
@@ -105,7 +119,7 @@ pub(crate) async fn patch_service(call: ApiCall) -> ApiResult {
 
     let patch: Patch =
         weft_codec::json::from_value(&call.json("Request decode failed")?).map_err(|why| refuse(why.to_string()))?;
-    let document = agent_service_value(&service).unwrap_or_default();
+    let document = agent_service_value(service).unwrap_or_default();
     let mut document =
         patch.apply(&document, &["ID", "Service", "Name", "Namespace"]).map_err(|error| refuse(error.to_string()))?;
 
@@ -113,12 +127,12 @@ pub(crate) async fn patch_service(call: ApiCall) -> ApiResult {
     document["Name"] = document.as_object_mut().and_then(|fields| fields.shift_remove("Service")).into();
     let mut definition: ServiceDefinition = ApiCall { body: document.to_string().into(), ..call.clone() }.decode()?;
     definition.namespace.clone_from(&service.namespace);
-    register(&call, definition, false, Some(&service)).await
+    register(call, definition, false, Some(&stored)).await
 }
 
-async fn writable_service(call: &ApiCall, id: &ServiceId) -> Result<Arc<Service>, ApiError> {
-    let service = local::existing_service(call, id).await?.value;
-    call.require_now(&service.permission(AccessLevel::Write))?;
+async fn writable_service(call: &ApiCall, id: &ServiceId) -> Result<Indexed<Service>, ApiError> {
+    let service = local::existing_service(call, id).await?;
+    call.require_now(&service.value.permission(AccessLevel::Write))?;
     Ok(service)
 }
 
@@ -128,7 +142,7 @@ async fn register(
     call: &ApiCall,
     definition: ServiceDefinition,
     replace_checks: bool,
-    patched: Option<&Service>,
+    patched: Option<&Indexed<Service>>,
 ) -> ApiResult {
     refuse_scripts(call, &definition)?;
     if definition.name == local::SERVERS || definition.id == local::SERVERS {
@@ -151,7 +165,10 @@ async fn register(
     if let Some(former) = patched
         && let Some(new) = registration.services.first_mut()
     {
-        new.service.sidecar_of.clone_from(&former.sidecar_of);
+        new.service.sidecar_of.clone_from(&former.value.sidecar_of);
+        if call.host.store.current().level() >= REGISTRATION_CAS {
+            new.cas = Some(former.modify_index);
+        }
     }
 
     authorize::own_service(call, &registration).await?;

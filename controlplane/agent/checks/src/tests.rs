@@ -58,6 +58,7 @@ impl Rig {
                 service: Service { id: service.into(), name: service.into(), kind, ..Service::default() },
                 replace_checks: true,
                 port_range: None,
+                cas: None,
             }],
             checks,
             keep_status: true,

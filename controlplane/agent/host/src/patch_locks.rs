@@ -1,4 +1,5 @@
 //! A patch reads an instance and registers it again. These locks keep the agent's other requests from writing in between.
+//! Any other write, such as a reload, makes the patch start again (`ServiceRegistration::cas`).
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;

@@ -164,6 +164,9 @@ pub const SINGLE_SIGN_ON: u32 = VERSION_0_4;
 /// The feature level from which groups of machines share a join token, and a joined machine can get further services.
 pub const MACHINE_GROUPS: u32 = VERSION_0_4;
 
+/// The feature level from which a registration can require that its instance has not changed.
+pub const REGISTRATION_CAS: u32 = VERSION_0_4;
+
 /// The feature level from which the state records backups.
 pub const BACKUPS: u32 = VERSION_0_4;
 
@@ -336,6 +339,14 @@ pub const FEATURES: &[Feature] = &[
                 || copies(command, |row| {
                     matches!(row, Row::Revocation(..) | Row::RevokedThrough(_) | Row::HistoryFloor(_))
                 })
+        },
+    },
+    Feature {
+        level: REGISTRATION_CAS,
+        name: "atomic patches of service instances",
+        is_written_by: |command| {
+            let Command::Register(registration) = command else { return false };
+            registration.services.iter().any(|instance| instance.cas.is_some())
         },
     },
     Feature {

@@ -32,14 +32,16 @@ impl PendingTags {
     /// Records a registration that was applied at `index` to the state `before`. Returns whether it made tags pending.
     pub(super) fn record(&mut self, registration: &Registration, before: &StateView<'_>, index: u64) -> bool {
         let mut has_pending = false;
-        for ServiceRegistration { service, .. } in &registration.services {
+        for ServiceRegistration { service, cas, .. } in &registration.services {
             let previous = before.service(&registration.node.name, &service.id);
             let is_repeated = previous
                 .is_some_and(|previous| previous.value.enable_tag_override && previous.value.tags == service.tags);
             // A starting agent registers its files again, which must not undo what others wrote while it was down.
             let is_restored = is_repeated && !self.has_sync_begun;
+            // A patch of other fields only carries the tags along, and the catalog may already have newer ones.
+            let is_carried = is_repeated && cas.is_some();
 
-            if service.enable_tag_override && !is_restored {
+            if service.enable_tag_override && !is_restored && !is_carried {
                 self.insert(service.id.clone(), index);
                 has_pending = true;
             }

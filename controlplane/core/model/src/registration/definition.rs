@@ -241,6 +241,7 @@ impl RegistrationBuilder {
             service,
             replace_checks: self.replace_checks,
             port_range,
+            cas: None,
         });
     }
 

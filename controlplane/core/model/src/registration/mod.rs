@@ -42,4 +42,8 @@ pub struct ServiceRegistration {
     /// If the service instance has no port, assign the first free one of this inclusive range. An existing instance
     /// keeps its port.
     pub port_range: Option<(u16, u16)>,
+    /// The modify index of the stored instance from which this one was derived. If that has changed or is gone, the whole
+    /// registration is refused as stale.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cas: Option<u64>,
 }

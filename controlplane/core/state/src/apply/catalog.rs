@@ -29,6 +29,13 @@ impl Txn {
         let name = &self.stored_node_name(&node.name);
         let mut ports = Vec::new();
         for instance in &registration.services {
+            if let Some(expected) = instance.cas {
+                let stored = self.state.services.get(&(name.clone(), instance.service.id.clone()));
+                if stored.is_none_or(|stored| stored.modify_index != expected) {
+                    return Err(ApplyError::Stale);
+                }
+            }
+
             let service = self.with_port(name, instance)?;
             self.state.check_namespace(&service).map_err(ApplyError::Refused)?;
             ports.push((service.id.clone(), service.port));

@@ -55,7 +55,7 @@ pub(crate) fn sidecars(calls: impl IntoIterator<Item = (String, String)>) -> Com
             proxy: Some(proxy.into()),
             ..Service::default()
         };
-        ServiceRegistration { service, port_range: None, replace_checks: false }
+        ServiceRegistration { service, port_range: None, cas: None, replace_checks: false }
     };
     let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
     Command::Register(Box::new(Registration {

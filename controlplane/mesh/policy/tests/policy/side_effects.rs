@@ -24,7 +24,7 @@ pub(crate) fn instance(name: &str, kind: ServiceKind) -> Command {
     let service = Service { kind, id: name.into(), name: name.into(), port: 8000, ..Service::default() };
     Command::Register(Box::new(Registration {
         node: Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() },
-        services: vec![ServiceRegistration { service, port_range: None, replace_checks: false }],
+        services: vec![ServiceRegistration { service, port_range: None, cas: None, replace_checks: false }],
         ..Registration::default()
     }))
 }

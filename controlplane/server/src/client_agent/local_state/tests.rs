@@ -85,6 +85,22 @@ async fn a_late_adoption_does_not_undo_a_registration() {
 }
 
 #[tokio::test]
+async fn a_patch_overrides_the_tags_of_the_catalog_only_if_it_changes_them() {
+    for (patched, expected) in [("replica", "theirs"), ("primary", "primary")] {
+        let local = synced().await;
+        let stored = StateView::new(&local.store.current()).service(&node().name, &"pg".into()).unwrap();
+        let service = Service { port: 1, ..tagged(patched) };
+        let services = vec![ServiceRegistration { service, cas: Some(stored.modify_index), ..Default::default() }];
+        let patch = Command::Register(Box::new(Registration { node: node(), services, ..Registration::default() }));
+        local.store.propose(patch.clone()).await.unwrap();
+        local.adopt_tags(vec![tagged("theirs")]).await;
+
+        local.store.propose(patch).await.expect_err("the instance has changed");
+        assert_eq!(*local.read().await.unwrap().services["pg"], Service { port: 1, ..tagged(expected) });
+    }
+}
+
+#[tokio::test]
 async fn a_late_adoption_does_not_undo_a_deregistration() {
     let local = synced().await;
     local.store.propose(Command::Deregister { node: node().name, target: Target::Service("pg".into()) }).await.unwrap();

@@ -211,7 +211,12 @@ fn service((id, name, proxy, replace_checks, ranged, tag): &Draw) -> ServiceRegi
         proxy: proxy.then(|| Proxy { destination_service_name: (*name).into(), ..Proxy::default() }.into()),
         ..Service::default()
     };
-    ServiceRegistration { service, replace_checks: *replace_checks, port_range: ranged.then_some((21000, 21001)) }
+    ServiceRegistration {
+        service,
+        replace_checks: *replace_checks,
+        port_range: ranged.then_some((21000, 21001)),
+        cas: None,
+    }
 }
 
 pub(crate) fn check_of(node: &str, id: &str, service: &str, status: CheckStatus) -> Check {
