@@ -12,6 +12,7 @@ use weft_model::acl::{
     is_name_in_group,
 };
 use weft_model::health::{CheckStatus, SERF_HEALTH};
+use weft_model::revocation::{Closes, RevokedHolder};
 use weft_model::secret::Secret;
 use weft_model::{GoDuration, NodeName, rfc3339};
 use weft_state::{State, StateView, secret_hash};
@@ -185,7 +186,11 @@ pub(crate) async fn revoke(call: ApiCall) -> ApiResult {
 
     let state = call.caught_up().await?;
     let exists = StateView::new(&state).group_tokens().contains_key(&id);
-    if !exists && joined_with(&state, id).is_empty() {
+    let has_used_it = |row: &RevokedHolder| row.group_token == Some(id);
+    if !exists
+        && joined_with(&state, id).is_empty()
+        && state.revocations_raised_to(Closes::All, &has_used_it).is_empty()
+    {
         return Err(unknown());
     }
     let closes = revocation::wanted(&call, &state)?;
@@ -199,13 +204,14 @@ pub(crate) async fn revoke(call: ApiCall) -> ApiResult {
             nodes.push(node.to_string());
             remove_joined(&call, &state, node, closes).await?;
         }
+        revocation::close_kept(&call, closes, has_used_it).await?;
     }
     Ok(Answer::json(ChangedMachines { nodes }))
 }
 
 fn joined_with(state: &State, token: Uuid) -> Vec<NodeName> {
     let machines = StateView::new(state).machines().iter();
-    let joined = machines.filter(|(_, machine)| machine.member.as_ref().is_some_and(|member| member.token == token));
+    let joined = machines.filter(|(_, machine)| machine.group_token() == Some(token));
     joined.map(|(node, _)| node.clone()).collect()
 }
 

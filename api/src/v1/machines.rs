@@ -7,8 +7,8 @@ use http::StatusCode;
 use uuid::Uuid;
 use weft_mesh::Notice;
 use weft_model::acl::{
-    Grantee, MACHINE_NAME_MAX, MACHINE_SERVICES_MAX, MachineGrant, MachineOp, MachineServices, combine_services,
-    is_identity_name,
+    Grantee, MACHINE_NAME_MAX, MACHINE_SERVICES_MAX, Machine, MachineGrant, MachineOp, MachineServices,
+    combine_services, is_identity_name,
 };
 use weft_model::catalog::ServiceKind;
 use weft_model::command::Target;
@@ -148,30 +148,36 @@ pub(super) fn require_acls(call: &ApiCall) -> Result<(), ApiError> {
 pub(crate) async fn remove(call: ApiCall) -> ApiResult {
     let node = NodeName::from(call.path_name("Missing node name")?);
     let state = call.caught_up().await?;
-    let has_joined = StateView::new(&state).machines().contains_key(&node);
-    if !has_joined && !StateView::new(&state).machine_grants().contains_key(&node) {
+    let machine = StateView::new(&state).machines().get(&node);
+    let is_invited = StateView::new(&state).machine_grants().contains_key(&node);
+    let is_listed = machine.is_some() || is_invited;
+    if !is_listed && state.revocations_raised_to(Closes::All, &|row| row.is_of_machine(&node)).is_empty() {
         return Err(ApiError::not_found(format!("No machine has the name {node}: see `weft machine list`")));
     }
 
     let closes = revocation::wanted(&call, &state)?;
-    if !has_joined {
-        revocation::delete(&call, Deletion::Machine(node), None).await?;
-        return Ok(Answer::json(true));
+    if machine.is_some() {
+        remove_joined(&call, &state, node.clone(), closes).await?;
+    } else if is_invited {
+        revocation::delete(&call, Deletion::Machine(node.clone()), None).await?;
     }
 
-    if let Some(member) = StateView::new(&state).machines().get(&node).and_then(|machine| machine.member.as_ref())
-        && StateView::new(&state)
-            .group_tokens()
-            .get(&member.token)
-            .is_some_and(|token| !token.has_expired(weft_host::now()))
+    // This comes last, so that it also covers a machine that has left during the request.
+    let closed = revocation::close_kept(&call, closes, |row| row.is_of_machine(&node)).await?;
+    if !is_listed && closed.is_empty() {
+        return Err(ApiError::not_found(format!(
+            "No machine has the name {node} any more, and its certificates are revoked. To end its open connections at \
+             Envoy too, add --close-streams"
+        )));
+    }
+
+    let group_token = machine.and_then(Machine::group_token).or_else(|| closed.iter().find_map(|row| row.group_token));
+    if let Some(id) = group_token
+        && StateView::new(&state).group_tokens().get(&id).is_some_and(|token| !token.has_expired(weft_host::now()))
     {
-        let reason = format!(
-            "whoever controls it can join as a new machine until you run `weft machine revoke {}`",
-            member.token
-        );
+        let reason = format!("whoever controls it can join as a new machine until you run `weft machine revoke {id}`");
         call.notices.note(Notice::new(format!("machine {node}").as_str(), reason));
     }
-    remove_joined(&call, &state, node, closes).await?;
     Ok(Answer::json(true))
 }
 

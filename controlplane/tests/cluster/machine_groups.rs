@@ -4,6 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use weft_jwt::Signer;
 use weft_settings::MachineToken;
 use weft_testkit::{Backend, ProxyKind, SECOND, Server, Setup, free_port, serve, tcp, until_ok};
@@ -56,6 +57,45 @@ async fn a_group_has_a_limit_and_its_token_can_be_revoked() {
     ] {
         let error = dc.weft(&format!("machine {line}")).await.unwrap_err();
         assert!(error.contains(reason), "{line}: {error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_connections_of_a_machine_that_has_left_can_be_closed() {
+    let dc = Datacenter::start().await;
+    let echo = serve(|mut stream| async move {
+        let (mut reader, mut writer) = stream.split();
+        drop(tokio::io::copy(&mut reader, &mut writer).await);
+    });
+    let db = json!([{"name": "db", "port": echo.await, "connect": {"sidecar_service": {"port": free_port()}}}]);
+    let database = dc.join(dc.machine(2, "db-1", &dc.token("db-1 --service db").await, db)).await;
+    let _db = dc.sidecar(ProxyKind::Envoy, &database, "db").await;
+    dc.weft("intention create web db").await.unwrap();
+
+    let token = dc.weft("machine token --group web --service web --ephemeral").await.unwrap();
+    let id = MachineToken::decode(&token).unwrap().group.unwrap().id;
+    for (number, removal) in [(3, "remove web-3".to_owned()), (4, format!("revoke {id} --remove-machines"))] {
+        let node = format!("web-{number}");
+        let port = free_port();
+        let proxy = json!({"upstreams": [{"destination_name": "db", "local_bind_port": port}]});
+        let web =
+            json!([{"name": "web", "port": 1, "connect": {"sidecar_service": {"port": free_port(), "proxy": proxy}}}]);
+        let agent = dc.join(dc.machine(number, &node, &token, web)).await;
+        let web = dc.sidecar(ProxyKind::Envoy, &agent, "web").await;
+        let (mut held, _) = until_ok("web reaches db", 20 * SECOND, async || {
+            let mut stream = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string())?;
+            if echoes(&mut stream).await { Ok(stream) } else { Err("closed".to_owned()) }
+        })
+        .await;
+
+        agent.signal("INT");
+        dc.until("/v1/weft/machines", |machines| machines[1].is_null()).await;
+        assert!(dc.weft(&format!("machine remove {node}")).await.unwrap_err().contains("add --close-streams"));
+        assert!(echoes(&mut held).await);
+
+        dc.weft(&format!("machine {removal} --close-streams")).await.unwrap();
+        let ended = tokio::time::timeout(60 * SECOND, held.read_u8()).await;
+        assert!(matches!(ended, Ok(Err(_))), "{removal}: {ended:?}\n{}", web.log());
     }
 }
 
@@ -149,6 +189,10 @@ async fn a_machine_that_has_stayed_away_returns_with_its_running_proxies() {
 
     agent.signal("CONT");
     calls_work(true).await;
+}
+
+async fn echoes(stream: &mut TcpStream) -> bool {
+    stream.write_u8(0).await.is_ok() && stream.read_u8().await.is_ok()
 }
 
 async fn refused(dc: &Datacenter, setup: Setup, reason: &str) {

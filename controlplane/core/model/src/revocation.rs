@@ -84,9 +84,18 @@ pub struct RevokedHolder {
     /// Sorted hashes of the IDs of the roots that may have signed the leaves. Empty: the row outlasts all roots.
     pub roots: Vec<u64>,
     pub closes: Closes,
+    /// The token of a group with which the holder's machine had joined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group_token: Option<Uuid>,
 }
 
 impl RevokedHolder {
+    /// Whether the holder was a token of this machine.
+    #[must_use]
+    pub fn is_of_machine(&self, node: &NodeName) -> bool {
+        self.subject.strip_prefix("machine ").is_some_and(|name| name.eq_ignore_ascii_case(node.as_str()))
+    }
+
     /// The row that revokes all that either row does.
     #[must_use]
     pub fn merged(&self, other: &Self) -> Self {
@@ -103,6 +112,7 @@ impl RevokedHolder {
             until: self.until.max(other.until),
             roots: roots.into_iter().collect(),
             closes: self.closes.max(other.closes),
+            group_token: self.group_token.max(other.group_token),
         }
     }
 

@@ -187,6 +187,22 @@ impl State {
         self.revoked_holders.rows.get(&holder).map(|row| &**row)
     }
 
+    /// The selected rows that have closed less than `closes`, changed to close that.
+    #[must_use]
+    pub fn revocations_raised_to(
+        &self,
+        closes: Closes,
+        selects: &dyn Fn(&RevokedHolder) -> bool,
+    ) -> Vec<(Holder, Arc<RevokedHolder>)> {
+        let mut raised = Vec::new();
+        for (holder, row) in &self.revoked_holders.rows {
+            if row.closes < closes && keeps_connections(row) && selects(row) {
+                raised.push((*holder, Arc::new(RevokedHolder { closes, ..RevokedHolder::clone(row) })));
+            }
+        }
+        raised
+    }
+
     /// Whether proxies refuse the certificates of a holder.
     #[must_use]
     pub fn is_revoked(&self, holder: Holder) -> bool {

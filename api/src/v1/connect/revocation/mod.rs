@@ -126,6 +126,20 @@ pub(crate) async fn delete(call: &ApiCall, deletion: Deletion, closes: Option<Cl
     Ok(())
 }
 
+/// Closes the connections that Envoy has kept for holders that are already revoked, such as an ephemeral machine that has
+/// left. Returns the rows that have changed.
+pub(crate) async fn close_kept(
+    call: &ApiCall,
+    closes: Option<Closes>,
+    selects: impl Fn(&RevokedHolder) -> bool,
+) -> Result<Vec<Arc<RevokedHolder>>, ApiError> {
+    let raised = call.host.store.current().revocations_raised_to(closes.unwrap_or_default(), &selects);
+    for rows in raised.chunks(TOKENS_MAX) {
+        call.propose(RevocationOp::Merge(rows.to_vec()).into()).await?;
+    }
+    Ok(raised.into_iter().map(|(_, row)| row).collect())
+}
+
 /// Deletes tokens that logins have created. A logout needs no permission, so this closes no connection of others, and takes
 /// no room in the limited list of older servers.
 pub(crate) async fn delete_logins(call: &ApiCall, deletion: Deletion) -> Result<(), ApiError> {

@@ -133,6 +133,12 @@ impl Machine {
         Some(&self.member.as_ref()?.group)
     }
 
+    /// The ID of the group's token with which the machine has joined.
+    #[must_use]
+    pub fn group_token(&self) -> Option<Uuid> {
+        Some(self.member.as_ref()?.token)
+    }
+
     /// How long the machine may stay away; `None` unless it is ephemeral.
     #[must_use]
     pub fn remove_after(&self) -> Option<Duration> {

@@ -58,12 +58,12 @@ impl Txn {
         closes: Closes,
         elsewhere: Option<&Issued>,
     ) {
-        let subject = match deletion {
-            Deletion::Token(_) | Deletion::AuthMethod(_) => String::new(),
-            Deletion::Machine(node) => format!("machine {node}"),
-        };
         let roots = Vec::from_iter(KnownRoots::of(before).trusted);
-        let common = RevokedHolder { subject, at: self.at, roots, closes, ..RevokedHolder::default() };
+        let mut common = RevokedHolder { at: self.at, roots, closes, ..RevokedHolder::default() };
+        if let Deletion::Machine(node) = deletion {
+            common.subject = format!("machine {node}");
+            common.group_token = before.acl.machines.get(node).and_then(Machine::group_token);
+        }
 
         for accessor in before.tokens_deleted_by(deletion) {
             let mut row = RevokedHolder { accessor: Some(accessor), ..common.clone() };
