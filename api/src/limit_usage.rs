@@ -286,6 +286,7 @@ mod tests {
             machines_max: 1,
             remove_after: None,
             removed: VecDeque::new(),
+            is_suspended: false,
         };
 
         for (ends, minute, hours) in [

@@ -47,6 +47,10 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("ChangedMachines")
         .statuses(&[404, 409])
         .about("Revoke the join token of a group"),
+    Route::act(Post, "/v1/weft/group-tokens/{id}/resume", AclWrite, FullNames, task!(machine_groups::resume))
+        .answers("Bool")
+        .statuses(&[404])
+        .about("Let the join token of a group admit machines again after a restore"),
     Route::act(Delete, "/v1/weft/failed-machines/{group}", AclWrite, FullNames, task!(machine_groups::prune))
         .answers("ChangedMachines")
         .statuses(&[404])

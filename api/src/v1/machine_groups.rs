@@ -53,6 +53,7 @@ pub(crate) fn list(_: &ApiCall, view: &StateView<'_>) -> ApiResult {
             max_machines: token.machines_max,
             expires_at: token.expires.map(rfc3339),
             expired: token.has_expired(now()),
+            suspended: token.is_suspended,
             remove_after: token.remove_after.map(|time| GoDuration(time).to_string()),
             jwt: jwt.map(|JwtAdmission { auth_method, selector, instance }| GroupJwt {
                 auth_method,
@@ -116,6 +117,7 @@ pub(crate) async fn create(call: ApiCall) -> ApiResult {
         machines_max,
         remove_after,
         removed: VecDeque::new(),
+        is_suspended: false,
     };
     call.propose(MachineOp::InviteGroup { id, token }.into()).await?;
     Ok(Answer::json(GroupTokenAnswer { id: id.to_string(), token: text }))
@@ -179,9 +181,7 @@ fn jwt_admission(call: &ApiCall, state: &State, jwt: GroupJwt) -> Result<JwtAdmi
 
 /// Revokes a token. Its machines can also be removed later, or after it has expired.
 pub(crate) async fn revoke(call: ApiCall) -> ApiResult {
-    // The message does not repeat the path, which may be the token's text by mistake.
-    let unknown = || ApiError::not_found("No group token has this ID: see `weft machine tokens`");
-    let id = Uuid::parse_str(call.path_name("Missing token ID")?).map_err(|_| unknown())?;
+    let id = token_id(&call)?;
     let removes_machines = call.flag("remove-machines")?;
 
     let state = call.caught_up().await?;
@@ -191,7 +191,7 @@ pub(crate) async fn revoke(call: ApiCall) -> ApiResult {
         && joined_with(&state, id).is_empty()
         && state.revocations_raised_to(Closes::All, &has_used_it).is_empty()
     {
-        return Err(unknown());
+        return Err(unknown_token());
     }
     let closes = revocation::wanted(&call, &state)?;
     call.propose(MachineOp::RevokeGroupToken(id).into()).await?;
@@ -207,6 +207,27 @@ pub(crate) async fn revoke(call: ApiCall) -> ApiResult {
         revocation::close_kept(&call, closes, has_used_it).await?;
     }
     Ok(Answer::json(ChangedMachines { nodes }))
+}
+
+/// Ends the suspension of a token after a restore.
+pub(crate) async fn resume(call: ApiCall) -> ApiResult {
+    let id = token_id(&call)?;
+    let state = call.caught_up().await?;
+    if !StateView::new(&state).group_tokens().contains_key(&id) {
+        return Err(unknown_token());
+    }
+
+    call.propose(MachineOp::ResumeGroupToken(id).into()).await?;
+    Ok(Answer::json(true))
+}
+
+fn token_id(call: &ApiCall) -> Result<Uuid, ApiError> {
+    Uuid::parse_str(call.path_name("Missing token ID")?).map_err(|_| unknown_token())
+}
+
+/// The message does not repeat the path, which may be the token's text by mistake.
+fn unknown_token() -> ApiError {
+    ApiError::not_found("No group token has this ID: see `weft machine tokens`")
 }
 
 fn joined_with(state: &State, token: Uuid) -> Vec<NodeName> {

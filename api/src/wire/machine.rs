@@ -135,6 +135,8 @@ pub struct GroupTokenRow {
     pub expires_at: Option<String>,
     /// Whether that time has passed. An expired token is listed for another week.
     pub expired: bool,
+    /// Whether the token comes from the snapshot of a lost cluster, and admits no machine until it is resumed.
+    pub suspended: bool,
     /// How long its machines may stay away, if they are ephemeral.
     pub remove_after: Option<String>,
     /// The JWTs that it accepts, if it has no secret.

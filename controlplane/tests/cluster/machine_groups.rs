@@ -100,6 +100,29 @@ async fn the_connections_of_a_machine_that_has_left_can_be_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rebuilt_cluster_admits_machines_once_their_token_is_resumed() {
+    let mut dc = Datacenter::start().await;
+    let token = dc.weft("machine token --group web").await.unwrap();
+    let snapshot = dc.cluster.path().join("backup.snap");
+    dc.weft(&format!("snapshot save {}", snapshot.display())).await.unwrap();
+
+    dc.server().kill();
+    fs::remove_dir_all(&dc.server().setup.data_dir).unwrap();
+    dc.server().restart();
+    dc.server().leader().await;
+    dc.weft(&format!("snapshot restore {}", snapshot.display())).await.unwrap();
+
+    let waiting = Server::start(dc.machine(2, "web-1", &token, json!([])), dc.cluster.path());
+    let resume = format!("machine resume {}", MachineToken::decode(&token).unwrap().group.unwrap().id);
+    logged(&waiting, &resume).await;
+    assert!(dc.weft("machine tokens").await.unwrap().contains("suspended"));
+    assert!(dc.weft("status").await.is_err());
+
+    dc.weft(&resume).await.unwrap();
+    waiting.leader().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_jwt_admits_one_machine_for_each_instance() {
     let dc = Datacenter::start().await;
     let platform = Signer::new("one");

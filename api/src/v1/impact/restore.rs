@@ -144,11 +144,12 @@ pub(crate) fn notes(before: &State, after: &State) -> Vec<String> {
         ));
     }
 
-    let group_tokens = StateView::new(after).group_tokens();
-    if !group_tokens.is_empty() && group_tokens != StateView::new(before).group_tokens() {
+    let tokens = StateView::new(after).group_tokens().values();
+    let suspended = tokens.filter(|token| token.is_suspended && !token.has_expired(weft_host::now())).count();
+    if suspended > 0 {
         notes.push(format!(
-            "the snapshot's {} group tokens are valid, also those that were revoked since: see `weft machine tokens`",
-            group_tokens.len()
+            "the snapshot's group tokens ({suspended}) are suspended, because they may have been revoked since. No machine \
+             joins with one until you run `weft machine resume ID`: see `weft machine tokens`"
         ));
     }
 

@@ -42,6 +42,8 @@ pub enum MachineJoinError {
     ServiceNotGranted(String),
     #[error("the group's join token is unknown, was revoked or has expired: {NEW_MACHINE_TOKEN}")]
     UnknownGroupToken,
+    #[error("a restore has suspended the group's join token: unless it was revoked, run `weft machine resume {0}`")]
+    Suspended(uuid::Uuid),
     #[error("node_name: expected {0}- followed by lowercase letters, digits, '-' or '_'")]
     NameOutsideGroup(String),
     #[error("an operator has removed this machine: to join as a new one, empty the agent's data directory")]
@@ -60,10 +62,10 @@ pub enum MachineJoinError {
 }
 
 impl MachineJoinError {
-    /// Whether the same join can succeed when another machine is gone.
+    /// Whether the same join can succeed later.
     #[must_use]
     pub const fn is_temporary(&self) -> bool {
-        matches!(self, Self::NameInUse(_) | Self::InstanceInUse(_) | Self::GroupFull { .. })
+        matches!(self, Self::Suspended(_) | Self::NameInUse(_) | Self::InstanceInUse(_) | Self::GroupFull { .. })
     }
 }
 

@@ -215,6 +215,7 @@ fn of_machine(op: &MachineOp) -> Vec<Change> {
             }
             MachineOp::InviteGroup { id, token } => Change::new("create", "group-token", &id.to_string())
                 .with(&format!("group {}, {}", token.group, names(&token.services))),
+            MachineOp::ResumeGroupToken(id) => Change::new("resume", "group-token", &id.to_string()),
             MachineOp::RevokeGroupToken(id) => Change::new("delete", "group-token", &id.to_string()),
             MachineOp::Join { request, accessor, .. } | MachineOp::JoinGroup(GroupJoin { request, accessor, .. }) => {
                 Change::new("create", "token", &accessor.to_string()).on(&request.node)

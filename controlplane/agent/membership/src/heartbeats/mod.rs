@@ -76,7 +76,7 @@ async fn retire_absent(absences: &mut Absences, now: Duration, last_seen: &LastS
     let tokens = StateView::new(&state).group_tokens();
     let can_rejoin = |machine: &Machine| {
         let token = machine.member.as_ref().and_then(|member| tokens.get(&member.token));
-        token.is_some_and(|token| !token.has_expired(weft_host::now()))
+        token.is_some_and(|token| !token.is_suspended && !token.has_expired(weft_host::now()))
     };
 
     let held_before = absences.held;

@@ -53,6 +53,19 @@ pub(crate) struct Revoke {
     http: HttpFlags,
 }
 
+/// Let the join token of a group admit machines again after a restore
+///
+/// A cluster that is rebuilt from a snapshot suspends these tokens, because it cannot know which ones you have revoked since.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  weft machine resume 59f86a9b-d3b6-166c-32a0-be4ab2f94caa")]
+pub(crate) struct Resume {
+    /// ID of the token, from "weft machine tokens"
+    #[arg(value_name = "ID")]
+    id: uuid::Uuid,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
 /// Remove the failed ephemeral machines of a group now
 ///
 /// The servers keep machines for three days if they fall silent together or their token is no longer valid, because they
@@ -110,6 +123,14 @@ impl Revoke {
     }
 }
 
+impl Resume {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        client.post(format!("{GROUP_TOKENS}/{}/resume", self.id)).send().await.context("Error resuming the token")?;
+        output::finish("Resumed the token. Waiting machines join by themselves.")
+    }
+}
+
 impl Prune {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
@@ -128,6 +149,7 @@ pub(super) async fn list(query: &QueryFlags, env: &Env) -> CommandResult {
 fn row(token: &GroupTokenRow) -> [String; 7] {
     let expires = match &token.expires_at {
         Some(_) if token.expired => "expired".to_owned(),
+        _ if token.suspended => "suspended: resume or revoke it".to_owned(),
         Some(time) => output::time(time),
         None => "never".to_owned(),
     };

@@ -28,6 +28,7 @@ pub(crate) enum Machine {
     #[command(after_help = "Examples:\n  weft machine tokens")]
     Tokens(QueryFlags),
     Revoke(group::Revoke),
+    Resume(group::Resume),
     Prune(group::Prune),
 }
 
@@ -109,6 +110,7 @@ impl Machine {
             Self::Grant(grant) => grant.run(env).await,
             Self::Tokens(query) => group::list(query, env).await,
             Self::Revoke(revoke) => revoke.run(env).await,
+            Self::Resume(resume) => resume.run(env).await,
             Self::Prune(prune) => prune.run(env).await,
             Self::List(query) => {
                 query.print(env, MACHINES, "Error listing machines", |rows: &Vec<_>| table(rows)).await

@@ -91,6 +91,10 @@ async fn read(connection: &Connection) -> Result<Report, Failure> {
     if report.parts.iter().any(|part| matches!(part.name, "Datacenter" | "Peers")) {
         report.read("Lag", client.get("/v1/weft/links"), operations::lag).await;
     }
+    // Few tokens may read ACLs, and without this line the report still covers the whole mesh.
+    if let Ok(tokens) = client.get("/v1/weft/group-tokens").read::<Vec<_>>().await {
+        report.parts.extend(operations::groups(&tokens));
+    }
     report.read("Backups", client.get("/v1/weft/backups"), operations::backups).await;
     report.add("Limits", limits::read(client).await, operations::limits);
 

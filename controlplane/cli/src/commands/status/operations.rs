@@ -1,9 +1,10 @@
-//! Judges what fails no call yet: the lag of copies, the age of backups, and limits. No IO.
+//! Judges what fails no call yet: the lag of copies, the age of backups, join tokens, and limits. No IO.
 
 use weft_api::wire::backups::{Backups, JobRow};
 use weft_api::wire::datacenters::DatacenterRole;
 use weft_api::wire::limits::LimitsAnswer;
 use weft_api::wire::links::Links;
+use weft_api::wire::machine::GroupTokenRow;
 use weft_api::wire::peering::PeeringState;
 use weft_host::limits::LimitRow;
 use weft_model::GoDuration;
@@ -62,6 +63,19 @@ pub(super) fn backups(backups: &Backups) -> Option<Part> {
         return Some(Part::new(State::Note, summary).then("weft snapshot agent --help"));
     }
     Some(Part::new(State::Well, summary?))
+}
+
+/// A line if a restore has suspended the join tokens of groups.
+pub(super) fn groups(tokens: &[GroupTokenRow]) -> Option<Part> {
+    let suspended = tokens.iter().filter(|token| token.suspended && !token.expired);
+    let mut groups = Vec::from_iter(suspended.map(|token| token.group.clone()));
+    groups.dedup();
+    if groups.is_empty() {
+        return None;
+    }
+
+    let summary = format!("a restore has suspended join tokens of {}", abbreviated(&groups));
+    Some(Part { name: "Groups", ..Part::new(State::Failing, summary).then("weft machine tokens") })
 }
 
 /// A line if a limit is nearly reached.

@@ -86,6 +86,8 @@ pub enum MachineOp {
     Grant { to: Grantee, services: MachineServices },
     /// Removes an ephemeral machine with its node, and revokes its certificates, if its agent still has this token.
     Retire { node: NodeName, agent_token: Uuid },
+    /// Lets a suspended token of a group admit machines again.
+    ResumeGroupToken(Uuid),
 }
 
 /// Who gets further services.
@@ -103,6 +105,7 @@ impl MachineOp {
             Self::Invite { .. } | Self::Join { .. } | Self::IssueTokens { .. } | Self::Remove(_) => feature::MACHINES,
             Self::InviteGroup { .. }
             | Self::RevokeGroupToken(_)
+            | Self::ResumeGroupToken(_)
             | Self::JoinGroup(_)
             | Self::Grant { .. }
             | Self::Retire { .. } => feature::MACHINE_GROUPS,

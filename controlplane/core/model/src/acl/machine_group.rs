@@ -27,6 +27,10 @@ pub struct GroupToken {
     pub remove_after: Option<Duration>,
     /// The hashes of the CAs of the last machines that an operator has removed. Their agents would join again.
     pub removed: VecDeque<SecretHash>,
+    /// The token comes from the snapshot of a lost cluster, which may have revoked it later. It admits no machine until an
+    /// operator resumes it.
+    #[serde(default)]
+    pub is_suspended: bool,
 }
 
 /// What a machine has to present.

@@ -127,6 +127,8 @@ impl Txn {
         // The remaining steps are ordinary writes to the restored state.
         if is_own {
             self.keep_machines(&former);
+        } else {
+            self.suspend_group_tokens();
         }
         if former.level >= weft_model::feature::CAREFUL_RESTORES && !self.state.is_secondary() {
             self.hold_restored_canaries(&former, is_own);

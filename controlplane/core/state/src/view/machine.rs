@@ -122,6 +122,10 @@ impl<'a> StateView<'a> {
             return Err(MachineJoinError::ServiceNotGranted(service.clone()));
         }
 
+        if token.is_suspended {
+            return Err(MachineJoinError::Suspended(join.token));
+        }
+
         // A failed node may only be cut off, so its name is not free either.
         let is_invited = self.machine_grants().get(node).is_some_and(|grant| grant.expires > now);
         if is_invited || self.node(node).is_some() || self.machines().contains_key(node) {

@@ -110,7 +110,7 @@ fn a_grant_reaches_one_machine_or_the_present_and_future_ones_of_a_group() {
 }
 
 #[test]
-fn a_restore_undoes_no_revocation_and_a_rebuild_keeps_the_tokens() {
+fn a_restore_undoes_no_revocation_and_a_rebuild_suspends_the_tokens() {
     let mut world = with_token(group_token());
     let snapshot = world.state.clone();
     world.run(MachineOp::RevokeGroupToken(id(0)).into()).unwrap();
@@ -119,7 +119,15 @@ fn a_restore_undoes_no_revocation_and_a_rebuild_keeps_the_tokens() {
 
     let mut rebuilt = World { state: State::default() };
     rebuilt.run(Command::Level(LEVEL)).unwrap();
-    restore(&mut rebuilt, &snapshot);
+    // The second restore is one of the cluster's own snapshot.
+    for _ in 0..2 {
+        restore(&mut rebuilt, &snapshot);
+        assert!(admit(&mut rebuilt, join("web-1", 1)).unwrap_err().contains("has suspended"));
+    }
+
+    let resume = Command::from(MachineOp::ResumeGroupToken(id(0)));
+    assert!(world.run(resume.clone()).is_err());
+    rebuilt.run(resume).unwrap();
     admit(&mut rebuilt, join("web-1", 1)).unwrap();
 }
 
@@ -147,6 +155,7 @@ pub(crate) fn group_token() -> GroupToken {
         machines_max: 2,
         remove_after: Some(Duration::from_secs(600)),
         removed: VecDeque::new(),
+        is_suspended: false,
     }
 }
 

@@ -34,6 +34,10 @@ impl Txn {
             MachineOp::RevokeGroupToken(id) => {
                 self.state.acl.group_tokens.remove(id);
             }
+            MachineOp::ResumeGroupToken(id) => {
+                let token = self.state.acl.group_tokens.get_mut(id).ok_or("the group's token was revoked")?;
+                token.is_suspended = false;
+            }
             MachineOp::JoinGroup(join) => self.join_group(join)?,
             MachineOp::Grant { to, services } => self.grant_services(to, services)?,
             MachineOp::Retire { node, agent_token } => self.retire_machine(node, *agent_token),

@@ -44,6 +44,12 @@ impl Txn {
         }
     }
 
+    pub(in crate::apply) fn suspend_group_tokens(&mut self) {
+        for (id, token) in self.state.acl.group_tokens.clone() {
+            self.state.acl.group_tokens.insert(id, GroupToken { is_suspended: true, ..token });
+        }
+    }
+
     pub(super) fn join_group(&mut self, join: &GroupJoin) -> Changed {
         let request = &join.request;
         let view = StateView::new(&self.state);

@@ -354,6 +354,7 @@ fn create_group(run: &mut Run, names: &Names) {
         run.write(MachineOp::InviteGroup { id: names.id(part), token });
     }
 
+    run.write(MachineOp::ResumeGroupToken(names.id(0)));
     run.write(MachineOp::JoinGroup(GroupJoin {
         token: names.id(0),
         request: MachineRequest { node: names.name("-1"), agent_token: names.secret(2), ..MachineRequest::default() },
