@@ -9,14 +9,20 @@ pub(crate) mod second_pass;
 pub(crate) mod tests;
 
 use std::io::Write as _;
+use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 
 use weft_client::failure::{Context, Failure};
-use weft_nftables::{Conntrack, Packets, packets};
+use weft_nftables::{Addresses, Conntrack, Packets, packets};
 
 pub use redirection::{OUTBOUND_CHAIN, Redirection, TPROXY_MARK, TPROXY_ROUTING_TABLE, removal};
 
 pub(crate) const DNS_PORT: u16 = 53;
+
+/// The virtual addresses that the mesh assigns to services.
+pub(crate) fn virtual_network() -> Addresses {
+    Addresses::network(Ipv4Addr::new(240, 0, 0, 0), 4)
+}
 
 /// The packets that stay allowed when egress is denied: replies, the `local` ones within the machine, and DNS queries.
 pub(crate) fn egress_exemptions(local: Packets) -> [Packets; 3] {

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use weft_nftables::Statement::{
     Accept, DnatTo, DnatToPort, Drop, Redirect, RedirectToPort, Reject, RejectWithReset, Return, SaveMark, SetAddress,
-    SetMark, SetTag, SnatToSource, Tproxy,
+    SetMark, SetTag, SetTcpPort, SnatToSource, Tproxy,
 };
 use weft_nftables::{
     Addresses, Chain, Conntrack, Hook, IpVersion, Mark, Operand, Packets, Priority, Protocol, Script, Side, Table,
@@ -13,8 +13,8 @@ use weft_nftables::{
 };
 
 use super::features::Feature;
-use super::second_pass::{self, AFTER_FIREWALL, BEFORE_FIREWALL};
-use super::{DNS_PORT, address_swap, egress_exemptions};
+use super::second_pass::{self, AFTER_DNAT, AFTER_FIREWALL, BEFORE_FIREWALL};
+use super::{DNS_PORT, address_swap, egress_exemptions, virtual_network};
 
 /// The mark of the packets that reach the proxy by TPROXY: "weft" in ASCII.
 pub const TPROXY_MARK: Mark = Mark(0x7765_6674);
@@ -61,6 +61,10 @@ pub struct Redirection {
     pub lacks_fib: bool,
     /// Whether the firewall judges an inbound connection before it is redirected.
     pub asks_firewall: bool,
+    /// Whether other machines reach only the proxy's own ports, for a firewall that cannot be asked.
+    pub closes_application_ports: bool,
+    /// Whether the firewall sees the address and port that an application has dialed, instead of the proxy's.
+    pub shows_dialed: bool,
 }
 
 /// The script that removes the redirection.
@@ -122,6 +126,9 @@ impl Redirection {
     fn chains(&self, version: IpVersion) -> Vec<Chain> {
         let mut chains =
             if self.uses_tproxy { self.tproxy_chains(version) } else { vec![self.outbound_chain(version)] };
+        if self.shows_dialed {
+            chains.extend(self.dialed_chains(version));
+        }
         if let Some(inbound_port) = self.inbound_port {
             if self.asks_firewall {
                 chains.extend(self.admission_chains(version, inbound_port));
@@ -160,6 +167,33 @@ impl Redirection {
         self.skip_excluded_destinations(&mut chain, version);
         chain.add(packets().syn().then(RedirectToPort(self.outbound_port)));
         chain
+    }
+
+    /// Writes the dialed destination into redirected packets before the firewall's chains, and the proxy's after them.
+    fn dialed_chains(&self, version: IpVersion) -> [Chain; 2] {
+        let translated = || packets().conntrack(Conntrack::DestinationTranslated).conntrack(Conntrack::Original);
+
+        let mut shown = Chain::filter("shown", Hook::Output, AFTER_DNAT);
+        if version == IpVersion::V4 {
+            // Virtual addresses exist only in the mesh, where intentions decide.
+            shown.add(packets().conntrack(Conntrack::OriginalDestination(virtual_network())).then(Return));
+        }
+        let redirected = translated().daddr(version.loopback()).tcp_dport(self.outbound_port);
+        shown.add(
+            redirected
+                .then(SetAddress(version, Side::Destination, Operand::Original(Side::Destination)))
+                .then(SetTcpPort(Side::Destination, Operand::Original(Side::Destination))),
+        );
+
+        // The packets of other translated connections already have these values.
+        let mut restored = Chain::filter("restored", Hook::Output, AFTER_FIREWALL);
+        restored.add(
+            translated()
+                .tcp()
+                .then(SetAddress(version, Side::Destination, Operand::Reply(Side::Source)))
+                .then(SetTcpPort(Side::Destination, Operand::Reply(Side::Source))),
+        );
+        [shown, restored]
     }
 
     /// Sends outbound connections to the proxy with TPROXY. That works only on arriving packets, so one chain marks the
@@ -292,6 +326,12 @@ impl Redirection {
             let to_application =
                 packets().syn().arriving_from_network().tcp_dport(none_of(&self.direct_ports(inbound_port)));
             chain.add(to_application.conntrack(Conntrack::ConfirmedWithoutDnat).then(Drop));
+
+            if self.closes_application_ports {
+                let listeners = Vec::from_iter(self.tags().into_iter().map(|Tag(port)| port));
+                let to_proxy = packets().syn().arriving_from_network().tcp_dport(any_of(&listeners));
+                chain.add(to_proxy.conntrack(Conntrack::DestinationTranslated).then(Drop));
+            }
 
             // In permissive mode, the application would answer calls that were meant for another program.
             if !self.default_ports.is_empty() {

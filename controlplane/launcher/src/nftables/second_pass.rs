@@ -12,6 +12,7 @@ use weft_nftables::Statement::{CopyToLoopback, Drop, LoadMark, SetAddress, SetCo
 use weft_nftables::{Chain, Hook, IpVersion, Packets, Priority, Side};
 
 pub(crate) const BEFORE_FIREWALL: Priority = Priority::Number(-1_000_000);
+pub(crate) const AFTER_DNAT: Priority = Priority::Number(-99);
 pub(crate) const AFTER_FIREWALL: Priority = Priority::Number(1_000_000);
 const AFTER_TAGGING: Priority = Priority::Number(1_000_001);
 

@@ -22,7 +22,7 @@ use weft_nftables::{Script, TableId};
 use super::containers::resolver;
 use super::generation;
 use super::names::{DnsCache, Retries};
-use super::rules::{DNS_CACHE_PORT, RESOLVER_PORT, TABLE, VERSION_TABLES, removal, virtual_network};
+use super::rules::{DNS_CACHE_PORT, RESOLVER_PORT, TABLE, VERSION_TABLES, removal};
 use crate::nftables;
 
 /// The number of concurrent connections from a namespace to one port of the agent.
@@ -228,7 +228,7 @@ impl Namespace {
     /// Runs `ip route SUBCOMMAND` for the route to the virtual addresses. The kernel consults the table `default` last, so
     /// the route matters only on a machine without a default route.
     fn change_virtual_route(&self, subcommand: &str) -> Result<(), Failure> {
-        let network = virtual_network().to_string();
+        let network = nftables::virtual_network().to_string();
         self.run("ip", &["route", subcommand, &network, "dev", "lo", "src", "127.0.0.1", "table", "default"], "")?;
         Ok(())
     }

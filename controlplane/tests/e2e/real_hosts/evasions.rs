@@ -87,14 +87,40 @@ async fn redirect_traffic_keeps_the_firewall() {
     })
     .await;
 
-    load(&firewall(&[("output", "meta skuid 2001 tcp dport 7000 drop")]));
-    let warning = host.weft(REDIRECT).await.unwrap();
-    assert!(warning.contains("chain output: meta skuid 2001 tcp dport 7000 drop"), "{warning}");
+    egress_rules_of_users_apply(&host).await;
 
     load(&firewall(&rules));
+    host.set_mode("permissive").await;
+    until_result(&host.stranger, "10.79.0.2,10.79.0.1,5000", "db sees 10.79.0.2").await;
     super::remove_from_kernel(&host, "dup").await;
     let warning = host.weft(REDIRECT).await.unwrap();
-    assert!(warning.contains("so callers bypass this rule"), "{warning}");
+    assert!(warning.contains("reach only the proxy's own ports"), "{warning}");
+    until_result(&host.stranger, "10.79.0.3,10.79.0.1,5000", "unreachable").await;
+}
+
+async fn egress_rules_of_users_apply(host: &Host) {
+    load(&firewall(&[
+        ("output", "oif lo accept"),
+        ("output", "meta skuid 2001 ip daddr 10.79.0.2 tcp dport 7000 reject with tcp reset"),
+        ("output", "meta skuid 2001 ip6 daddr fd79::2 tcp dport 7000 reject with tcp reset"),
+        ("output", "meta skuid 2002 tcp dport 7000 accept"),
+        ("output", "meta skuid 2002 ip daddr 127.0.0.1 accept"),
+        ("output", "meta skuid 2002 reject with tcp reset"),
+    ]));
+    let note = host.weft(REDIRECT).await.unwrap();
+    assert!(note.contains("chain output: meta skuid"), "{note}");
+
+    for (user, way, result) in [
+        (2001, ",10.79.0.2,7000", "refused"),
+        (2001, ",fd79::2,7000", "refused"),
+        (2001, ",10.79.0.3,7000", "outside sees 10.79.0.1"),
+        (2001, ",10.79.0.2,7001", "aliased sees 10.79.0.1"),
+        (2002, ",10.79.0.2,7000", "outside sees 10.79.0.1"),
+        (2002, ",fd79::2,7000", "outside sees fd79::1"),
+        (2002, ",10.79.0.2,7001", "refused"),
+    ] {
+        until_result(&as_user(user), way, result).await;
+    }
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use weft_nftables::{
 };
 
 use super::{ROOT, Rules};
-use crate::nftables::second_pass::{AFTER_FIREWALL, BEFORE_FIREWALL};
+use crate::nftables::second_pass::{AFTER_DNAT, AFTER_FIREWALL, BEFORE_FIREWALL};
 
 pub(super) const OUTBOUND: Label = Label(101);
 pub(super) const INBOUND: Label = Label(102);
@@ -29,7 +29,6 @@ const INTERNAL: Label = Label(103);
 /// The port that the firewall sees in packets of a connection that it has already judged. Nothing listens there.
 pub(in crate::transparent) const INTERNAL_PORT: u16 = 15000;
 
-const AFTER_DNAT: Priority = Priority::Number(-99);
 /// The priority of weft's own filters, which need the real addresses.
 pub(super) const LAST: Priority = Priority::Number(1_000_002);
 

@@ -8,8 +8,8 @@ use weft_nftables::{Chain, Conntrack, Hook, IpVersion, Name, Priority, Protocol,
 
 use super::dns::MESH_QUERY_ZONE;
 use super::firewall::LAST;
-use super::{ADMIN_ADDRESS, DNS_CACHE_PORT, ROOT, Rules, Workload, tcp_socket, to_socket, virtual_network};
-use crate::nftables::{address_swap, egress_exemptions};
+use super::{ADMIN_ADDRESS, DNS_CACHE_PORT, ROOT, Rules, Workload, tcp_socket, to_socket};
+use crate::nftables::{address_swap, egress_exemptions, virtual_network};
 use crate::transparent::settings::FirewallView;
 
 const IMPOSTORS_CHAIN: &str = "impostors";

@@ -59,11 +59,6 @@ pub(super) const ROOT: u32 = 0;
 const BEFORE_OTHER_DNAT: Priority = Priority::Number(-110);
 const BEFORE_OTHER_SNAT: Priority = Priority::Number(90);
 
-/// The virtual addresses that the mesh assigns to services.
-pub(super) fn virtual_network() -> Addresses {
-    Addresses::network(Ipv4Addr::new(240, 0, 0, 0), 4)
-}
-
 /// Everything that the rules of one network namespace depend on.
 pub(super) struct Rules<'a> {
     pub(super) settings: &'a Settings,

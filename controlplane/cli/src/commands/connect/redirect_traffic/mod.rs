@@ -115,9 +115,9 @@ impl RedirectTraffic {
         Ok(DONE)
     }
 
-    /// Adapts a redirection to the firewall, and names the rules that lose their effect. It never fails: a boot script would then
-    /// leave the application without any protection.
-    fn keeping_firewall(&self, redirection: Redirection) -> Redirection {
+    /// Adapts a redirection, so that the firewall's rules keep their effect. It never fails: a boot script would then leave
+    /// the application without any protection.
+    fn keeping_firewall(&self, mut redirection: Redirection) -> Redirection {
         if self.firewall_sees_sidecars {
             return redirection;
         }
@@ -131,16 +131,19 @@ impl RedirectTraffic {
         });
         if let Some(rule) = bypassed.outbound {
             eprintln!(
-                "Warning: the proxy leads a user's connections around this rule of the firewall:\n  {rule}\n\
-                 Apply the rule to the proxy's user too, or use `weft transparent enable`."
+                "Note: the firewall judges outbound connections as they were dialed, including this rule:\n  {rule}"
             );
+            redirection.shows_dialed = true;
         }
         let Some(rule) = bypassed.inbound else { return redirection };
 
         let asking = Redirection { asks_firewall: true, ..redirection };
         if let Err(error) = features::require(&asking.features()) {
-            eprintln!("Warning: {error}, so callers bypass this rule of the firewall:\n  {rule}");
-            return Redirection { asks_firewall: false, ..asking };
+            eprintln!(
+                "Warning: {error}, so other machines reach only the proxy's own ports. At the application's, they would \
+                 bypass this rule of the firewall:\n  {rule}\nTo accept that instead, add --firewall-sees-sidecars."
+            );
+            return Redirection { asks_firewall: false, closes_application_ports: true, ..asking };
         }
         eprintln!(
             "Note: callers of the application's ports have to pass the firewall there, including this rule:\n  {rule}"
@@ -214,6 +217,8 @@ impl RedirectTraffic {
             may_be_machine: self.proxy_id.is_some(),
             lacks_fib: self.proxy_id.is_none() && !self.print && features::lacks_fib(),
             asks_firewall: false,
+            closes_application_ports: false,
+            shows_dialed: false,
         })
     }
 
