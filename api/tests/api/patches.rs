@@ -42,3 +42,19 @@ async fn a_patch_keeps_a_concurrent_write_to_the_catalog() {
     tokio::join!(agent.put("/v1/catalog/deregister", json!({"Node": node, "ServiceID": "web"})), patch());
     assert_eq!(read("/v1/catalog/service/web").await, json!([]));
 }
+
+#[tokio::test]
+async fn a_sidecar_has_no_check_of_its_listener_and_gets_no_calls_until_its_service_has_a_port() {
+    let agent = Agent::start().await;
+    let read = async |path: &str| serde_json::from_str::<Value>(&agent.get(path).await.text).unwrap();
+    let is_outbound_only =
+        async || read("/v1/agent/service/job-sidecar-proxy").await["Meta"]["weft-outbound-only"] == "true";
+
+    agent.done("/v1/agent/service/register", json!({"Name": "job", "Connect": {"SidecarService": {}}})).await;
+    let checks = read("/v1/agent/checks").await;
+    assert_eq!(Vec::from_iter(checks.as_object().unwrap().keys()), ["service:job-sidecar-proxy:2"]);
+    assert!(is_outbound_only().await);
+
+    agent.done("/v1/agent/service/patch/job-sidecar-proxy", json!({"Set": [["/Proxy/LocalServicePort", 80]]})).await;
+    assert!(!is_outbound_only().await);
+}

@@ -4,10 +4,10 @@ use http::header::HeaderName;
 use serde_json::Value;
 use weft_mesh::restrictions;
 use weft_model::acl::AccessLevel;
-use weft_model::catalog::{Indexed, Service};
+use weft_model::catalog::{Indexed, Proxy, Service};
 use weft_model::command::Target;
 use weft_model::feature::REGISTRATION_CAS;
-use weft_model::registration::{CheckBody, ServiceDefinition};
+use weft_model::registration::{CheckBody, OUTBOUND_ONLY, ServiceDefinition};
 use weft_model::{Command, ErrorCode, NodeName, ServiceId};
 use weft_policy::patch::Patch;
 use weft_state::StateView;
@@ -166,6 +166,10 @@ async fn register(
         && let Some(new) = registration.services.first_mut()
     {
         new.service.sidecar_of.clone_from(&former.value.sidecar_of);
+        let has_no_port = |service: &Service| service.proxy.as_deref().is_some_and(Proxy::has_no_application_port);
+        if has_no_port(&former.value) && !has_no_port(&new.service) {
+            new.service.meta.remove(OUTBOUND_ONLY);
+        }
         if call.host.store.current().level() >= REGISTRATION_CAS {
             new.cas = Some(former.modify_index);
         }

@@ -10,6 +10,7 @@ use weft_model::discovery_chain::{Selection, Target};
 use weft_model::filter::{Filter, HEALTH_ROW};
 use weft_model::health::{self, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
+pub use weft_model::registration::OUTBOUND_ONLY;
 use weft_model::replication::{Listing, Origin};
 use weft_state::wire::health::health_value;
 use weft_state::{Instance, StateView};
@@ -17,9 +18,6 @@ use weft_state::{Instance, StateView};
 use crate::bridges::ContainerEndpoint;
 use crate::mesh_gateways::{GatewayMode, described, origin};
 use crate::{Mesh, Notice, destinations, queries};
-
-/// The key in the metadata of a sidecar whose application only calls others. With the value `true`, it gets no calls.
-pub const OUTBOUND_ONLY: &str = "weft-outbound-only";
 
 /// The key in the metadata of a sidecar whose instance is being removed, but still serves.
 pub const TERMINATING: &str = "weft-terminating";
@@ -485,7 +483,7 @@ fn health_of(instance: &Instance) -> CheckStatus {
 /// The load balancing weight of an instance for its health status; `None` if proxies must not call the instance. With
 /// `only_passing`, they call no instance in the state warning.
 fn weight(instance: &Instance, only_passing: bool) -> Option<u32> {
-    if instance.service.value.meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true") {
+    if instance.service.value.is_outbound_only() {
         return None;
     }
     let weights = instance.service.value.weights;

@@ -63,6 +63,7 @@ say "a plan that fails leaves no file"
 pids() { on app-1 systemctl show -p MainPID weft shop-api; }
 pids >"$work/pids"
 on app-1 sh -ec "$(printed 'weft transparent')" | sed 's/^/    /'
+until_ok prints '3 registered, none failing' admin 'weft status'
 on app-1 sh -c 'rm -f /etc/resolv.conf; echo nameserver 10.80.0.10 >/etc/resolv.conf; echo shop.virtual.consul >/srv/address'
 until_ok prints 200 next_call job@a-1
 prints 000 next_call other

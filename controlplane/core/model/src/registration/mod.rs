@@ -17,7 +17,7 @@ use crate::health::Check;
 
 pub use check::{CheckBody, CheckError};
 pub use definition::{ConnectBody, ServiceDefinition};
-pub use sidecar::{LISTENING_CHECK, SIDECAR_SUFFIX, sidecar_id};
+pub use sidecar::{LISTENING_CHECK, OUTBOUND_ONLY, SIDECAR_SUFFIX, sidecar_id};
 
 /// A registration of a node, service instances on it, and checks, which is applied atomically.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

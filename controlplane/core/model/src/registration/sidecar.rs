@@ -2,14 +2,18 @@
 
 use std::net::Ipv6Addr;
 
+use super::validate::META_PAIRS_MAX;
 use super::{CheckBody, ServiceDefinition};
-use crate::catalog::{ConfigKey, Node, Proxy, ServiceKind, ServicePort, find_port, settle_ports};
+use crate::catalog::{ConfigKey, Node, Proxy, Service, ServiceKind, ServicePort, find_port, settle_ports};
 use crate::faults::Faults;
 use crate::names::ServiceId;
 use crate::time::GoDuration;
 
 /// The name of the default check of a sidecar's port.
 pub const LISTENING_CHECK: &str = "Connect Sidecar Listening";
+
+/// The key in the metadata of a sidecar whose application only calls others. With the value `true`, it gets no calls.
+pub const OUTBOUND_ONLY: &str = "weft-outbound-only";
 
 /// The suffix that sidecar proxies add to the id and name of their service.
 pub const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
@@ -46,6 +50,7 @@ pub(super) fn take(
 
     let proxy = sidecar.proxy.get_or_insert_with(Proxy::default);
     fill_proxy(proxy, parent, &parent_id);
+    let has_no_port = proxy.has_no_application_port();
 
     // Callers reach a sidecar without an address at that of its node, so it must listen on IPv6 if the node does.
     if sidecar.address.is_empty() && node.address.parse::<Ipv6Addr>().is_ok() {
@@ -54,8 +59,44 @@ pub(super) fn take(
 
     if sidecar.check.is_none() && sidecar.checks.is_empty() {
         sidecar.checks = default_checks(&sidecar, &parent_id);
+        if has_no_port {
+            make_outbound_only(&mut sidecar);
+        }
     }
     Some((sidecar, parent_id))
+}
+
+/// The sidecar of a service without a port has no public listener, so the check of that could never pass. A sidecar that
+/// names its own port is meant to get calls, and keeps the check that shows the mistake.
+fn make_outbound_only(sidecar: &mut ServiceDefinition) {
+    if sidecar.port == 0 && sidecar.meta.len() < META_PAIRS_MAX && !sidecar.meta.contains_key(OUTBOUND_ONLY) {
+        sidecar.meta.insert(OUTBOUND_ONLY.to_owned(), "true".to_owned());
+    }
+    if sidecar.meta.get(OUTBOUND_ONLY).is_none_or(|value| value != "true") {
+        return;
+    }
+
+    sidecar.checks.retain(|check| check.name != LISTENING_CHECK);
+    // The alias keeps the ID that it has as the second of two checks.
+    for alias in &mut sidecar.checks {
+        alias.check_id = format!("service:{}:2", sidecar.id);
+    }
+}
+
+impl Proxy {
+    /// Whether the proxy has neither a port nor a socket at which it could call its application.
+    #[must_use]
+    pub fn has_no_application_port(&self) -> bool {
+        self.local_service_port == 0 && self.local_service_socket_path.is_empty()
+    }
+}
+
+impl Service {
+    /// Whether this is a sidecar that gets no calls.
+    #[must_use]
+    pub fn is_outbound_only(&self) -> bool {
+        self.meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true")
+    }
 }
 
 fn inherit(sidecar: &mut ServiceDefinition, parent: &ServiceDefinition) {

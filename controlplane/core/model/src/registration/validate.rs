@@ -10,6 +10,8 @@ use crate::catalog::{ConfigKey, EXPOSES_SERVERS_META, Meta, Proxy, ServiceKind, 
 use crate::faults::Faults;
 use crate::names::{Datacenter, ServiceName};
 
+pub(super) const META_PAIRS_MAX: usize = 64;
+
 impl ServiceDefinition {
     /// Checks the service definition, and adds its errors to `faults`. A sidecar proxy needs no port, because it gets
     /// one from a range.
@@ -170,7 +172,7 @@ fn validate_unique<'a>(upstream: &'a Upstream, earlier: &mut EarlierUpstreams<'a
 
 /// Checks Consul's limits on a service's metadata.
 fn validate_meta(meta: &Meta, kind: ServiceKind, faults: &mut Faults) {
-    if meta.len() > 64 {
+    if meta.len() > META_PAIRS_MAX {
         faults.say("Invalid Service Meta: Node metadata cannot contain more than 64 key/value pairs");
     }
 

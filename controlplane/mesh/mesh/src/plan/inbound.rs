@@ -116,8 +116,8 @@ pub(super) fn add(plan: &mut Plan, view: &StateView<'_>, service: &Service, prox
     if let Some(fault) = MachineFault::of(service).map(MachineFault::description) {
         plan.notices.push(Notice { is_advisory: true, ..Notice::new(format!("machine of {}", service.id), fault) });
     }
-    // A container that listens nowhere is no mistake.
-    if service.is_container() && proxy.local_service_port == 0 {
+    // A container or a mere caller that listens nowhere is no mistake.
+    if (service.is_container() || service.is_outbound_only()) && proxy.has_no_application_port() {
         return;
     }
     add_listener(plan, view, service, proxy, listeners, "");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use weft_mesh::bridges::Bridges;
 use weft_mesh::call::{CallView, Caller};
-use weft_mesh::endpoints::{self, Endpoints, OUTBOUND_ONLY};
+use weft_mesh::endpoints::{self, Endpoints};
 use weft_mesh::mesh_gateways::{self, GatewayMode, described};
 use weft_mesh::plan::{self, Cluster, ClusterId, ListenerForm, PeerService};
 use weft_mesh::trust::Trust;
@@ -392,8 +392,7 @@ pub(super) fn has_no_port(sidecar: &Service) -> bool {
         return false;
     }
     let Some(proxy) = &sidecar.proxy else { return false };
-    let is_outbound_only = sidecar.meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true");
-    is_outbound_only || (proxy.local_service_port == 0 && proxy.local_service_socket_path.is_empty())
+    sidecar.is_outbound_only() || proxy.has_no_application_port()
 }
 
 fn authorities(endpoints: &Endpoints) -> Vec<String> {
