@@ -12,6 +12,7 @@ use super::evidence::{Examiner, Loss};
 use super::follow::Report;
 use super::registered::Sidecar;
 use super::settings::FirewallView;
+use super::withheld::Phase;
 use super::{Machine, READY_MAX, State, generation};
 
 /// How long the sidecars report that the rules were restored.
@@ -88,8 +89,15 @@ impl Machine {
 
         let previous = std::mem::take(&mut self.monitor.faulty_since);
         let were_restored = self.rules_lost_at.is_some_and(|lost_at| lost_at.elapsed() < REPORT_RESTORED_FOR);
+        let is_moving = Phase::Moving.is_active(&self.options.state_dir);
         let mut report = Report::new();
         for sidecar in &self.state.registered.sidecars {
+            // `enable` still waits for this sidecar, and says so itself if it gives up.
+            let is_new = !self.state.redirected.contains(&sidecar.id) && self.follower.fault(&sidecar.id).is_none();
+            if is_moving && is_new {
+                continue;
+            }
+
             let mut reported = were_restored.then_some(MachineFault::Restored);
             if !are_rules_in_force {
                 reported = Some(MachineFault::Missing);

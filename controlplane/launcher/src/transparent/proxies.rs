@@ -12,7 +12,7 @@ use super::namespace::Namespace;
 use super::registered::Sidecar;
 use super::rules::ADMIN_ADDRESS;
 use super::settings::ProxyProgram;
-use super::withheld::{self, Pause};
+use super::withheld::{self, Phase};
 use super::{Machine, sockets};
 
 impl Machine {
@@ -33,7 +33,7 @@ impl Machine {
     /// around the firewall's rules for the application.
     fn withheld(&self) -> BTreeSet<String> {
         let undone = withheld::read(&self.options.state_dir);
-        let is_paused = Pause::is_active(&self.options.state_dir);
+        let is_paused = Phase::Paused.is_active(&self.options.state_dir);
         let ids = self.state.registered.transparent_sidecars().map(|sidecar| &sidecar.id);
         ids.filter(|id| undone.contains(*id) || (is_paused && !self.state.redirected.contains(*id))).cloned().collect()
     }

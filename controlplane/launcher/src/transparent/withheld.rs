@@ -2,39 +2,63 @@
 //! behave without the mesh, and until its next run if the move has changed that.
 
 use std::collections::BTreeSet;
+use std::fs::{File, TryLockError};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
 use weft_base::secret_file::{self, Durability};
 
-const PAUSE_FILE: &str = "paused";
 const WITHHELD_FILE: &str = "withheld.json";
-/// An interrupted command must not leave later services unprotected.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// A command that hangs must not leave later services unprotected, or hide their faults.
+const PHASE_MAX: Duration = Duration::from_secs(300);
 
-/// While this exists, no further sidecar is redirected.
-pub struct Pause(PathBuf);
+/// What `enable` is doing. It holds the lock of a file, so a phase ends with its process.
+#[derive(Clone, Copy)]
+pub enum Phase {
+    /// No further sidecar is redirected.
+    Paused,
+    /// A sidecar that is not redirected yet has no fault.
+    Moving,
+}
 
-impl Pause {
-    pub fn begin(state_dir: &Path) -> io::Result<Self> {
-        let path = state_dir.join(PAUSE_FILE);
-        if state_dir.is_dir() {
-            fs::write(&path, "\n")?;
-        }
-        Ok(Self(path))
+/// Ends its phase when it is dropped.
+pub struct PhaseGuard {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl Phase {
+    pub fn begin(self, state_dir: &Path) -> io::Result<PhaseGuard> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(state_dir)?;
+        let path = self.path(state_dir);
+        secret_file::replace(&path, b"\n", Durability::Replaceable)?;
+
+        let lock = File::open(&path)?;
+        lock.lock()?;
+        Ok(PhaseGuard { path, _lock: lock })
     }
 
-    pub(super) fn is_active(state_dir: &Path) -> bool {
-        let written = fs::metadata(state_dir.join(PAUSE_FILE)).and_then(|file| file.modified());
-        written.is_ok_and(|written| written.elapsed().is_ok_and(|age| age < PAUSE_MAX))
+    pub(super) fn is_active(self, state_dir: &Path) -> bool {
+        let Ok(file) = File::open(self.path(state_dir)) else { return false };
+        let written = file.metadata().and_then(|file| file.modified());
+        let is_recent = written.is_ok_and(|written| written.elapsed().is_ok_and(|age| age < PHASE_MAX));
+        is_recent && matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
+    }
+
+    fn path(self, state_dir: &Path) -> PathBuf {
+        state_dir.join(match self {
+            Self::Paused => "paused",
+            Self::Moving => "moving",
+        })
     }
 }
 
-impl Drop for Pause {
+impl Drop for PhaseGuard {
     fn drop(&mut self) {
-        // After an error, the pause expires.
-        let _ = secret_file::remove(&self.0);
+        // A file without its lock has no effect.
+        let _ = secret_file::remove(&self.path);
     }
 }
 

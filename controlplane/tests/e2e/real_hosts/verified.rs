@@ -8,10 +8,10 @@ use std::path::Path;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::Value;
-use weft_testkit::{SECOND, in_own_network, until_ok};
+use weft_testkit::{SECOND, envoy_binary, in_own_network, until_ok};
 
 use super::drawn::{Drawn, firewall};
-use super::host::{Host, SERVICES, answered, as_user, call, load, until_result};
+use super::host::{Host, SERVICES, answered, as_user, call, install_program, load, until_result};
 
 const SETTINGS: &str = "/etc/weft-transparent.hcl";
 const ADDRESSES: [&str; 3] = ["10.78.0.1", "10.79.0.1", "fd78::1"];
@@ -287,5 +287,30 @@ async fn each_breach_is_found_with_envoys() {
     all_is_verified_once_it_can_be_reached(&host).await;
     for breach in BREACHES {
         finds(&host, "db", 5000, breach).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "waits for proxies that take long to start"]
+async fn a_slow_move_reports_no_fault() {
+    if !in_own_network() {
+        return;
+    }
+    let host = Host::start(&Drawn { has_envoy: true, ..Drawn::default() }).await;
+    install_program("fast-envoy", &envoy_binary());
+    host.shell("umount /run/host/envoy && chmod 755 /run/host/envoy").await.unwrap();
+    let slow = "#!/bin/sh\ncase $* in *--concurrency*) sleep 35 ;; esac\nexec /run/host/fast-envoy \"$@\"\n";
+    fs::write("/run/host/envoy", slow).unwrap();
+
+    let watch = async {
+        loop {
+            let findings = host.agent.get("/v1/weft/lint").await.to_string();
+            assert!(!findings.contains("machine-fault"), "{findings}");
+            tokio::time::sleep(SECOND / 2).await;
+        }
+    };
+    tokio::select! {
+        printed = host.weft("transparent enable") => assert_eq!(printed.unwrap().matches("in the mesh").count(), 3),
+        () = watch => {}
     }
 }

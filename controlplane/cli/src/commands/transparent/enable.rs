@@ -14,7 +14,7 @@ use weft_client::{Client, HttpFlags};
 use weft_launcher::transparent::registered::{Registered, Sidecar};
 use weft_launcher::transparent::settings::{Owner, ProxyProgram, Settings, user_name};
 use weft_launcher::transparent::sockets::{self, Listener};
-use weft_launcher::transparent::withheld::{self, Pause};
+use weft_launcher::transparent::withheld::{self, Phase};
 use weft_launcher::transparent::{self, State};
 
 use super::check::Reachability;
@@ -27,7 +27,9 @@ use crate::output;
 
 /// How long the agent and the proxies may take to apply a change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a unit that has applied the settings may take to learn of a sidecar.
+/// How long the unit and its proxies may take to start on a slow machine.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the agent, or a unit that has applied the settings, may take to learn of a sidecar.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -78,14 +80,15 @@ impl Enable {
     /// Writes the settings, makes the agent's sidecars transparent, starts the unit, and checks the result.
     pub(super) async fn move_in(&self, env: &Env) -> Result<Reachability, Failure> {
         let state_dir = Path::new(STATE_DIR);
-        let pause = Pause::begin(state_dir).context(STATE_DIR)?;
+        let _moving = Phase::Moving.begin(state_dir).context(STATE_DIR)?;
+        let pause = Phase::Paused.begin(state_dir).context(STATE_DIR)?;
         let previous = Previous::read()?;
 
         // Let the agent read the definitions of new services before they are listed.
         reload_agent()?;
         sleep(SETTLING_TIME / 2).await;
         let client = HttpFlags::default().client(env)?.with_service_tokens().await?;
-        let sidecars = read_sidecars(&client).await?;
+        let sidecars = self.reloaded_sidecars(&client).await?;
         let mut containers = self.containers.find(&previous.settings).await?;
         if sidecars.is_empty() && containers.blocks.is_empty() && previous.settings.engines().is_empty() {
             return Err(Failure::new(
@@ -116,6 +119,19 @@ impl Enable {
                 previous.restore(&moved, env).await.context(format!("{failure}\nThe move cannot be undone"))?;
                 Err(Failure::new(format!("{failure}\nThe move is undone.")))
             }
+        }
+    }
+
+    /// The agent's sidecars. The agent reloads in the background, so those that `--owner` names get some time to appear.
+    async fn reloaded_sidecars(&self, client: &Client) -> Result<Vec<Sidecar>, Failure> {
+        let deadline = Instant::now() + DISCOVERY_TIMEOUT;
+        loop {
+            let sidecars = read_sidecars(client).await?;
+            let are_known = self.owners_from_flags(&Settings::default(), &sidecars).is_ok();
+            if are_known || Instant::now() >= deadline {
+                return Ok(sidecars);
+            }
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -360,7 +376,7 @@ async fn start_unit(proxy: ProxyProgram) -> Result<(), Failure> {
 /// Waits until the unit has applied the settings and redirects all sidecars. Fails if the unit does not even see one of
 /// them; the status that follows explains other delays.
 async fn wait_until_redirected(settings: &Settings, sidecars: &[Sidecar]) -> Result<(), Failure> {
-    let deadline = Instant::now() + APPLY_TIMEOUT;
+    let began = Instant::now();
     let mut applied_at = None;
     loop {
         let state = State::read(Path::new(STATE_DIR))?.unwrap_or_default();
@@ -371,7 +387,14 @@ async fn wait_until_redirected(settings: &Settings, sidecars: &[Sidecar]) -> Res
             applied_at.get_or_insert_with(Instant::now);
         }
 
-        let is_late = Instant::now() >= deadline;
+        // A sidecar with a fault will not be redirected, however long this waits.
+        let is_starting = |sidecar: &Sidecar| {
+            !sidecar.is_container && !state.redirected.contains(&sidecar.id) && state.fault(sidecar).is_none()
+        };
+        let is_slow =
+            state.faults.is_empty() && (applied_at.is_none() || state.registered.sidecars.iter().any(is_starting));
+        let is_late = began.elapsed() >= if is_slow { START_TIMEOUT } else { APPLY_TIMEOUT };
+
         let is_unseen = |sidecar: &&Sidecar| state.registered.sidecars.iter().all(|known| known.id != sidecar.id);
         let unseen = output::joined(sidecars.iter().filter(is_unseen).map(|sidecar| &sidecar.service), ", ");
         if !unseen.is_empty() && (is_late || applied_at.is_some_and(|at| at.elapsed() >= DISCOVERY_TIMEOUT)) {
