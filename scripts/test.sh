@@ -12,4 +12,7 @@ export WEFT_ENVOY
 if [ "$(id -u)" != 0 ]; then
     echo "The tests of nftables and full disks need root and will skip themselves. Run \`make test\` as root to include them." >&2
 fi
+
+# nextest has a progress bar only on a terminal. Elsewhere, print a line for each finished test.
+[ -t 2 ] || export NEXTEST_STATUS_LEVEL=${NEXTEST_STATUS_LEVEL:-pass}
 exec "$nextest" nextest run --workspace --locked "$@"
