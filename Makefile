@@ -170,7 +170,7 @@ bench: setup ## run short benchmarks of the release build and Envoy; HAProxy, et
 	    WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
 	    $$built/weft-bench --short --weft $$built/weft $${etcd:+--etcd $$etcd} $${consul:+--consul $$consul} all
 
-compare: setup ## measure the proxy and the store in turns with the last release, and fail on a loss of 5 %; CLIENTS=1,64
+compare: setup ## measure both proxies and the store in turns with the last release, and fail on a loss of 5 %; CLIENTS=1,64
 	@$(ENV); scripts/dist.sh weft weft-bench; built=$$CARGO_TARGET_DIR/dist/stripped; \
 	    former=$$(WEFT_RELEASED= scripts/released.sh "$$(scripts/releases.sh | tail -n 1)" optimized); \
-	    $$built/weft-bench --weft $$built/weft $(if $(CLIENTS),--clients $(CLIENTS)) compare "$$former"
+	    envoy=$$(scripts/envoy.sh); $$built/weft-bench --weft $$built/weft --envoy "$$envoy" $(if $(CLIENTS),--clients $(CLIENTS)) compare "$$former"

@@ -44,7 +44,10 @@ pub(crate) async fn run(arguments: &Arguments, options: &Options) -> anyhow::Res
     let builds = [arguments.weft.as_path(), options.former.as_path()];
     let mut losses =
         Losses { rounds: if arguments.short { ROUNDS_SHORT } else { ROUNDS }, judged: 0, cases: Vec::new() };
-    proxy::compare_builds(builds, &arguments.case, &mut losses).await?;
+    proxy::compare_builds(builds, None, &arguments.case, &mut losses).await?;
+    if let Some(envoy) = &arguments.envoy {
+        proxy::compare_builds(builds, Some(envoy), &arguments.case, &mut losses).await?;
+    }
     store::compare_builds(builds, &arguments.case, &arguments.clients, &mut losses).await?;
     ensure!(losses.judged > 0, "--case: no case begins with {:?}", arguments.case);
     ensure!(losses.cases.is_empty(), "a loss of more than {} %: {}", LOSS_MAX * 100.0, losses.cases.join("; "));

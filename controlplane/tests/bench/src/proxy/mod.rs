@@ -145,8 +145,16 @@ async fn compare(
     Ok(())
 }
 
-/// Compares the own proxies of two builds of weft, each with its own agent.
-pub(crate) async fn compare_builds(builds: [&Path; 2], cases: &str, losses: &mut Losses) -> anyhow::Result<()> {
+/// Compares the sidecars of two builds of weft, each with its own agent: the built-in proxy, or `envoy` with the
+/// configuration of each build.
+pub(crate) async fn compare_builds(
+    builds: [&Path; 2],
+    envoy: Option<&Path>,
+    cases: &str,
+    losses: &mut Losses,
+) -> anyhow::Result<()> {
+    let kind = envoy.map_or(ProxyKind::Weft, |path| ProxyKind::Envoy(path.to_owned()));
+    let label = if envoy.is_some() { "envoy" } else { "proxy" };
     let cores = Cores::split()?;
     let generator = cores.generator()?;
     let compared = async {
@@ -158,7 +166,7 @@ pub(crate) async fn compare_builds(builds: [&Path; 2], cases: &str, losses: &mut
                     let agent = Agent::start(&AgentBinary::Weft(weft.to_owned())).await?;
                     let home = TempDir::new()?;
                     let setup = BenchSetup { weft, agent, cores };
-                    let pair = Pair::start(&setup, &ProxyKind::Weft, protocol, backend, home.path()).await?;
+                    let pair = Pair::start(&setup, &kind, protocol, backend, home.path()).await?;
                     load::run(generator.handle(), (protocol, load), &pair, WARM_UP).await?;
                     running.push((pair, setup, home));
                 }
@@ -166,7 +174,7 @@ pub(crate) async fn compare_builds(builds: [&Path; 2], cases: &str, losses: &mut
                     let results = load::run(generator.handle(), (protocol, load), &running[build].0, ROUND).await?;
                     Ok(Measurement { per_second: results.per_second, cpu_each: results.cpu_each })
                 };
-                losses.judge(format!("proxy {case}"), measure).await?;
+                losses.judge(format!("{label} {case}"), measure).await?;
             }
         }
         Ok(())
