@@ -69,6 +69,8 @@ pub struct Inbound {
     pub has_rate_limits: bool,
     /// Whether another service may decide about requests; it is a part of its own.
     pub has_authorizer: bool,
+    /// The filters that the route table turns off; `None`: it leaves all filters of the listener on.
+    pub unused_filters: Option<UnusedFilters>,
     /// The filters that the user added.
     pub extensions: Vec<ExtensionFilterRef>,
     /// The filters that decide about connections, after the intentions.
@@ -100,6 +102,15 @@ pub struct Linked {
     pub hash: Vec<HashPolicy>,
     /// The wildcards and networks that the built-in proxy connects to, in place of the cluster, which has no endpoints.
     pub outside: Option<Arc<weft_names::outside::Rules>>,
+}
+
+/// Which HTTP filters of a uniform listener have empty settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct UnusedFilters {
+    pub tokens: bool,
+    pub rate_limits: bool,
+    pub shared_limit: bool,
+    pub authorizer: bool,
 }
 
 impl Inbound {
@@ -180,6 +191,10 @@ fn add_listener(
     let mut custom = |key| if port.is_empty() { config.text(key, &mut plan.notices) } else { None };
     let custom_listener = custom("envoy_public_listener_json");
     let custom_cluster = custom("envoy_local_cluster_json");
+    if custom_listener.is_some() {
+        // The user's filters may have the same names.
+        inbound.unused_filters = None;
+    }
     if custom_listener.is_some() && !inbound.networks.is_empty() {
         inbound.networks.clear();
         plan.notice(&about, "network-intentions have no effect with envoy_public_listener_json".to_owned());
@@ -323,21 +338,27 @@ fn with_filters(
     // A uniform listener always has these filters, even with empty settings. The settings are separate xDS resources,
     // so turning a feature on closes no connection.
     let has_all_filters = inbound.form.is_uniform();
-    let has_rate_limits = has_all_filters || defaults.rate_limits.is_some();
+    let unused = UnusedFilters {
+        tokens: tokens.0.is_empty(),
+        rate_limits: defaults.rate_limits.is_none(),
+        shared_limit: defaults.rate_limits.as_ref().is_none_or(|limits| limits.shared.is_none()),
+        authorizer: extensions.authorizer.is_none(),
+    };
+
+    let has_rate_limits = has_all_filters || !unused.rate_limits;
     if has_rate_limits {
-        let is_shared = defaults.rate_limits.as_ref().is_some_and(|limits| limits.shared.is_some());
-        let shared = if is_shared { SharedLimit::of(view, &plan.service) } else { SharedLimit::default() };
+        let shared = if unused.shared_limit { SharedLimit::default() } else { SharedLimit::of(view, &plan.service) };
         plan.parts.insert(Part::SharedLimit(Arc::new(shared)));
         let limits = defaults.rate_limits.map(|limits| RateLimits::of(view, &limits, inbound.form)).unwrap_or_default();
         plan.parts.insert(Part::RateLimits(Arc::new(limits)));
     }
 
-    let has_tokens = has_all_filters || !tokens.0.is_empty();
+    let has_tokens = has_all_filters || !unused.tokens;
     if has_tokens {
         plan.parts.insert(Part::Tokens(Arc::new(tokens.for_form(inbound.form))));
     }
 
-    let has_authorizer = has_all_filters || extensions.authorizer.is_some();
+    let has_authorizer = has_all_filters || !unused.authorizer;
     if has_authorizer {
         plan.parts.insert(Part::Authorizer(Arc::new(Authorizer(extensions.authorizer.clone()))));
     }
@@ -347,6 +368,7 @@ fn with_filters(
         has_tokens,
         has_rate_limits,
         has_authorizer,
+        unused_filters: has_all_filters.then_some(unused),
         max_age_ms: Some(millis(defaults.max_connection_age)).filter(|ms| *ms > 0),
         ..inbound
     }
@@ -457,6 +479,7 @@ fn listener(
         has_tokens: false,
         has_rate_limits: false,
         has_authorizer: false,
+        unused_filters: None,
         extensions: Vec::new(),
         connection_filters: Vec::new(),
         logs: Vec::new(),

@@ -32,6 +32,8 @@ pub struct InstanceRequests {
     pub listener: SocketAddr,
     pub protocol: Protocol,
     pub keeps_header_case: bool,
+    /// Whether the table turns off the filters of a uniform listener that it does not use.
+    pub skips_unused_filters: bool,
 }
 
 /// The names of the filter chains for the proxy's own instance, and for ports that bypass the called sidecar.
@@ -301,6 +303,7 @@ impl TransparentListener {
                         listener,
                         protocol,
                         keeps_header_case,
+                        skips_unused_filters: outbound.form.is_uniform(),
                     };
                     plan.parts.insert(Part::Passthrough(Passthrough::Requests(Arc::new(to))));
                     TransparentChain::Upstream(Arc::new(Outbound { name: name.clone(), ..outbound.clone() }))

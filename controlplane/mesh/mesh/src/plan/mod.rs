@@ -68,7 +68,7 @@ pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSett
 pub use filters::ConnectionFilter;
 pub use gateway::*;
 pub use health_check::{HealthCheck, HealthRequest};
-pub use inbound::{Inbound, Linked, application_cluster};
+pub use inbound::{Inbound, Linked, UnusedFilters, application_cluster};
 pub use inbound::{is_permissive, is_written_permissive};
 pub use instances::{InstanceRequests, is_called_by_address};
 pub(crate) use isolation::asks_for_isolation;

@@ -73,6 +73,8 @@ pub struct RouteTable {
     pub is_for_built_in_proxy: bool,
     pub default_timeout: DefaultTimeout,
     pub retries_connects: bool,
+    /// Whether the table turns off the filters of a uniform listener that it does not use.
+    pub skips_unused_filters: bool,
     pub routing: Arc<Routing>,
     /// The customization of all clusters of the upstream; see [`ClusterId`].
     pub customization: String,
@@ -283,12 +285,15 @@ pub(super) fn prepare_chain(
     }
     policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
+    // The filters of the user's own listener may have the names of weft's.
+    let has_custom_listener = config.text("envoy_listener_json", &mut Vec::new()).is_some();
     let table = RouteTable {
         name: name.clone(),
         protocol: policy.protocol,
         is_for_built_in_proxy: listeners.form == ListenerForm::BuiltInProxy,
         default_timeout: DefaultTimeout::of(view),
         retries_connects: crate::settings::retries_connects(view),
+        skips_unused_filters: listeners.form.is_uniform() && !has_custom_listener,
         routing,
         customization,
     };

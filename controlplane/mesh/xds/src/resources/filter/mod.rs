@@ -18,6 +18,7 @@ pub(super) mod router;
 pub(super) mod rule;
 pub(super) mod set_filter_state;
 mod tcp_proxy;
+pub(super) mod unused;
 mod websocket;
 
 use std::sync::Arc;
@@ -96,7 +97,7 @@ const BEFORE_EXTENSIONS: [(&str, Configure); 7] = [
     // Route tables can give these two rules that only report: the name of the rule that decides, and what new rules would
     // refuse.
     (rule::NAME, rule::config),
-    ("weft.trial", rbac::trial),
+    (rbac::TRIAL, rbac::trial),
     (rbac::HTTP, rbac::http),
     (local_ratelimit::NAME, local_ratelimit::config),
     (ext_authz::NAME, ext_authz::config),

@@ -54,6 +54,8 @@ pub(in crate::resources) fn nobody() -> Any {
     any(&http::rbac::Rbac { rules: Some(nobody), ..http::rbac::Rbac::default() })
 }
 
+pub(super) const TRIAL: &str = "weft.trial";
+
 /// A filter without rules. Routes can have rules for it that only report.
 pub(super) fn trial(listener: &Listener<'_>) -> Option<FilterSettings> {
     matches!(listener, Listener::Inbound(spec) if spec.form.is_uniform())

@@ -15,7 +15,7 @@ use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHo
 
 use super::agent_log::RULE_HEADER;
 use super::common::{boolean, millis};
-use super::filter::{ratelimit, rbac, rule};
+use super::filter::{ratelimit, rbac, rule, unused};
 use crate::set::Resource;
 
 /// The routes of the public listener: all allowed requests go to the local application, or to the linked service.
@@ -39,6 +39,9 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
     }
     if http.drop_client_cert_header && inbound.form.is_tolerant() {
         host.request_headers_to_remove.push("x-forwarded-client-cert".to_owned());
+    }
+    if let Some(filters) = inbound.unused_filters {
+        unused::skip_inbound(&mut host, filters, inbound.protocol);
     }
 
     Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host], ..Default::default() })
@@ -101,8 +104,12 @@ pub(super) fn to_instance(to: &InstanceRequests, cluster: String) -> Resource {
         action: Some(Action::Route(action)),
         ..Route::default()
     };
-    let virtual_hosts = vec![host(to.target.service.as_str(), vec![route])];
-    Resource::of(&RouteConfiguration { name: to.routes.clone(), virtual_hosts, ..Default::default() })
+
+    let mut host = host(to.target.service.as_str(), vec![route]);
+    if to.skips_unused_filters {
+        unused::skip_outbound(&mut host, to.protocol);
+    }
+    Resource::of(&RouteConfiguration { name: to.routes.clone(), virtual_hosts: vec![host], ..Default::default() })
 }
 
 /// The routes of an upstream.
@@ -120,11 +127,12 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
         name: &name,
     };
     let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
-    RouteConfiguration {
-        name: table.name.clone(),
-        virtual_hosts: vec![host(&table.name, routes)],
-        ..Default::default()
+
+    let mut host = host(&table.name, routes);
+    if table.skips_unused_filters {
+        unused::skip_outbound(&mut host, table.protocol);
     }
+    RouteConfiguration { name: table.name.clone(), virtual_hosts: vec![host], ..Default::default() }
 }
 
 /// The time limit of gRPC calls: that in the caller's header `grpc-timeout`, but at most `limit_ms`.

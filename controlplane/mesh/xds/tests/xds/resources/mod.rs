@@ -17,4 +17,5 @@ mod render;
 mod revocations;
 mod revoked;
 mod scale;
+mod unused_filters;
 pub(crate) mod world;

@@ -35,6 +35,7 @@ fn message(url: &str, body: &[u8]) -> String {
         debug::<endpoint::ClusterLoadAssignment>,
         debug::<listener::Listener>,
         debug::<route::RouteConfiguration>,
+        debug::<route::FilterConfig>,
         debug::<extension::tls::DownstreamTlsContext>,
         debug::<extension::tls::UpstreamTlsContext>,
         debug::<extension::aggregate_cluster::ClusterConfig>,
