@@ -8,12 +8,17 @@ use weft_nftables::{Chain, Conntrack, Hook, IpVersion, Name, Priority, Protocol,
 
 use super::dns::MESH_QUERY_ZONE;
 use super::firewall::LAST;
-use super::{ADMIN_ADDRESS, DNS_CACHE_PORT, ROOT, Rules, Workload, tcp_socket, to_socket};
+use super::{ADMIN_ADDRESS, DNS_CACHE_PORT, ROOT, Rules, WRONG_ACKNOWLEDGEMENT, Workload, tcp_socket, to_socket};
 use crate::nftables::{address_swap, egress_exemptions, virtual_network};
 use crate::transparent::settings::FirewallView;
 
 const IMPOSTORS_CHAIN: &str = "impostors";
 const UPSTREAMS_CHAIN: &str = "upstreams";
+
+// In the TCP header.
+const SEQUENCE_OFFSET: usize = 4;
+const FLAGS_OFFSET: usize = 13;
+const RESET: u8 = 0x04;
 
 impl Rules<'_> {
     /// Filters the packets that local processes send, after their destinations have been translated.
@@ -23,6 +28,11 @@ impl Rules<'_> {
         self.guard_mesh_sockets(&mut chain);
 
         chain.add(packets().conntrack(Conntrack::Established).then(Accept));
+        if self.is_container {
+            // A resumed socket sends this reset to a host that has never heard of it.
+            let resets = packets().tcp().payload_bits(FLAGS_OFFSET, RESET);
+            chain.add(resets.payload_ignoring_case(SEQUENCE_OFFSET, &WRONG_ACKNOWLEDGEMENT).then(Drop));
+        }
         self.accept_excluded_networks(&mut chain);
 
         // Without "port unreachable", a query waits instead of failing while the cache's process is replaced.

@@ -53,6 +53,9 @@ pub(super) const RESOLVER_PORT: u16 = 8654;
 /// The address of the proxies' admin interfaces, which reveal tokens and can close listeners.
 pub(super) const ADMIN_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 7);
 
+/// The number with which the machine answers a container's waiting SYN, so that it is sent again.
+pub(super) const WRONG_ACKNOWLEDGEMENT: [u8; 4] = [0, 0, 0, 1];
+
 pub(super) const ROOT: u32 = 0;
 
 /// Other programs, such as Docker, translate destinations at priority -100.
