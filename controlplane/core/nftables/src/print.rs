@@ -32,6 +32,9 @@ impl Display for Command {
 impl Display for Table {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         writeln!(f, "table {} {{", self.id)?;
+        if self.is_owned {
+            writeln!(f, "  flags owner")?;
+        }
         for set in &self.recent {
             let element = if set.version == IpVersion::V4 { "ipv4_addr" } else { "ipv6_addr" };
             writeln!(

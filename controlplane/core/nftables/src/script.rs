@@ -48,6 +48,13 @@ impl Script {
         self.0.extend([Command::EnsureTable(table), Command::FlushTable(table)]);
     }
 
+    /// Creates a table, or replaces its rules. Its chains and its flags stay.
+    pub fn refill_table(&mut self, table: Table) {
+        self.add_table(Table { is_owned: table.is_owned, ..Table::new(table.id, Vec::new()) });
+        self.0.push(Command::FlushTable(table.id));
+        self.add_table(table);
+    }
+
     /// Puts a rule at the start of an existing chain.
     pub fn insert_rule(&mut self, table: TableId, chain: Name, rule: Rule) {
         self.0.push(Command::InsertRule { table, chain, rule });

@@ -32,6 +32,7 @@ pub struct Table {
     pub id: TableId,
     pub chains: Vec<Chain>,
     pub(crate) recent: Vec<RecentAddresses>,
+    pub(crate) is_owned: bool,
 }
 
 /// A set to which rules add addresses, and which forgets each one after some seconds.
@@ -44,7 +45,12 @@ pub struct RecentAddresses {
 
 impl Table {
     pub const fn new(id: TableId, chains: Vec<Chain>) -> Self {
-        Self { id, chains, recent: Vec::new() }
+        Self { id, chains, recent: Vec::new(), is_owned: false }
+    }
+
+    /// A table that only the process that creates it can change or flush, and that ends with it. Needs Linux 5.12.
+    pub const fn owned(id: TableId, chains: Vec<Chain>) -> Self {
+        Self { id, chains, recent: Vec::new(), is_owned: true }
     }
 
     /// Declares a set for the rules of this table.

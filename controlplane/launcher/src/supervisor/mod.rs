@@ -239,7 +239,7 @@ impl Proxies {
 
     /// Replaces this process with the installed binary. It keeps its process ID, and with that its children.
     /// Returns only on failure.
-    async fn upgrade(&self) -> Failure {
+    async fn upgrade(&mut self) -> Failure {
         let path = &self.program.path;
         if !self.program.is_runnable().await {
             return Failure::new(format!("\"{} version\" failed", path.display()));
@@ -251,7 +251,7 @@ impl Proxies {
 
         // In transparent mode, the DNS sockets are passed on through standard input. No query is read in the meantime,
         // so that none is lost.
-        let _dns_paused = if let Sidecars::Machine(machine) = &self.sidecars {
+        let _dns_paused = if let Sidecars::Machine(machine) = &mut self.sidecars {
             let (paused, sockets) = machine.hand_over().await;
             // If this fails, the new program opens new sockets.
             if let Ok(packed) = weft_proxy_lite::pack_sockets(&sockets) {

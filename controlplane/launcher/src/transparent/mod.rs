@@ -196,7 +196,8 @@ impl Machine {
     }
 
     /// Stops reading DNS queries until the guard is dropped, and returns the sockets in which they wait for the next process.
-    pub(crate) async fn hand_over(&self) -> (impl Sized + use<>, Sockets) {
+    pub(crate) async fn hand_over(&mut self) -> (impl Sized + use<>, Sockets) {
+        self.containers.hand_over();
         let paused = self.dns_cache.pause().await;
 
         let mut sockets = Sockets::from([(HOST.to_owned(), self.host.dns_sockets())]);

@@ -106,6 +106,12 @@ impl State {
                            Envoy does not keep its source address, unlike proxy = \"weft\"";
             warnings.push(warning.to_owned());
         }
+        if let Some(failure) = &self.containers.owned_gate_failure {
+            warnings.push(format!(
+                "a container that starts right after `nft flush ruleset` is open for a moment, because preventing that \
+                 needs Linux 5.12 and `nft --interactive`: {failure}"
+            ));
+        }
         warnings
     }
 

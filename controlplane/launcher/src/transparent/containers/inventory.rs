@@ -23,6 +23,8 @@ pub struct Inventory {
     pub problems: BTreeSet<String>,
     /// The links that pass the gate; `None` if there is no gate.
     pub(super) released: Option<Links>,
+    /// Why the gate has no copy that outlasts `nft flush ruleset`.
+    pub(in crate::transparent) owned_gate_failure: Option<String>,
 }
 
 impl Inventory {

@@ -10,6 +10,7 @@ pub mod engine;
 mod instance;
 mod inventory;
 mod links;
+mod owned_gate;
 pub mod owners;
 mod registrar;
 pub(super) mod resolver;
@@ -46,6 +47,7 @@ use instance::{Listening, PORTS_MAX};
 pub use inventory::Inventory;
 use inventory::Listings;
 use links::Links;
+use owned_gate::OwnedGate;
 pub use registrar::deregister;
 use registrar::{Orders, Registrar, Wanted};
 use watcher::Watcher;
@@ -80,6 +82,7 @@ pub(super) struct Containers {
     resumed: BTreeSet<String>,
     /// The gate, and the generation of the host's rules that it has made.
     gate: Option<(Script, Option<u32>)>,
+    owned_gate: OwnedGate,
 }
 
 impl Containers {
@@ -97,7 +100,13 @@ impl Containers {
             resumed: BTreeSet::new(),
             // The previous process may have left a gate that has to go.
             gate: saved.released.is_some().then(|| (Script::default(), None)),
+            owned_gate: OwnedGate::default(),
         }
+    }
+
+    /// Removes the copy of the gate, so that the next process can create its own.
+    pub(super) fn hand_over(&mut self) {
+        self.owned_gate = OwnedGate::default();
     }
 
     /// Returns when an engine or the agent has answered, or a new container or its proxy has begun to listen.
@@ -243,7 +252,7 @@ impl Machine {
 
     /// Opens the gate for the containers in the `configured` namespaces, and tells the agent.
     pub(super) fn release_containers(&mut self, configured: &BTreeSet<PathBuf>, faults: &mut Vec<String>) {
-        let Inventory { instances, released, problems } = &mut self.state.containers;
+        let Inventory { instances, released, problems, .. } = &mut self.state.containers;
         for (id, instance) in instances {
             let path = instance.netns.as_ref().filter(|path| configured.contains(*path));
             let Some(namespace) = path.and_then(|path| self.namespaces.get(path)) else { continue };
@@ -300,12 +309,17 @@ impl Machine {
     /// Writes the gate if it has changed, or if anybody has changed any rule. Its listing would change with each link.
     fn write_gate(&mut self) -> Result<(), Failure> {
         let Some(released) = &self.state.containers.released else {
+            self.containers.owned_gate = OwnedGate::default();
+            self.state.containers.owned_gate_failure = None;
             if self.containers.gate.is_some() {
                 self.host.apply(&gate::removal().to_string())?;
                 self.containers.gate = None;
             }
             return Ok(());
         };
+
+        self.containers.owned_gate.write(gate::owned_script(released));
+        self.state.containers.owned_gate_failure = self.containers.owned_gate.failure();
 
         let current = (gate::script(released, &self.state.registered.agent.dns_domains), generation::read().ok());
         if current.1.is_none() || self.containers.gate.as_ref() != Some(&current) {

@@ -201,6 +201,7 @@ fn the_rulesets_are_as_recorded() {
 
     assert_golden("container", &state.rules(instance.netns.as_deref(), Some(8500), &BTreeMap::new()).script());
     assert_golden("container_gate", &gate::script(&[7, 9].into(), &[]));
+    assert_golden("container_gate_owned", &gate::owned_script(&[7, 9].into()));
 }
 
 fn read(labels: &Value, inspection: Value) -> Container {

@@ -1,0 +1,96 @@
+//! A copy of the gate that `nft flush ruleset` does not remove. The kernel lets only its owner change such a table, and deletes
+//! it when that process ends, so the ordinary gate is still needed while the unit is away.
+
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use weft_nftables::Script;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// nft prints nothing after a successful change, so the answer to this question marks its end.
+const QUESTION: &str = "describe meta iif";
+const ANSWER: &str = "iface_index";
+
+/// The table exists until this is dropped.
+#[derive(Default)]
+pub(super) struct OwnedGate {
+    owner: Option<Owner>,
+    failure: Option<(String, Instant)>,
+}
+
+/// An interactive `nft`. It also ends if this process crashes, because its input is closed then.
+struct Owner {
+    process: Child,
+    stream: UnixStream,
+    written: Script,
+}
+
+impl OwnedGate {
+    /// Runs a script unless it is in force. A failure removes the table, whose old rules would hold containers forever.
+    pub(super) fn write(&mut self, script: Script) {
+        if self.failure.as_ref().is_some_and(|(_, at)| at.elapsed() < RETRY_PAUSE) {
+            return;
+        }
+        self.failure = self.try_write(script).err().map(|error| (error.to_string(), Instant::now()));
+    }
+
+    /// Why there is no table.
+    pub(super) fn failure(&self) -> Option<String> {
+        self.failure.as_ref().map(|(message, _)| message.clone())
+    }
+
+    fn try_write(&mut self, script: Script) -> io::Result<()> {
+        let running = self.owner.take_if(|owner| matches!(owner.process.try_wait(), Ok(None)));
+        let mut owner = running.map_or_else(Owner::start, Ok)?;
+        if owner.written != script {
+            owner.run(&script)?;
+            owner.written = script;
+        }
+        self.owner = Some(owner);
+        Ok(())
+    }
+}
+
+impl Owner {
+    fn start() -> io::Result<Self> {
+        let (stream, of_child) = UnixStream::pair()?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
+
+        let of_child = OwnedFd::from(of_child);
+        let mut command = Command::new("nft");
+        // nft would save its history in the home directory.
+        command.arg("--interactive").env("HOME", "/dev/null");
+        command.stdin(of_child.try_clone()?).stdout(of_child.try_clone()?).stderr(of_child);
+        Ok(Self { process: command.spawn()?, stream, written: Script::default() })
+    }
+
+    fn run(&mut self, script: &Script) -> io::Result<()> {
+        // Each line is one transaction.
+        writeln!(self.stream, "{}\n{QUESTION}", script.to_string().replace('\n', ";"))?;
+
+        for line in BufReader::new(&self.stream).lines() {
+            let line = line?;
+            if line.contains("Error") {
+                return Err(io::Error::other(line));
+            }
+            if line.contains(ANSWER) {
+                return Ok(());
+            }
+        }
+        Err(io::Error::other("nft has ended"))
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        // Errors mean that the process has already ended.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
