@@ -20,7 +20,7 @@ pub const PODMAN: &str = "podman";
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 const CONCURRENT_REQUESTS: usize = 8;
-const EVENTS: &str = r#"{"type":["container"],"event":["start","die","died","cleanup","destroy","remove","rename","pause","unpause","health_status"]}"#;
+const EVENTS: &str = r#"{"type":["container"],"event":["create","start","die","died","cleanup","destroy","remove","rename","pause","unpause","health_status"]}"#;
 
 #[derive(Clone)]
 pub struct Engine {
@@ -34,6 +34,8 @@ pub struct Container {
     pub engine: String,
     pub id: String,
     pub name: String,
+    /// The name by which a `container` block has applied to it. It outlasts a rename.
+    pub named_as: Option<String>,
     pub image: String,
     pub compose: Option<Compose>,
     /// Whether `compose run` has started it.

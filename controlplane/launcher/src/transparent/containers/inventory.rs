@@ -8,7 +8,7 @@ use weft_model::ServiceName;
 use super::engine::Container;
 use super::instance::{Instance, Phase, sidecar_id};
 use super::links::Links;
-use super::watcher::{Listing, Named};
+use super::watcher::{BlockNames, Listing, Named};
 use crate::transparent::settings::Settings;
 
 /// The latest answer of each engine that the settings name.
@@ -21,6 +21,8 @@ pub struct Inventory {
     pub instances: BTreeMap<String, Instance>,
     /// What keeps named containers out of the mesh.
     pub problems: BTreeSet<String>,
+    /// For each engine, including its stopped containers.
+    pub(super) block_names: BTreeMap<String, BlockNames>,
     /// The links that pass the gate; `None` if there is no gate.
     pub(super) released: Option<Links>,
     /// Why the gate has no copy that outlasts `nft flush ruleset`.
@@ -42,7 +44,8 @@ impl Inventory {
 
         let mut foreign = links.clone();
         let mut current = BTreeSet::new();
-        for listing in listings.values() {
+        self.block_names.retain(|engine, _| listings.contains_key(engine));
+        for (engine, listing) in listings {
             let listing = match listing {
                 Ok(listing) => listing,
                 Err(error) => {
@@ -52,6 +55,7 @@ impl Inventory {
                 }
             };
 
+            self.block_names.insert(engine.clone(), listing.block_names());
             foreign.retain(|link| listing.links.contains(link));
             for named in &listing.named {
                 foreign.retain(|link| named.links.as_ref().is_ok_and(|own| !own.contains(link)));

@@ -131,11 +131,13 @@ impl Containers {
         }
     }
 
-    fn listings(&mut self, settings: &Settings) -> Listings {
+    fn listings(&mut self, settings: &Settings, known: &Inventory) -> Listings {
         if self.watched.compose != settings.compose || self.watched.container != settings.container {
             self.watched.clone_from(settings);
-            let start =
-                |name: &str| (name.to_owned(), Watcher::start(name, settings.clone(), Arc::clone(&self.changed)));
+            let start = |name: &str| {
+                let block_names = known.block_names.get(name).cloned().unwrap_or_default();
+                (name.to_owned(), Watcher::start(name, settings.clone(), block_names, Arc::clone(&self.changed)))
+            };
             self.watchers = settings.engines().into_iter().map(start).collect();
         }
         self.watchers.iter().map(|(name, watcher)| (name.clone(), watcher.listing())).collect()
@@ -151,15 +153,15 @@ impl Machine {
         }
 
         let settings = if self.is_disabled() { Settings::default() } else { self.state.settings.clone() };
-        let listings = self.containers.listings(&settings);
+        let listings = self.containers.listings(&settings, &self.state.containers);
         let before = self.state.containers.clone();
 
-        self.open_container_namespaces();
+        self.open_container_namespaces(&before);
         match if listings.is_empty() { Ok(Links::new()) } else { links::of_host() } {
             Ok(links) => self.state.containers.apply(&settings, &listings, &links),
             Err(failure) => faults.push(failure.message),
         }
-        self.open_container_namespaces();
+        self.open_container_namespaces(&before);
 
         for (id, former) in &before.instances {
             if let Some(path) = &former.netns
@@ -179,8 +181,8 @@ impl Machine {
     }
 
     /// Opens new namespaces, and stops the instances whose namespace is gone, which needs no engine.
-    fn open_container_namespaces(&mut self) {
-        for instance in self.state.containers.instances.values_mut() {
+    fn open_container_namespaces(&mut self, known: &Inventory) {
+        for (id, instance) in &mut self.state.containers.instances {
             let Some(path) = instance.netns.clone() else { continue };
             if self.namespaces.get(&path).is_some_and(|namespace| namespace.is_at(&path)) {
                 continue;
@@ -190,6 +192,10 @@ impl Machine {
                 && let Ok(namespace) = Namespace::open(&path)
             {
                 instance.has_ipv6 = namespace.enter(|| UdpSocket::bind((Ipv6Addr::LOCALHOST, 0))).is_ok();
+                // Its rules show that it was in the mesh before the saved state was lost. Moving in would open it.
+                if instance.phase == Phase::MovingIn && !known.instances.contains_key(id) && namespace.has_rules() {
+                    instance.phase = Phase::Held;
+                }
                 self.namespaces.insert(path, namespace);
             } else {
                 instance.stop();

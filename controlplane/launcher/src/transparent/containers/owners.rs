@@ -77,9 +77,8 @@ impl Settings {
     /// The service of a container; `None` if root has not named it. A block for the container overrides that of its project.
     #[must_use]
     pub fn service_of(&self, container: &Container) -> Option<Result<ServiceName, Refusal>> {
-        let named = self.container.get(&container.name);
-        let name = if let Some(owner) = named.filter(|owner| engine(owner.engine.as_deref()) == container.engine) {
-            Ok(owner.service.clone().unwrap_or_else(|| service_name(&container.name)))
+        let name = if let Some((name, owner)) = self.block_of(container) {
+            Ok(owner.service.clone().unwrap_or_else(|| service_name(name)))
         } else {
             let compose = container.compose.as_ref()?;
             let owner = self.compose.get(&compose.project)?;
@@ -93,6 +92,13 @@ impl Settings {
             return Some(Err(Refusal::Unsupported(unsupported.clone())));
         }
         Some(name.and_then(|name| full_name(&name)))
+    }
+
+    /// The `container` block with a container's name, or else with the one that it had before a rename.
+    pub(super) fn block_of(&self, container: &Container) -> Option<(&String, &ContainerOwner)> {
+        let names = std::iter::once(&container.name).chain(&container.named_as);
+        let mut blocks = names.filter_map(|name| self.container.get_key_value(name));
+        blocks.find(|(_, owner)| engine(owner.engine.as_deref()) == container.engine)
     }
 
     /// Whoever writes the Compose file chooses this name, so it must not be one that root has given to others.

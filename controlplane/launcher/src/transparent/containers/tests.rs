@@ -123,6 +123,23 @@ fn a_container_is_held_while_it_becomes_another_service() {
 }
 
 #[test]
+fn a_renamed_container_keeps_its_block_until_it_is_removed() {
+    let settings = Settings::parse(br#"container "cache" {} container "db" {}"#).unwrap();
+    let renamed = |name: &str| Container { name: name.to_owned(), named_as: Some("cache".to_owned()), ..api(1) };
+    assert_eq!(settings.service_of(&renamed("old")), Some(Ok("cache".into())));
+    assert_eq!(settings.service_of(&renamed("db")), Some(Ok("db".into())));
+    assert_eq!(Settings::default().service_of(&renamed("old")), None);
+
+    let mut inventory = Inventory::default();
+    let present = listing(&[1], vec![Named { container: renamed("old"), ..named(1) }]);
+    for (listing, remembered) in [(Ok(present), 1), (Err("away".to_owned()), 1), (Ok(listing(&[], vec![])), 0)] {
+        inventory.reboot();
+        inventory.apply(&settings, &Listings::from([("docker".to_owned(), listing)]), &Links::new());
+        assert_eq!(inventory.block_names["docker"].len(), remembered);
+    }
+}
+
+#[test]
 fn the_ports_follow_the_sockets_and_reach_the_servers() {
     let mut instance = held().instances.remove(API).unwrap();
     assert_eq!(instance.ports, [(80, 15180), (90, 15190)]);

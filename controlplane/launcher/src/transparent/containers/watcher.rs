@@ -1,6 +1,6 @@
 //! The background task that follows one engine. A new link makes it ask before the engine has sent an event.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -21,6 +21,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const QUEUED_EVENTS_MAX: usize = 1024;
 const EVENT_BYTES_MAX: usize = 1 << 20;
+
+/// The name of the `container` block that applies to each container, by the container's ID.
+pub(super) type BlockNames = BTreeMap<String, String>;
 
 /// What an engine has said.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -48,16 +51,19 @@ pub(super) struct Watcher {
 struct Task {
     engine: Engine,
     settings: Settings,
+    block_names: BlockNames,
     published: watch::Sender<Result<Listing, String>>,
     changed: Arc<Notify>,
 }
 
 impl Watcher {
-    pub(super) fn start(name: &str, settings: Settings, changed: Arc<Notify>) -> Self {
+    pub(super) fn start(name: &str, settings: Settings, block_names: BlockNames, changed: Arc<Notify>) -> Self {
         let (published, listing) = watch::channel(Err(format!("the engine {name} has not answered yet")));
         let mut task = JoinSet::new();
         match Engine::new(name) {
-            Ok(engine) => drop(weft_tasks::spawn_in(&mut task, Task { engine, settings, published, changed }.run())),
+            Ok(engine) => {
+                drop(weft_tasks::spawn_in(&mut task, Task { engine, settings, block_names, published, changed }.run()))
+            }
             Err(failure) => drop(published.send_replace(Err(failure.message))),
         }
         Self { listing, _task: task }
@@ -69,7 +75,8 @@ impl Watcher {
 }
 
 impl Task {
-    async fn run(self) {
+    async fn run(mut self) {
+        let engine = self.engine.clone();
         let mut judged = Links::new();
         loop {
             // A new link waits for the engine's answer, even if the question starts that engine.
@@ -80,7 +87,7 @@ impl Task {
             let (sender, events) = mpsc::channel(QUEUED_EVENTS_MAX);
             let mut lines = EventLines { line: Vec::new(), sender };
             let failure = tokio::select! {
-                failure = self.engine.follow(&mut lines) => failure,
+                failure = engine.follow(&mut lines) => failure,
                 Err(failure) = self.list_repeatedly(events, &mut judged) => failure,
             };
             self.publish(Err(failure.message));
@@ -89,7 +96,7 @@ impl Task {
     }
 
     async fn list_repeatedly(
-        &self,
+        &mut self,
         mut events: mpsc::Receiver<String>,
         judged: &mut Links,
     ) -> Result<Infallible, Failure> {
@@ -115,12 +122,15 @@ impl Task {
     }
 
     /// Lists the containers, inspects the named ones, and publishes the result. With `only`, the other known ones stay as they are.
-    async fn refresh(&self, listing: &mut Listing, only: Option<&BTreeSet<String>>) -> Result<(), Failure> {
+    async fn refresh(&mut self, listing: &mut Listing, only: Option<&BTreeSet<String>>) -> Result<(), Failure> {
         let previous = std::mem::take(&mut listing.named);
         listing.others.clear();
 
         let mut outdated = Vec::new();
-        for container in self.engine.list().await? {
+        for mut container in self.engine.list().await? {
+            container.named_as = self.block_names.get(&container.id).cloned();
+            container.named_as = self.settings.block_of(&container).map(|(name, _)| name.clone());
+
             if self.settings.service_of(&container).is_none() {
                 listing.others.extend(container.is_running().then_some(container));
             } else if only.is_some_and(|ids| !ids.contains(&container.id))
@@ -146,6 +156,7 @@ impl Task {
         }
 
         listing.named.sort_by(|left, right| left.container.name.cmp(&right.container.name));
+        self.block_names = listing.block_names();
         self.publish(Ok(listing.clone()));
         Ok(())
     }
@@ -155,6 +166,13 @@ impl Task {
             drop(self.published.send_replace(listing));
             self.changed.notify_one();
         }
+    }
+}
+
+impl Listing {
+    pub(super) fn block_names(&self) -> BlockNames {
+        let containers = self.named.iter().map(|named| &named.container);
+        containers.filter_map(|container| Some((container.id.clone(), container.named_as.clone()?))).collect()
     }
 }
 
