@@ -203,7 +203,8 @@ pub(super) async fn remove_joined(
 }
 
 pub(crate) fn token_directory(call: &ApiCall, _: &StateView<'_>) -> ApiResult {
-    let directory = call.host.agent.service_token_dir.as_ref().map(|dir| dir.display().to_string());
+    let existing = call.host.agent.service_token_dir.as_ref().filter(|dir| dir.is_dir());
+    let directory = existing.map(|dir| dir.display().to_string());
     Ok(Answer::json(ServiceTokensAnswer { directory }))
 }
 

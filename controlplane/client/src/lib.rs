@@ -140,6 +140,11 @@ impl Client {
         self
     }
 
+    /// The client without an ACL token.
+    pub fn without_token(self) -> Self {
+        Self { token_source: TokenSource::default(), token_dir: None, ..self }
+    }
+
     /// The client with the ACL token from another flag, if that flag was given.
     pub fn with_token(self, flag: &str, token: Option<&str>) -> Self {
         let Some(token) = token else { return self };

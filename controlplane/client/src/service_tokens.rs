@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use weft_names::namespace;
-use weft_settings::machine::SERVICE_TOKEN_EXTENSION;
+use weft_settings::machine::{LOCAL_TOKEN_DIR, SERVICE_TOKEN_EXTENSION, service_token_file};
 use weft_state::wire::service::ServiceTokensAnswer;
 
 use crate::failure::Failure;
@@ -72,6 +72,11 @@ impl Client {
         let service = &*self.qualify(service);
         let mut names = [service].into_iter().chain(service.strip_suffix("-sidecar-proxy"));
         let Some(name) = names.find(|name| known.iter().any(|known| known == name)) else {
+            if dir == Path::new(LOCAL_TOKEN_DIR) {
+                return Err(Failure::new(format!(
+                    "this machine has no token for the service {service:?}: have an operator run `weft transparent enable`"
+                )));
+            }
             return Err(Failure::new(format!(
                 "the join token of this machine did not name the service {service:?}: give a token with --token-file, or \
                  have an operator run `weft machine grant NODE --service {service}`"
@@ -82,7 +87,7 @@ impl Client {
 
     fn with_token_of(&self, name: &str) -> Result<Self, Failure> {
         let Some(dir) = &self.token_dir else { return Ok(self.clone()) };
-        let file = dir.join(name.replace('/', ".")).with_added_extension(SERVICE_TOKEN_EXTENSION);
+        let file = service_token_file(dir, name);
         let token_source = credentials::from_file(file.to_str(), "service_token_dir")?.unwrap_or_default();
         Ok(Self { token_source, ..self.clone() })
     }

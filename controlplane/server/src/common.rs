@@ -223,7 +223,7 @@ fn describe(
         primary_datacenter: config.federation.primary.clone().unwrap_or_else(|| node.datacenter.clone()),
         translates_addresses: config.federation.translates_addresses,
         reveals_certificate_keys: config.http.reveals_certificate_keys,
-        service_token_dir: config.machine.as_ref().map(|machine| machine.service_token_dir.clone()),
+        service_token_dir: config.service_token_dir(),
         reveals_secrets: config.acl.reveals_secrets,
         is_consul: config.is_consul,
         is_enterprise: config.is_enterprise,

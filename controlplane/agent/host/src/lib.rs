@@ -123,7 +123,7 @@ pub struct AgentInfo {
     pub translates_addresses: bool,
     /// Whether reads of `inline-certificate` entries return the private key.
     pub reveals_certificate_keys: bool,
-    /// Where an agent that has joined with a token writes the tokens of its services.
+    /// Where the sidecars of this machine find their tokens, if the directory exists.
     pub service_token_dir: Option<std::path::PathBuf>,
     /// `acl.reveal_secrets`.
     pub reveals_secrets: bool,

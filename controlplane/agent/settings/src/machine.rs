@@ -28,6 +28,9 @@ pub const SERVICE_TOKEN_EXTENSION: &str = "service-token";
 /// The Debian package's data directory, and its directory that the user of the sidecars can read.
 const PACKAGE_DIRS: (&str, &str) = ("/var/lib/weft", "/var/lib/weft-tokens");
 
+/// Where `weft transparent enable` writes the tokens of services, if the package's agent has not joined with a token.
+pub const LOCAL_TOKEN_DIR: &str = "/var/lib/weft-proxy-tokens";
+
 /// A client agent that has a join token, has used one, or both.
 #[derive(Clone, Debug)]
 pub struct MachineConfig {
@@ -218,6 +221,23 @@ fn read_token(file: &Path) -> Result<MachineToken, String> {
     let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
     let text = decode::text(&bytes).map_err(|error| error.to_string())?;
     MachineToken::decode(&text).map_err(|error| error.to_string())
+}
+
+/// The file with the token of a service. Its name has a dot where the service's name has a slash.
+#[must_use]
+pub fn service_token_file(dir: &Path, service: &str) -> PathBuf {
+    dir.join(service.replace('/', ".")).with_added_extension(SERVICE_TOKEN_EXTENSION)
+}
+
+impl crate::Config {
+    /// Where the sidecars of this machine find their tokens, if the directory exists.
+    #[must_use]
+    pub fn service_token_dir(&self) -> Option<PathBuf> {
+        if let Some(machine) = &self.machine {
+            return Some(machine.service_token_dir.clone());
+        }
+        (self.data_dir.as_deref() == Some(Path::new(PACKAGE_DIRS.0))).then(|| LOCAL_TOKEN_DIR.into())
+    }
 }
 
 fn default_token_dir(data_dir: &Path) -> PathBuf {

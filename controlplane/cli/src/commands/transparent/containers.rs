@@ -83,20 +83,25 @@ impl Move {
         Ok(())
     }
 
-    /// Fails if a container cannot join, or if the machine may not run its service. Changes nothing.
-    pub(super) async fn check(&mut self, settings: &Settings, client: &Client) -> Result<(), Failure> {
+    /// Fails if a container cannot join. Changes nothing.
+    pub(super) fn check(&mut self, settings: &Settings) -> Result<(), Failure> {
         let all = self.containers.clone();
         self.containers.retain(|container| !settings.needs_no_sidecar(container, all.iter()));
 
-        let mut missing = BTreeSet::new();
         for container in &self.containers {
-            let service = settings.service_of(container).transpose().map_err(|refusal| {
+            settings.service_of(container).transpose().map_err(|refusal| {
                 let advice =
                     format!("To leave a service out, write its project's block with `exclude` into {SETTINGS}.");
                 Failure::new(format!("{} cannot join: {refusal}\n{advice}", container.name))
             })?;
-            missing.extend(service);
         }
+        Ok(())
+    }
+
+    /// Fails if the machine may not run the service of a container.
+    pub(super) async fn wait_for_grants(&self, settings: &Settings, client: &Client) -> Result<(), Failure> {
+        let mut missing: BTreeSet<_> =
+            self.containers.iter().filter_map(|container| settings.service_of(container)?.ok()).collect();
 
         let deadline = Instant::now() + GRANT_TIMEOUT;
         loop {

@@ -10,7 +10,7 @@ use weft_launcher::transparent::settings::Settings;
 use weft_launcher::transparent::{self, State};
 
 use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
-use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, containers, require_root};
+use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, containers, require_root, tokens};
 use crate::output;
 
 /// Undoes `weft transparent enable`.
@@ -19,6 +19,9 @@ pub(super) async fn run(env: &Env) -> CommandResult {
     leave_mesh(env).await?;
     transparent::unit_owners::sync_drop_ins(&Settings::default())?;
     secret_file::remove(Path::new(SETTINGS)).context(SETTINGS)?;
+    if let Err(failure) = tokens::delete(env).await {
+        eprintln!("Warning: the tokens of the sidecars stay valid until you run this command again: {failure}");
+    }
     output::finish("The machine has no rules any more. Anybody can reach its services without mutual TLS.\n")
 }
 

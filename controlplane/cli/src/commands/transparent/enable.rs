@@ -21,7 +21,7 @@ use super::check::Reachability;
 use super::containers::{self, ContainerFlags, Move};
 use super::plan::{self, Selection};
 use super::units::{HAD_PROXIES_UNIT, PROXIES_UNIT, TRANSPARENT_UNIT, reload_agent, replace_unit, systemctl};
-use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, TOKEN_ADVICE, disable, require_root, status};
+use super::{AGENT_FILE, SETTINGS, SETTLING_TIME, STATE_DIR, TOKEN_ADVICE, disable, require_root, status, tokens};
 use crate::commands::verify;
 use crate::output;
 
@@ -156,7 +156,9 @@ impl Enable {
         let settings = Settings::parse(text.as_bytes()).map_err(Failure::new)?;
         settings.users().map_err(Failure::new)?;
         transparent::preflight::check(&settings, sidecars, Path::new(STATE_DIR))?;
-        moved.check(&settings, client).await?;
+        moved.check(&settings)?;
+        tokens::provide(client, &settings, sidecars).await?;
+        moved.wait_for_grants(&settings, client).await?;
 
         containers::prepare_unit(&settings)?;
         transparent::unit_owners::sync_drop_ins(&settings)?;

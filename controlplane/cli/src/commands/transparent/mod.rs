@@ -6,6 +6,7 @@ mod disable;
 mod enable;
 mod plan;
 mod status;
+mod tokens;
 mod units;
 
 use std::ffi::OsString;

@@ -223,7 +223,7 @@ impl Serialize for HashedService {
     }
 }
 
-/// Where an agent writes the tokens of its services; nowhere unless it has joined with a token.
+/// Where the tokens of an agent's services are, after a join with a token or `weft transparent enable`.
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]

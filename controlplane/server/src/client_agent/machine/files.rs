@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use weft_base::secret_file::{Durability, replace};
 use weft_model::secret::Secret;
-use weft_settings::machine::{Credentials, SERVICE_TOKEN_EXTENSION};
+use weft_settings::machine::{Credentials, SERVICE_TOKEN_EXTENSION, service_token_file};
 
 pub(super) fn save(file: &Path, credentials: &Credentials) -> anyhow::Result<()> {
     replace(file, &weft_codec::json::to_vec(credentials)?, Durability::Synced)
@@ -28,8 +28,8 @@ fn write_tokens(dir: &Path, tokens: &BTreeMap<String, Secret>) -> std::io::Resul
     // Files get the group of such a directory, with which an operator admits the user of the sidecars.
     let is_shared = fs::metadata(dir)?.permissions().mode() & SETGID != 0;
 
-    let file = |service: &String| dir.join(service.replace('/', ".")).with_added_extension(SERVICE_TOKEN_EXTENSION);
-    let wanted: BTreeMap<_, _> = tokens.iter().map(|(service, token)| (file(service), token.reveal())).collect();
+    let wanted: BTreeMap<_, _> =
+        tokens.iter().map(|(service, token)| (service_token_file(dir, service), token.reveal())).collect();
     for entry in fs::read_dir(dir)? {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == SERVICE_TOKEN_EXTENSION) && !wanted.contains_key(&file)

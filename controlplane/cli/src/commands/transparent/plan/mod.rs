@@ -24,7 +24,7 @@ use super::check::Reachability;
 use super::containers::{ContainerFlags, GRANT_TIMEOUT};
 use super::enable::{Enable, parse_owner, write_readable};
 use super::units::reload_agent;
-use super::{SETTLING_TIME, require_root};
+use super::{SETTLING_TIME, require_root, tokens};
 use crate::output;
 use proposal::Proposal;
 
@@ -68,7 +68,12 @@ impl Plan {
 
         let inventory = inventory::collect(registered, &self.containers).await?;
         let proposal = Proposal::of(&inventory, &self.selection, &self.owner)?;
-        output::finish(&report::text(self, &proposal, &inventory, has_agent.then_some(&client))?)
+        let token_step = if has_agent && creates_tokens(&proposal, &client).await {
+            Some(format!("`enable` creates the tokens of the sidecars. {}\n", tokens::OPERATOR_ADVICE))
+        } else {
+            report::token_step(&proposal, has_agent.then_some(&client))
+        };
+        output::finish(&report::text(self, &proposal, &inventory, token_step)?)
     }
 }
 
@@ -88,7 +93,9 @@ pub(super) async fn take_over(enable: &Enable, env: &Env) -> Result<Reachability
             "{file} exists, but the agent lacks its service: `journalctl -u weft` says why"
         )));
     }
-    wait_for_grants(&proposal, &client).await?;
+    if !creates_tokens(&proposal, &client).await {
+        wait_for_grants(&proposal, &client).await?;
+    }
 
     let mut planned = enable.clone();
     planned.owner = Vec::from_iter(proposal.owners.clone());
@@ -119,6 +126,11 @@ pub(super) async fn take_over(enable: &Enable, env: &Env) -> Result<Reachability
             Err(failure)
         }
     }
+}
+
+async fn creates_tokens(proposal: &Proposal, client: &Client) -> bool {
+    let has_containers = !proposal.projects.is_empty() || !proposal.containers.is_empty();
+    tokens::are_needed(client, has_containers).await
 }
 
 async fn wait_for_grants(proposal: &Proposal, client: &Client) -> Result<(), Failure> {

@@ -19,12 +19,11 @@ use crate::output;
 /// The data directory of the Debian package's agent.
 const DATA_DIR: &str = "/var/lib/weft";
 
-/// `agent` is `None` if no agent runs.
 pub(super) fn text(
     plan: &Plan,
     proposal: &Proposal,
     inventory: &Inventory,
-    agent: Option<&Client>,
+    token_step: Option<String>,
 ) -> Result<String, Failure> {
     let mut paragraphs = vec![listeners(proposal), format!("{}\n{}\n", addresses()?, firewalls())];
     if !inventory.supports_units {
@@ -39,7 +38,7 @@ pub(super) fn text(
         paragraphs.push(format!("# {}\n{definition}", definition_file(service)));
     }
     paragraphs.push(owners(proposal)?);
-    paragraphs.extend(token_step(proposal, agent));
+    paragraphs.extend(token_step);
     paragraphs.push(format!("To apply the plan, run:\n  {}\n", enable_command(plan)));
     Ok(paragraphs.join("\n"))
 }
@@ -80,7 +79,8 @@ fn owners(proposal: &Proposal) -> Result<String, Failure> {
 }
 
 /// What gives the machine the right to run the proposed services; `None` if it has that right.
-fn token_step(proposal: &Proposal, agent: Option<&Client>) -> Option<String> {
+/// `agent` is `None` if no agent runs.
+pub(super) fn token_step(proposal: &Proposal, agent: Option<&Client>) -> Option<String> {
     if proposal.services.is_empty() {
         return None;
     }

@@ -1,0 +1,136 @@
+//! The tokens of the sidecars on a machine that has not joined with a token, such as a server. `enable` creates one for each
+//! service with the operator's token, and the unit finds them like those of a joined machine.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use http::StatusCode;
+use serde_json::json;
+use weft_api::wire::acl::TokenRow;
+use weft_base::secret_file::{self, Durability};
+use weft_client::env::Env;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError, HttpFlags};
+use weft_launcher::transparent::State;
+use weft_launcher::transparent::containers::engine::Engine;
+use weft_launcher::transparent::registered::Sidecar;
+use weft_launcher::transparent::settings::Settings;
+use weft_model::ServiceName;
+use weft_settings::machine::{LOCAL_TOKEN_DIR, service_token_file};
+use weft_state::wire::service::ServiceTokensAnswer;
+
+use super::STATE_DIR;
+use super::units::{TRANSPARENT_UNIT, systemctl};
+
+const UNIT_VARIABLES: &str = "/etc/default/weft-proxy";
+pub(super) const OPERATOR_ADVICE: &str =
+    "This needs a token with acl:write, such as WEFT_HTTP_TOKEN_FILE=/etc/weft.d/management.token";
+
+/// Whether `enable` has to create the tokens, because the unit would otherwise not be allowed to run any sidecar.
+pub(super) async fn are_needed(client: &Client, has_containers: bool) -> bool {
+    let anonymous = client.clone().without_token();
+    let answer = anonymous.get("/v1/agent/service-tokens").read::<ServiceTokensAnswer>().await;
+    if let Some(directory) = answer.unwrap_or_default().directory {
+        return directory == LOCAL_TOKEN_DIR;
+    }
+
+    if !has_containers || sets_token(&fs::read_to_string(UNIT_VARIABLES).unwrap_or_default()) {
+        return false;
+    }
+    anonymous.get("/v1/agent/xds").send().await.is_err_and(|error| is_refusal(&error))
+}
+
+/// Creates the missing tokens, and replaces those that the servers no longer know.
+pub(super) async fn provide(client: &Client, settings: &Settings, sidecars: &[Sidecar]) -> Result<(), Failure> {
+    if !are_needed(client, !settings.engines().is_empty()).await {
+        return Ok(());
+    }
+
+    let mut services: BTreeSet<_> = sidecars.iter().map(|sidecar| sidecar.service.clone()).collect();
+    // Only the unit knows the services of renamed containers.
+    let known = State::read(Path::new(STATE_DIR))?.unwrap_or_default().containers.instances;
+    services.extend(known.into_values().map(|instance| instance.service));
+    for engine in settings.engines() {
+        let containers = Engine::new(engine)?.containers().await?;
+        services.extend(containers.iter().filter_map(|container| settings.service_of(container)?.ok()));
+    }
+
+    let proxy_group = settings.users().map_err(Failure::new)?.proxy_group;
+    let mut has_replaced = false;
+    for service in services {
+        let file = service_token_file(Path::new(LOCAL_TOKEN_DIR), service.as_str());
+        if file.exists() && look_up(client, &file).await?.is_some() {
+            continue;
+        }
+        has_replaced |= file.exists();
+
+        let secret = create(client, &service).await?.secret_id;
+        let secret = secret.ok_or_else(|| Failure::new("the agent has not returned the secret of the new token"))?;
+        save(&file, &secret, proxy_group).context(file.display())?;
+    }
+
+    // A proxy reads its token only when it starts.
+    if has_replaced { systemctl(&["try-restart", TRANSPARENT_UNIT]) } else { Ok(()) }
+}
+
+/// Deletes the tokens. One that cannot be deleted keeps its file, for another attempt.
+pub(super) async fn delete(env: &Env) -> Result<(), Failure> {
+    let Ok(files) = fs::read_dir(LOCAL_TOKEN_DIR) else { return Ok(()) };
+    let client = HttpFlags::default().client(env)?;
+
+    for file in files.flatten().map(|entry| entry.path()) {
+        if let Some(token) = look_up(&client, &file).await? {
+            let deleted = client.delete(format!("/v1/acl/token/{}", token.accessor_id)).send().await;
+            deleted.map_err(|error| with_advice(&error))?;
+        }
+        secret_file::remove(&file).context(file.display())?;
+    }
+    fs::remove_dir(LOCAL_TOKEN_DIR).context(LOCAL_TOKEN_DIR)
+}
+
+async fn create(client: &Client, service: &ServiceName) -> Result<TokenRow, Failure> {
+    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let body = json!({
+        "Description": format!("Service {service} on the machine {}", host.trim()),
+        "ServiceIdentities": [{"ServiceName": service.as_str()}],
+        "Local": true,
+    });
+
+    let client = client.clone().without_namespace();
+    let created = client.put("/v1/acl/token").json(body).read::<TokenRow>().await;
+    created.map_err(|error| with_advice(&error)).context(format!("cannot create a token for the sidecars of {service}"))
+}
+
+/// The token in a file; `None` if the servers do not know it.
+async fn look_up(client: &Client, file: &Path) -> Result<Option<TokenRow>, Failure> {
+    let secret = fs::read_to_string(file).context(file.display())?;
+    let client = client.clone().with_token(LOCAL_TOKEN_DIR, Some(secret.trim()));
+    match client.get("/v1/acl/token/self").read::<TokenRow>().await {
+        Err(error) if is_refusal(&error) => Ok(None),
+        result => result.map(Some).context(file.display()),
+    }
+}
+
+/// The files inherit the group of their directory.
+fn save(file: &Path, secret: &str, proxy_group: u32) -> std::io::Result<()> {
+    fs::create_dir_all(LOCAL_TOKEN_DIR)?;
+    std::os::unix::fs::chown(LOCAL_TOKEN_DIR, None, Some(proxy_group))?;
+    fs::set_permissions(LOCAL_TOKEN_DIR, Permissions::from_mode(0o2750))?;
+    secret_file::replace(file, secret.as_bytes(), Durability::Synced)?;
+    fs::set_permissions(file, Permissions::from_mode(0o640))
+}
+
+fn sets_token(variables: &str) -> bool {
+    let mut assignments = variables.lines().filter_map(|line| line.trim().split_once('='));
+    assignments.any(|(name, value)| !name.starts_with('#') && name.contains("_HTTP_TOKEN") && !value.is_empty())
+}
+
+fn is_refusal(error: &ClientError) -> bool {
+    matches!(error, ClientError::Status { status, .. } if *status == StatusCode::FORBIDDEN)
+}
+
+fn with_advice(error: &ClientError) -> Failure {
+    Failure::new(if is_refusal(error) { format!("{error}\n{OPERATOR_ADVICE}") } else { error.to_string() })
+}
