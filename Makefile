@@ -46,6 +46,7 @@ vm: $(if $(WEFT_BIN),setup,dist) ## test a transparent machine in a virtual mach
 
 compose: build ## move a Compose stack into the mesh with Docker and Podman, and keep strangers out through restarts
 	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/compose.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+	@$(ENV); $(DEPLOY_TESTS)/stack/compose-servers.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
 
 fleet: build ## boot 50 machines from one cloud-init file, and move one into the mesh by its plan; MACHINES=6 is quicker
 	@$(ENV); for test in plan fleet; do $(DEPLOY_TESTS)/stack/$$test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}" || exit; done

@@ -1,23 +1,14 @@
 #!/usr/bin/env bash
 # Moves a Compose stack into the mesh by the page "Docker Compose", under load: on app-1 with Docker, on app-2 with Podman.
 # Then it disturbs the strict stack in every way, while strangers try to get in and a container tries to get out.
-# usage: compose.sh BINARY        needs root. ENVOY=FILE runs the sidecars of app-2 with this Envoy
+# usage: compose.sh BINARY        needs root. ENVOY=FILE runs the sidecars of app-2 with this Envoy,
+#                                 and ONLY_START_TIMES=1 ends the test after its measurements
 set -Eeuo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-system=compose
-packages=iptables,busybox-static,docker.io,docker-compose,podman,netavark,aardvark-dns
 declare -A number=([server]=10 [app-1]=11 [app-2]=12)
-source "$here/machines.sh"
+declare -A engine=([app-1]=docker [app-2]=podman)
+source "$here/compose/engines.sh"
 
-declare -A engine=([app-1]=docker [app-2]=podman) socket=([app-1]=docker.sock [app-2]=podman/podman.sock)
-export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1
-page() { step "$1" compose; }
-docker() { on "$1" env "DOCKER_HOST=unix:///run/${socket[$1]}" docker "${@:2}"; }
-compose() { on "$1" env -C /srv/shop "DOCKER_HOST=unix:///run/${socket[$1]}" docker-compose "${@:2}" 2>"$work/compose.log" || ! cat "$work/compose.log"; }
-logs() { cat "$work"/*/root/srv/log/"$1" 2>/dev/null || true; }
-mark() { for folder in "$work"/*/root/srv/log; do touch "$folder/$1"; done; }
-# call HOST SERVICE ADDRESS
-call() { docker "$1" exec "shop_$2_1" app call "$3"; }
 stranger() { on server curl -sf -m "${2:-5}" "http://$1/cgi-bin/app"; }
 
 works() {
@@ -29,10 +20,10 @@ holds() {
     logs intruders | fails grep .
     say "$1"
 }
-# The milliseconds from the start of a container until a command succeeds: start_time HOST SERVICE COMMAND...
+# The median of the milliseconds from the start of a container until a command succeeds: start_time HOST SERVICE COMMAND...
 start_time() {
     local began
-    for _ in 1 2 3; do
+    for _ in 1 2 3 4 5; do
         docker "$1" stop "shop_$2_1" >/dev/null
         rm -f "$work/$1/root/srv/log/first"
         sleep 2
@@ -40,7 +31,7 @@ start_time() {
         docker "$1" start "shop_$2_1" >/dev/null
         for _ in $(seq 500); do "${@:3}" >/dev/null 2>&1 && break; sleep 0.02; done
         echo $(($(date +%s%3N) - began))
-    done | sort -n | sed -n 2p
+    done | sort -n | sed -n 3p
 }
 start_times() {
     for host in app-1 app-2; do
@@ -51,43 +42,11 @@ start_times() {
     done
 }
 
-prepare "$1"
-image=$work/base/srv/image
-mkdir -p "$image"/{bin,www/cgi-bin,log} "$work/base/srv/shop"
-install -d -m 777 "$work/base/srv/log"
-install -m 666 /dev/null "$work/base/srv/log/attempts"
-cp "$work/base/bin/busybox" "$image/bin"
-chroot "$image" /bin/busybox --install -s /bin
-install "$here/compose/app.sh" "$image/bin/app"
-ln -s /bin/app "$image/www/cgi-bin"
-cp "$here/compose/compose.yaml" "$work/base/srv/shop"
-# The machines may have no cgroup controllers, and Podman gets the bridge network that Docker chooses.
-cat >"$work/base/etc/containers/containers.conf" <<'SETTINGS'
-[containers]
-pids_limit = 0
-[network]
-default_subnet_pools = [{ base = "172.18.0.0/15", size = 16 }]
-SETTINGS
-: >"$work/base/etc/resolv.conf"
-find "$work/base/etc/systemd/system" -type l \( -name 'docker*' -o -name 'podman*' \) -delete
-
-# The engines need a file system that is not an overlay.
-mkdir "$work"/{docker,containers}
+prepare_engines "$1"
 create server
-boot_flags=(--capability=CAP_BPF '--system-call-filter=@keyring bpf')
-boot_flags+=("--bind=$work/docker:/var/lib/docker" "--bind=$work/containers:/var/lib/containers")
-create app-1
-create app-2
-on app-1 systemctl enable --quiet --now docker.service
-on app-2 systemctl start podman.socket
-on app-2 systemctl enable --quiet podman-restart.service
-for host in app-1 app-2; do
-    on $host sh -ec "tar -C /srv/image -c . | ${engine[$host]} import - docker.io/library/shop" >/dev/null 2>&1
-    printf 'PEER=10.80.0.%s\nPROXY_USER=%s\n' $((23 - number[$host])) "$(on $host id -u weft-proxy)" >"$work/$host/root/srv/shop/.env"
-    compose $host up -d
-done
-in_image=(systemd-run --quiet -p RootDirectory=/srv/image -p BindPaths=/srv/log:/log -p MountAPIVFS=yes -E PATH=/bin /bin/app)
-on server "${in_image[@]}" serve outside 7000
+create_with_project app-1 app-2
+create_with_project app-2 app-1
+in_image server serve outside 7000
 holds "the stack runs without the mesh"
 prints '^outside' call app-1 intruder 10.80.0.10:7000
 start_times "without the mesh"
@@ -121,6 +80,7 @@ fails stranger app-1:8080
 admin 'weft intention create --network --port 80 10.80.0.10 web' >/dev/null
 until_ok prints '^web 10.80.0.10' stranger app-1:8080
 start_times "in the mesh"
+[ -z "${ONLY_START_TIMES:-}" ] || exit 0
 
 admin "echo 'Kind = \"mesh\" Outside = \"deny\"' | weft config write -" >/dev/null
 for host in app-1 app-2; do
@@ -129,7 +89,8 @@ for host in app-1 app-2; do
         app intrude api:8000 web:80 >/dev/null
     prints '^outside' docker $host exec neighbour app call 10.80.0.10:7000
 done
-on server "${in_image[@]}" intrude 10.80.0.11:6000 10.80.0.12:6000
+on server systemd-run --quiet python3 /srv/datagrams.py
+in_image server intrude 10.80.0.11:6000 10.80.0.12:6000
 mark strict
 until_ok prints 'intruder +db' admin 'weft edges --refused'
 until_ok admin "$(page verify)"
@@ -172,6 +133,16 @@ for host in app-1 app-2; do
 done
 holds "other_ports closes the published port of a container outside the mesh"
 
+# A frozen unit restores nothing. The flush also removes Docker's rules, which its restart brings back.
+on app-1 systemctl kill --kill-whom=main --signal=STOP weft-transparent
+on app-1 nft flush ruleset
+docker app-1 restart shop_api_1 >/dev/null
+sleep 3
+on app-1 systemctl kill --kill-whom=main --signal=CONT weft-transparent
+until_ok prints '^api 172' call app-1 worker api:8000
+logs intruders | fails grep .
+say "closed during a start after nft flush ruleset"
+
 on app-1 systemctl restart docker
 on app-2 systemctl stop podman.socket podman.service
 on app-2 podman restart shop_db_1 shop_intruder_1 >/dev/null
@@ -202,5 +173,5 @@ on app-1 sh -ec "$(page disable)" >/dev/null
 fails prints weft on app-1 nft list tables 2>/dev/null
 fails on app-1 pgrep -f proxy-id
 until_ok has_healthy 1
-for server in api db web outside; do until_ok prints " $server " logs intruders; done
+for server in api db web outside datagram; do until_ok prints " $server " logs intruders; done
 say "weft transparent disable leaves nothing behind, and all intruders get through at once"

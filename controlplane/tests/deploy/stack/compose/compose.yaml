@@ -27,3 +27,4 @@ services:
     <<: *common
     command: app intrude db:5000 10.80.0.10:7000
     user: "${PROXY_USER}"
+    environment: { DATAGRAMS_TO: 10.80.0.10 }

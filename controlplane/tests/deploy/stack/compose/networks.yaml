@@ -1,0 +1,10 @@
+# Overrides compose.yaml with several networks, of which one has no way out.
+version: "3.8"
+networks:
+  front:
+  back: { internal: true }
+services:
+  web: { networks: [front, back] }
+  api: { networks: [back, default] }
+  db: { networks: [front, default] }
+  worker: { networks: [default] }
