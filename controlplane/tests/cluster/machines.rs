@@ -294,3 +294,28 @@ async fn init_writes_all_files_or_none_and_a_secondary_restarts_without_its_toke
         secondary.get(&of_primary).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn machines_find_a_moved_server_at_its_join_address() {
+    let mut dc = Datacenter::start().await;
+    let mut early = dc.join(dc.machine(2, "m1", &dc.token("m1").await, json!([]))).await;
+
+    let stable = dc.cluster.address(9);
+    fs::write(dc.config.join("stable.json"), json!({"join_addresses": [stable]}).to_string()).unwrap();
+    dc.server().terminate().await;
+    let setup = dc.server().setup.clone();
+    dc.cluster.servers[0] = dc.join(setup.clone()).await;
+
+    // A machine that has joined before learns the address, and new tokens have it.
+    let saved = early.setup.data_dir.join("machine.json");
+    until("the machine saves the address", 20 * SECOND, async || read(saved.clone()).contains(&stable)).await;
+    let token = dc.token("m2").await;
+    let of_datacenter = weft_settings::JoinToken::decode(&dc.weft("datacenter token --for dc2").await.unwrap());
+    assert!(of_datacenter.unwrap().addresses.contains(&format!("{stable}:8300")));
+
+    early.terminate().await;
+    dc.server().terminate().await;
+    dc.cluster.servers[0] = dc.join(Setup { address: stable, ..setup }).await;
+    let _early = dc.join(early.setup.clone()).await;
+    let _late = dc.join(dc.machine(3, "m2", &token, json!([]))).await;
+}

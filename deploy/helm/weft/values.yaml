@@ -83,6 +83,14 @@ server:
   # Opens the ports for agents (8300), REST and xDS on the nodes, and advertises the addresses of the nodes, so that
   # machines and other datacenters reach servers whose pods they cannot reach.
   exposeGossipAndRPCPorts: false
+  # A stable HOST or HOST:PORT at which machines reach the servers. The chart creates the Service NAME-join for it, and
+  # join tokens carry it. The default port is 8300.
+  joinAddress: null
+  joinService:
+    # The type of that Service. null means NodePort for a port from 30000 to 32767, and otherwise LoadBalancer.
+    type: null
+    # Annotations of that Service, such as those for an internal load balancer. YAML.
+    annotations: null
   limits:
     # Limits each token to 5,000 reads and 1,000 writes per second, and the state to 512 MiB, unless the next values say
     # otherwise. null: on in new installations, except with "helm template".

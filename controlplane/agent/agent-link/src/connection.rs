@@ -80,6 +80,8 @@ struct Inner {
     seeds: Mutex<BTreeSet<String>>,
     /// The addresses of all servers, from the latest answer of a server.
     known: Mutex<BTreeSet<String>>,
+    /// Addresses that lead to any server, even after all servers have moved.
+    join_addresses: Mutex<BTreeSet<String>>,
     current: Mutex<Option<Arc<Connection>>>,
     /// The server of the last abandoned connection. It is tried after all others.
     last_server: Mutex<Option<String>>,
@@ -145,6 +147,22 @@ pub enum RequestError {
     ConnectionLost(String),
 }
 
+/// Puts the join addresses after each other address, and also first unless one has led to the abandoned server. When all
+/// servers have moved, each previous address costs a timeout, and the new leader would declare the agent failed meanwhile.
+fn with_join_addresses(
+    others: Vec<String>,
+    join_addresses: &BTreeSet<String>,
+    abandoned: Option<&String>,
+) -> Vec<String> {
+    let mut all: Vec<_> = join_addresses.iter().filter(|address| Some(*address) != abandoned).cloned().collect();
+    for address in others {
+        all.push(address);
+        all.extend(join_addresses.iter().cloned());
+    }
+    all.dedup();
+    all
+}
+
 impl Servers {
     pub fn new(
         tls: Tls,
@@ -159,6 +177,7 @@ impl Servers {
             node,
             seeds: Mutex::new(seeds),
             known: Mutex::default(),
+            join_addresses: Mutex::default(),
             current: Mutex::default(),
             last_server: Mutex::default(),
             attempt: Mutex::default(),
@@ -209,6 +228,10 @@ impl Servers {
         if !servers.is_empty() {
             self.0.known.lock().clone_from(servers);
         }
+    }
+
+    pub fn set_join_addresses(&self, addresses: &BTreeSet<String>) {
+        self.0.join_addresses.lock().clone_from(addresses);
     }
 
     /// Returns the open connection to a server, or opens a new one.
@@ -305,7 +328,9 @@ impl Servers {
         known.extend(seeds);
         let last_server = self.0.last_server.lock().clone();
         known.sort_by_key(|address| Some(address) == last_server.as_ref());
-        known
+
+        let join_addresses = self.0.join_addresses.lock();
+        with_join_addresses(known, &join_addresses, last_server.as_ref())
     }
 
     /// Publishes and logs that a client agent could use no server. Repeated warnings are rate-limited.

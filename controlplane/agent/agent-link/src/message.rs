@@ -79,6 +79,9 @@ pub struct Renewal {
     pub roots: BTreeSet<String>,
     /// All services of the machine, each with a new token unless the machine holds a valid one.
     pub services: BTreeMap<String, Option<Secret>>,
+    /// The servers' `join_addresses`, which outlast their own addresses.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub join_addresses: BTreeSet<String>,
 }
 
 /// The first message of a client agent on each connection to a server.

@@ -88,6 +88,7 @@ pub(super) struct Draft {
     pub(super) ca_seal_key_file: Option<PathBuf>,
     pub(super) retry_join: Vec<String>,
     pub(super) retry_join_wan: Vec<String>,
+    pub(super) join_addresses: Vec<String>,
     pub(super) primary_gateways: Vec<String>,
     pub(super) primary_token_file: Option<PathBuf>,
     pub(super) wan_federation_by_gateways: bool,

@@ -20,6 +20,8 @@ pub struct FederationConfig {
     /// Whether other datacenters call the servers of this one through its mesh gateways.
     pub uses_gateways: bool,
     pub token: Option<JoinToken>,
+    /// The stable addresses of this datacenter's servers, for the join tokens that it creates.
+    pub join_addresses: Vec<String>,
     /// Whether answers about nodes and services of other datacenters have their WAN addresses.
     pub translates_addresses: bool,
     /// Whether an empty cluster waits for a snapshot, instead of creating a CA or joining a primary.
@@ -82,6 +84,7 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
         primary_gateways,
         uses_gateways: draft.wan_federation_by_gateways,
         token,
+        join_addresses: draft.join_addresses.clone(),
         translates_addresses: draft.translate_wan_addrs,
         awaits_restore: draft.await_restore == Some(true),
     }

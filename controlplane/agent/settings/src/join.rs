@@ -2,9 +2,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use serde_json::Value;
 use weft_model::Faults;
 
-use super::sockaddr;
+use super::{read, sockaddr};
 
 /// The default of `ports.server`.
 pub(super) const SERVER_PORT: u16 = 8300;
@@ -67,6 +68,11 @@ fn addresses(text: &str) -> Result<Vec<String>, AddressError> {
     } else {
         Ok(vec![address(text)?])
     }
+}
+
+/// Reads `join_addresses`.
+pub(super) fn read_addresses(value: &Value) -> Result<Vec<String>, String> {
+    read::texts(value)?.iter().map(|text| address(text).map_err(|error| error.to_string())).collect()
 }
 
 /// Why a text is not the address of a server.

@@ -175,6 +175,7 @@ const KEYS: &[(&str, Read)] = &[
     ("http_config.reveal_certificate_keys", |draft, value| {
         read::into(&mut draft.http.reveals_certificate_keys, read::boolean(value))
     }),
+    ("join_addresses", |draft, value| add(&mut draft.join_addresses, super::join::read_addresses(value))),
     ("join_jwt_command", |draft, value| set(&mut draft.join_jwt_command, read::texts(value))),
     ("join_jwt_file", |draft, value| file(&mut draft.join_jwt_file, value)),
     ("join_token_file", |draft, value| token_file(&mut draft.join_token_file, value)),

@@ -158,6 +158,8 @@ pub struct ClusterConfig {
     pub expect: u32,
     /// Servers to join, as `HOST:PORT`.
     pub retry_join: Vec<String>,
+    /// Stable addresses that lead to any of the servers, such as that of a load balancer, as `HOST:PORT`.
+    pub join_addresses: Vec<String>,
     /// The longest pause between two attempts to join.
     pub retry_interval: Duration,
     /// Multiplies the election timeouts, for slow disks and networks.

@@ -67,6 +67,9 @@ pub struct Membership {
     pub node: NodeName,
     /// The addresses of the servers, `HOST:PORT`.
     pub servers: BTreeSet<String>,
+    /// The servers' `join_addresses`, which outlast their own addresses.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub join_addresses: BTreeSet<String>,
     /// The CAs of the servers.
     pub roots: BTreeSet<String>,
 }

@@ -290,6 +290,9 @@ fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
     if draft.read_replica == Some(true) && expect > 0 {
         faults.say("read_replica: a non-voting server cannot bootstrap a cluster: remove --bootstrap-expect");
     }
+    if is_client && !draft.join_addresses.is_empty() {
+        faults.say("join_addresses: only servers create join tokens: set retry_join on a client agent");
+    }
     if dev && expect > 1 {
         faults.say("--dev runs a single server: remove --bootstrap-expect");
     }
@@ -309,6 +312,7 @@ fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
     ClusterConfig {
         expect,
         retry_join: draft.retry_join.clone(),
+        join_addresses: draft.join_addresses.clone(),
         retry_interval: draft.retry_interval.unwrap_or(RETRY_INTERVAL).max(RETRY_MIN),
         raft_multiplier: raft_multiplier.unwrap_or(1),
         snapshot_after: if snapshot_after == 0 { SNAPSHOT_AFTER } else { snapshot_after },

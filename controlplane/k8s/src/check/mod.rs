@@ -5,6 +5,7 @@ mod cluster;
 mod cni;
 mod control_plane;
 mod data_plane;
+mod join_address;
 mod network_policies;
 mod openings;
 mod placement;
@@ -97,6 +98,7 @@ pub async fn installation(kubernetes: &Kubernetes, namespace: Option<&str>) -> V
     if let Ok(installation) = found {
         control_plane::check(&installation, &mut lines).await;
         placement::check(&installation, &mut lines).await;
+        join_address::check(&installation, &mut lines).await;
         cni::check(&installation, &mut lines).await;
         data_plane::check(&installation, &mut lines).await;
     }

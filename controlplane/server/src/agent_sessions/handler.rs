@@ -52,6 +52,7 @@ pub(crate) struct AgentHandler {
     pub(crate) last_seen: LastSeen,
     pub(crate) datacenter: Datacenter,
     pub(crate) tls: DatacenterTls,
+    pub(crate) join_addresses: Vec<String>,
 }
 
 /// An error response to an agent.

@@ -91,7 +91,7 @@ impl AgentHandler {
             pending.finish(&issued);
             issued?;
         }
-        Ok(Renewal { roots: self.tls.roots(), services })
+        Ok(Renewal { roots: self.tls.roots(), services, join_addresses: self.join_addresses.iter().cloned().collect() })
     }
 
     /// For each service of a machine, whether the machine holds its valid token.

@@ -118,7 +118,9 @@ impl ClusterMember {
         let departure = Departure::default();
         // The keys that encrypt snapshots are derived from the join secrets, so a join secret also decrypts a snapshot.
         let seal_keys = snapshot_keys(config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal()));
-        let cluster = LocalCluster { raft, raft_id, store, node, formation, expect, departure, seal_keys, tls };
+        let join_addresses = config.cluster.join_addresses.clone();
+        let cluster =
+            LocalCluster { raft, raft_id, store, node, formation, expect, departure, seal_keys, tls, join_addresses };
         Ok(Self { cluster, agents, peers, health, timers, last_seen })
     }
 }

@@ -188,7 +188,7 @@ impl Components {
 
     /// What the server port serves to client agents and to other clusters.
     pub(super) fn for_agents(&self, member: &ClusterMember) -> Services {
-        let LocalCluster { raft, store, node, tls, .. } = member.cluster.clone();
+        let LocalCluster { raft, store, node, tls, join_addresses, .. } = member.cluster.clone();
         Services {
             rest: self.rest.clone(),
             grpc: self.grpc.clone(),
@@ -202,6 +202,7 @@ impl Components {
                 last_seen: member.last_seen.clone(),
                 datacenter: node.datacenter.clone(),
                 tls,
+                join_addresses,
             },
             datacenters: self.datacenters.clone(),
             peerings: self.peerings.clone(),

@@ -57,6 +57,7 @@ pub(crate) struct LocalCluster {
     pub(crate) seal_keys: Vec<SealKey>,
     /// The TLS configuration for connections to other datacenters, with the CAs of this one.
     pub(crate) tls: DatacenterTls,
+    pub(crate) join_addresses: Vec<String>,
 }
 
 impl Cluster for LocalCluster {
@@ -208,8 +209,10 @@ impl ServerCluster for LocalCluster {
         }
 
         let datacenter = self.node.datacenter.clone();
-        let servers = self.peers().into_iter().collect();
-        let membership = Membership { datacenter, node, servers, roots: self.tls.roots() };
+        // Older agents know only `servers`.
+        let servers = self.peers().into_iter().chain(self.join_addresses.clone()).collect();
+        let join_addresses = self.join_addresses.iter().cloned().collect();
+        let membership = Membership { datacenter, node, servers, join_addresses, roots: self.tls.roots() };
         Ok(MachineToken { membership, secret, group }.encode())
     }
 

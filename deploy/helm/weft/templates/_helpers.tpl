@@ -98,6 +98,10 @@ securityContext:
 {{- ternary 8503 8502 .Values.global.tls.enabled -}}
 {{- end -}}
 
+{{- define "weft.joinPort" -}}
+{{- toString .Values.server.joinAddress | regexFind ":[0-9]+$" | trimPrefix ":" | default "8300" -}}
+{{- end -}}
+
 {{/* The host names of the servers' pods, as JSON. */}}
 {{- define "weft.serverHosts" -}}
 {{- $hosts := list -}}

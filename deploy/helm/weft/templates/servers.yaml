@@ -6,6 +6,7 @@
 {{- $_ := merge $config (dict "server" true "bootstrap_expect" (int ($server.bootstrapExpect | default $server.replicas))) }}
 {{- $_ = set $config "retry_join" (include "weft.serverHosts" . | fromJsonArray) }}
 {{- $_ = set $config "ui_config" (dict "enabled" (not (not (include "weft.enabled" (list . .Values.ui.enabled))))) }}
+{{- with $server.joinAddress }}{{ $_ = set $config "join_addresses" (list .) }}{{ end }}
 {{- /* With --reuse-values, the values of an earlier chart lack this map. */}}
 {{- $wanted := $server.limits | default dict }}
 {{- $limits := dict }}

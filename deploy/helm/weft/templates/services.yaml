@@ -24,6 +24,30 @@ spec:
   ports:
     - {name: {{ $scheme }}, port: {{ include "weft.httpPort" . }}}
     - {name: grpc, port: {{ include "weft.grpcPort" . }}}
+{{- with $address := .Values.server.joinAddress }}
+{{- $service := $.Values.server.joinService | default dict }}
+{{- $port := include "weft.joinPort" $ | int }}
+{{- $host := regexReplaceAll ":[0-9]+$" $address "" }}
+{{- $type := $service.type | default (ternary "NodePort" "LoadBalancer" (and (ge $port 30000) (le $port 32767))) }}
+---
+# The stable address at which machines reach the servers.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "weft.metadata" (list $ "join") | nindent 2 }}
+  annotations: {{ include "weft.json" (list $ $service.annotations) }}
+spec:
+  type: {{ $type }}
+  {{- if and (eq $type "LoadBalancer") (regexMatch `^([0-9.]+|\[.*)$` $host) }}
+  loadBalancerIP: {{ trimAll "[]" $host | quote }}
+  {{- end }}
+  # Machines must be connected when a new leader begins to count their heartbeats.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "weft.selector" (list $ "server") | nindent 4 }}
+  ports:
+    - {name: server, port: {{ $port }}, targetPort: 8300{{ if eq $type "NodePort" }}, nodePort: {{ $port }}{{ end }}}
+{{- end }}
 {{- if include "weft.enabled" (list . .Values.dns.enabled) }}
 ---
 apiVersion: v1

@@ -44,6 +44,9 @@ generated/values.yaml, their path.
 {{- $issues := or $hasClients (and $hasServers (not .Values.server.serverCert.secretName)) -}}
 {{- $isForeignCertificate := or $isExternal .Values.server.serverCert.secretName -}}
 {{- $isForeignAcl := or $isExternal $global.federation.joinToken.secretName -}}
+{{- $join := .Values.server.joinAddress -}}
+{{- $joinPort := include "weft.joinPort" . | int -}}
+{{- $address := `^(([\w-]+\.)*[a-zA-Z][\w-]*|((25[0-5]|(2[0-4]|1\d|[1-9]?)\d)\.){3}(25[0-5]|(2[0-4]|1\d|[1-9]?)\d)|\[[0-9a-fA-F:]+\])(:[1-9]\d{0,4})?$` -}}
 {{- range list
   (list (not $global.image) "global.image: expected the image of weft in your registry, which \"make image\" builds")
   (list (not (regexMatch "^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$" (toString $global.clusterName))) "global.clusterName: expected up to 32 lower-case letters, digits and '-'")
@@ -56,6 +59,9 @@ generated/values.yaml, their path.
   (list (gt (int .Values.server.bootstrapExpect) (int .Values.server.replicas)) "server.bootstrapExpect: expected at most server.replicas")
   (list (regexMatch "^[0-9]{0,6}$" (toString .Values.server.storage)) "server.storage: expected a size with a unit, such as 10Gi")
   (list (and $hasServers $hasClients .Values.server.exposeGossipAndRPCPorts (not (or .Values.client.nodeSelector .Values.client.affinity .Values.server.tolerations))) "server.exposeGossipAndRPCPorts: the servers and the client agents would need the same ports of a node; keep them apart with client.nodeSelector or client.affinity")
+  (list (and $join (not (and (kindIs "string" $join) (regexMatch $address $join) (le $joinPort 65535)))) "server.joinAddress: expected HOST or HOST:PORT, such as weft.example, 10.0.0.5:30300 or [fd00::5]:8300")
+  (list (and $join (not $hasServers)) "server.joinAddress: this cluster runs no servers: set join_addresses on the external ones")
+  (list (not (has ((.Values.server.joinService).type | default "NodePort") (list "NodePort" "LoadBalancer" "ClusterIP"))) "server.joinService.type: expected NodePort, LoadBalancer or ClusterIP")
   (list (lt (int .Values.connectInject.replicas) 1) "connectInject.replicas: expected 1 or more")
   (list (and $tls.enabled $isForeignCertificate (not $tls.caCert.secretName)) "global.tls.caCert.secretName: expected the Secret with the CA of the servers' certificates")
   (list (and $tls.enabled $issues $tls.caCert.secretName (not $tls.caKey.secretName)) "global.tls.caKey.secretName: the controller needs the key of your CA to issue the certificates of agents")

@@ -174,7 +174,8 @@ impl Datacenters {
         let described = registry.own()?.datacenter;
         let grant = JoinGrant { datacenter: secondary.clone(), expires: weft_host::now().plus(ttl), used_by: None };
         registry.propose(FederationOp::Invite { secret: secret_hash(&secret), grant }).await?;
-        let addresses = described.addresses();
+        let mut addresses = described.addresses();
+        addresses.extend(registry.config.join_addresses.iter().cloned());
         Ok(JoinToken { primary: own.clone(), secondary, addresses, roots: described.roots, secret }.encode())
     }
 

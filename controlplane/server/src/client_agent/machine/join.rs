@@ -131,7 +131,9 @@ fn servers(
     });
 
     let seeds = config.cluster.retry_join.iter().chain(&credentials.membership.servers).cloned().collect();
-    Ok(Servers::new(tls.with_token()?, greeting, Arc::default(), seeds, sought.map(str::to_owned)))
+    let servers = Servers::new(tls.with_token()?, greeting, Arc::default(), seeds, sought.map(str::to_owned));
+    servers.set_join_addresses(&credentials.membership.join_addresses);
+    Ok(servers)
 }
 
 struct TokenGreeting {

@@ -75,6 +75,7 @@ impl Machine {
     /// After a join, waits briefly for the tokens of the services, so that sidecars can start as soon as the agent answers.
     pub(super) async fn connect(&mut self, servers: &Servers) {
         servers.update_known(&self.credentials.membership.servers);
+        servers.set_join_addresses(&self.credentials.membership.join_addresses);
         let renewed = async {
             while self.is_new && self.renew(servers).await.is_err() {
                 sleep(RETRY).await;
@@ -120,7 +121,7 @@ impl Machine {
 
     /// Fetches the current CA roots and service tokens from the servers, saves them, and writes the token files.
     async fn renew(&mut self, servers: &Servers) -> anyhow::Result<()> {
-        let Renewal { roots, services } =
+        let Renewal { roots, services, join_addresses } =
             servers.ask(RENEW, &held_tokens(&self.credentials), &Secret::default(), ANSWER_MAX).await?;
 
         let mut renewed = self.credentials.clone();
@@ -132,6 +133,8 @@ impl Machine {
         if !known_servers.is_empty() {
             renewed.membership.servers = known_servers;
         }
+        servers.set_join_addresses(&join_addresses);
+        renewed.membership.join_addresses = join_addresses;
 
         renewed.service_tokens.retain(|service, _| services.contains_key(service));
         // Service names become file names, so invalid ones are skipped.
